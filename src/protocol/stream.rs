@@ -128,6 +128,11 @@ impl Stream {
         self.records.front().map(|first| first.hlc)
     }
 
+    /// The place of the record that is kept behind `count` others; none if there are no more.
+    pub(crate) fn kept_behind(&self, count: usize) -> Option<Hlc> {
+        self.records.get(count).map(|held| held.hlc)
+    }
+
     /// The size of the records that are kept, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         (self.weight - self.dropped_weight) as usize
@@ -344,7 +349,14 @@ impl Stream {
     }
 
     fn first_above(&self, after: Hlc) -> usize {
-        self.records.partition_point(|held| held.hlc <= after)
+        // Nearly every search ends among the last records, which are in the processor's caches.
+        const NEAR: usize = 256;
+        let is_passed = |held: &Held| held.hlc <= after;
+        let ((last, []) | (_, last)) = self.records.as_slices();
+        match last.last_chunk::<NEAR>() {
+            Some(near) if is_passed(&near[0]) => self.records.len() - NEAR + near.partition_point(is_passed),
+            _ => self.records.partition_point(is_passed),
+        }
     }
 }
 

@@ -525,8 +525,9 @@ impl Node {
             return;
         }
         self.traces.end(self.config.id, &evaluated.settlements, now.monotonic);
+        let records = evaluated.settlements.len();
         self.answer_settled(evaluated.settlements, effects);
-        self.period.drop_through(self.evaluation.evaluated());
+        self.period.drop_through(self.evaluation.evaluated(), records);
         self.abandon_if_blocked(effects);
         self.forget_ended();
         self.make_room();

@@ -519,11 +519,17 @@ impl Period {
         self.is_open() && self.watermark.advance()
     }
 
-    /// Drops the records at or below `through` that every member has flushed.
-    pub(super) fn drop_through(&mut self, through: Hlc) {
+    /// Drops records at or below `through` that every member has flushed, after a batch of
+    /// `evaluated` records.
+    ///
+    /// A flush releases the records of seconds, and to free them at once would stop the node for a
+    /// tenth of a second. So while records come, only some more are dropped than have come.
+    pub(super) fn drop_through(&mut self, through: Hlc, evaluated: usize) {
+        const MORE: usize = 128;
         let through = through.min(self.watermark.flushed_by_all());
         for stream in self.streams.values_mut() {
-            stream.drop_through(through);
+            let last = stream.kept_behind(2 * evaluated + MORE).filter(|_| evaluated > 0);
+            stream.drop_through(last.map_or(through, |last| last.min(through)));
         }
     }
 

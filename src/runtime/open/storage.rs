@@ -27,7 +27,8 @@ const SEGMENT_BYTES: u64 = 16 << 20;
 /// How the log of a replica is laid out in its folder.
 pub(super) const LOG_OPTIONS: SegmentOptions = SegmentOptions {
     segment_bytes: SEGMENT_BYTES,
-    spares_max: 2,
+    // A flush releases several at once. Each that is not kept must be filled with zeros again.
+    spares_max: 6,
 };
 
 /// The log shows progress after each this many entries.

@@ -32,8 +32,9 @@ const WINDOW_BYTES: usize = 256 << 10;
 /// The place of one entry out of so many is kept in memory.
 const INDEX_EVERY: u64 = 256;
 
-/// How many bytes of zeros are written at once.
-const ZEROS_BYTES: usize = 1 << 20;
+/// How many bytes of zeros are written at once. Linux caches a file in pieces as large as its
+/// first writes, and each later write and sync walks over a whole piece.
+const ZEROS_BYTES: usize = 64 << 10;
 
 /// The content of a segment's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

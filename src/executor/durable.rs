@@ -3,7 +3,6 @@
 //! The module implements the state from which a replica restarts, section 5 of the design. Tests:
 //! `tests/flush.rs`.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::checkpoint::Checkpoint;
@@ -11,7 +10,7 @@ use super::digest::DigestFold;
 use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
 use crate::store::versions::{DiskVersions, Flush, FlushReport, Flushed, FlushedVersions, Standing};
-use crate::store::{History, StoreError, Versions};
+use crate::store::{History, StoreError};
 use crate::thunk::Registry;
 use crate::time::Hlc;
 
@@ -23,13 +22,9 @@ impl SerialExecutor<DiskVersions> {
     ///
     /// # Errors
     ///
-    /// The store fails, or is damaged.
+    /// The store has failed.
     pub fn open(registry: Arc<Registry>, versions: DiskVersions) -> Result<Self, StoreError> {
-        let mut outcomes = Outcomes::on_disk(versions.evaluated());
-        versions.settled(outcomes.released_upto(), &mut |id, ended| {
-            outcomes.load(id, ended.clone());
-            ControlFlow::Continue(())
-        });
+        let outcomes = Outcomes::default();
         versions.checked(())?;
         let Standing { last, noted, fold } = *versions.standing();
         let checkpoint = Checkpoint::new(versions, outcomes, DigestFold::resume(noted, fold), last);
@@ -66,7 +61,7 @@ impl SerialExecutor<DiskVersions> {
     pub fn end_flush(&mut self, flushed: Flushed) -> Result<FlushReport, StoreError> {
         let report = self.versions.end_flush(flushed);
         match report {
-            Ok(_) => self.outcomes.flush_succeeded(self.versions.flushed()),
+            Ok(_) => self.outcomes.flush_succeeded(),
             Err(_) => self.outcomes.flush_failed(),
         }
         report

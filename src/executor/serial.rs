@@ -127,14 +127,11 @@ impl<V: Versions> SerialExecutor<V> {
     pub fn restore(registry: Arc<Registry>, checkpoint: Checkpoint<V>) -> Self {
         let Checkpoint {
             versions,
-            mut outcomes,
+            outcomes,
             digest,
             last,
             ..
         } = checkpoint;
-        if versions.keeps_outcomes() {
-            outcomes.flush_from_now_on();
-        }
         Self {
             registry,
             versions,

@@ -179,11 +179,14 @@ impl<V: Versions> SerialExecutor<V> {
     pub fn compute(&self, run: &mut BatchRun<'_>) -> Option<Computed> {
         let rest = &run.batch.records[run.next..];
         let (timestamp, record) = rest.first()?;
-        if run.next.is_multiple_of(EXPECTED) {
-            let next = rest.iter().take(EXPECTED);
-            // Most keys that are read are also written, and need not be named twice.
+        // The keys of a single record gain little from being fetched side by side.
+        if run.next.is_multiple_of(EXPECTED) && rest.len() > 1 {
+            let footprints = rest
+                .iter()
+                .take(EXPECTED)
+                .map(|(_, record)| &record.transaction.footprint);
             self.versions
-                .expect(next.flat_map(|(_, record)| &record.transaction.footprint.writes));
+                .expect(footprints.flat_map(|footprint| footprint.writes.iter().chain(&footprint.reads)));
         }
         run.next += 1;
         // A bound covers every record of its time, so evaluation stops before all of them or none.

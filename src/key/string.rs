@@ -27,6 +27,7 @@ const _: () = assert!(
 );
 
 impl ByteString {
+    #[inline]
     pub(super) fn new(given: &[u8]) -> Self {
         let mut bytes = [0; SHORT_BYTES];
         match bytes.get_mut(..given.len()) {
@@ -53,6 +54,7 @@ impl ByteString {
         Ok(Self::Long(shared))
     }
 
+    #[inline]
     pub(super) fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Short { length, bytes } => &bytes[..usize::from(*length)],
@@ -64,6 +66,7 @@ impl ByteString {
 /// Returns numbers that have the same order as the strings. The bytes come first, with the zeros
 /// behind them, and then the length. The length decides between two strings that differ only in
 /// zeros at the end: the shorter one comes first.
+#[inline]
 fn rank(length: u8, bytes: &[u8; SHORT_BYTES]) -> (u128, u64) {
     let (front, back) = bytes
         .split_first_chunk::<16>()
@@ -84,6 +87,7 @@ impl Default for ByteString {
 }
 
 impl PartialEq for ByteString {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (
@@ -101,12 +105,14 @@ impl PartialEq for ByteString {
 impl Eq for ByteString {}
 
 impl PartialOrd for ByteString {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 impl Ord for ByteString {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
             (

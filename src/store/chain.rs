@@ -31,18 +31,13 @@ impl Chain {
         &self.newest
     }
 
-    /// Reads the memory that a read of the newest version and another write will read.
-    pub(super) fn touch(&self) -> (Timestamp, Option<Timestamp>) {
-        (self.newest.0, self.older.last().map(|(at, _)| *at))
-    }
-
     /// How many versions are kept.
     pub(super) fn len(&self) -> usize {
         self.older.len() + 1
     }
 
     /// The newest version at or below `at`, which may be a deletion.
-    pub(super) fn reached(&self, at: Timestamp) -> Option<&Version> {
+    fn reached(&self, at: Timestamp) -> Option<&Version> {
         if self.newest.0 <= at {
             return Some(&self.newest);
         }
@@ -59,13 +54,8 @@ impl Chain {
         })
     }
 
-    /// All versions, ascending.
-    pub(super) fn into_versions(self) -> impl Iterator<Item = Version> {
-        self.older.into_iter().chain([self.newest])
-    }
-
     /// The versions that a snapshot at or above `oldest` can see, ascending.
-    pub(super) fn kept(&self, oldest: Hlc) -> impl Iterator<Item = &Version> {
+    fn kept(&self, oldest: Hlc) -> impl Iterator<Item = &Version> {
         self.older[self.base(oldest)..].iter().chain([&self.newest])
     }
 

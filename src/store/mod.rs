@@ -9,14 +9,17 @@ mod chain;
 pub mod disk;
 mod error;
 mod memory;
+mod outcomes;
 mod runs;
 pub mod segments;
 mod sizes;
+mod touch;
 pub mod versions;
 
 pub use crate::thunk::Portion;
 pub use error::StoreError;
 pub use memory::{MemoryLog, MemoryVersions};
+pub use outcomes::OutcomeTable;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub use runs::fuzzing;
@@ -111,7 +114,7 @@ pub trait Versions: History {
 
     /// Announces that these keys are about to be read and written. This has no visible effect. An
     /// implementation may fetch its data for all of them at once. Without this, each key in turn
-    /// would wait for memory.
+    /// would wait for memory or for the disk.
     fn expect<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
         let _ = keys;
     }
@@ -130,11 +133,6 @@ pub trait Versions: History {
     ///
     /// Panics if the bound goes back.
     fn set_evaluated(&mut self, evaluated: Hlc);
-
-    /// Whether outcomes are kept beside the versions. They are then handed over with flushes.
-    fn keeps_outcomes(&self) -> bool {
-        false
-    }
 
     /// The end of `id`, if it is kept beside the versions. It may be expired.
     fn outcome(&self, id: TransactionId) -> Option<Ended> {

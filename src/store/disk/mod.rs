@@ -71,6 +71,12 @@ pub trait File: Send + Sync + Debug {
     /// [`io::ErrorKind::UnexpectedEof`]: the file ends before.
     fn read(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 
+    /// Announces that so many bytes from `offset` on will soon be read. It waits for nothing, and
+    /// has no visible effect.
+    fn announce(&self, offset: u64, bytes: u64) {
+        let _ = (offset, bytes);
+    }
+
     /// Writes `bytes` from `offset` on. The file grows if necessary.
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 

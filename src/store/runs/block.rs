@@ -7,9 +7,11 @@
 //!
 //! Numbers are little-endian.
 
-use bytes::Bytes;
+use std::sync::Arc;
 
 use super::name::{add_content, count_while, is_row};
+use super::row::Row;
+use crate::store::touch::front_of;
 
 /// A block ends with the first row that makes it as large as this.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
@@ -20,16 +22,27 @@ const NUMBER_BYTES: usize = 4;
 /// Bytes of the length of a name.
 const LENGTH_BYTES: usize = 2;
 
+/// Most comparisons of a name end within so many bytes.
+const NAME_BYTES_USUAL: usize = 24;
+
 /// A block that was read. All its rows are checked.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Block {
-    bytes: Bytes,
+    bytes: Arc<[u8]>,
     rows: usize,
+}
+
+/// Where the parts of a row begin in its block, and where it ends.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RowSpan {
+    name: usize,
+    content: usize,
+    end: usize,
 }
 
 impl Block {
     /// The block with these bytes; none if they are no block.
-    pub(super) fn new(bytes: Bytes) -> Option<Self> {
+    pub(super) fn new(bytes: Arc<[u8]>) -> Option<Self> {
         let (rest, count) = bytes.split_last_chunk::<NUMBER_BYTES>()?;
         let rows = u32::from_le_bytes(*count) as usize;
         let rows_end = rest.len().checked_sub(rows.checked_mul(NUMBER_BYTES)?)?;
@@ -49,7 +62,7 @@ impl Block {
 
     /// The block with these bytes, which this process has built with `rows` rows.
     pub(super) fn built(bytes: &[u8], rows: usize) -> Self {
-        let bytes = Bytes::copy_from_slice(bytes);
+        let bytes = Arc::from(bytes);
         Self { bytes, rows }
     }
 
@@ -57,14 +70,52 @@ impl Block {
         self.bytes.len()
     }
 
-    /// The name and the content of a row.
-    pub(super) fn row(&self, place: usize) -> (&[u8], &[u8]) {
-        let start = place.checked_sub(1).map_or(0, |before| self.end_of(before));
-        let row = &self.bytes[start..self.end_of(place)];
-        let (length, row) = row.split_at(LENGTH_BYTES);
-        row.split_at(usize::from(u16::from_le_bytes([length[0], length[1]])))
+    pub(super) fn rows(&self) -> usize {
+        self.rows
     }
 
+    #[inline]
+    pub(super) fn row(&self, place: usize) -> Row<'_> {
+        self.row_in(self.span(place))
+    }
+
+    /// Where a row lies.
+    #[inline]
+    pub(super) fn span(&self, place: usize) -> RowSpan {
+        let start = self.start_of(place);
+        let name = start + LENGTH_BYTES;
+        let content = name + usize::from(u16::from_le_bytes([self.bytes[start], self.bytes[start + 1]]));
+        let end = self.end_of(place);
+        RowSpan { name, content, end }
+    }
+
+    #[inline]
+    pub(super) fn row_in(&self, span: RowSpan) -> Row<'_> {
+        Row {
+            name: &self.bytes[span.name..span.content],
+            content: &self.bytes[span.content..span.end],
+        }
+    }
+
+    /// Loads the beginning of a row, see [`touch`](crate::store::touch::touch).
+    #[inline]
+    pub(super) fn touch_name(&self, place: usize) -> u8 {
+        let start = self.start_of(place);
+        self.bytes[start] ^ self.bytes.get(start + NAME_BYTES_USUAL).unwrap_or(&0)
+    }
+
+    /// The same with its value.
+    #[inline]
+    pub(super) fn touch_row(&self, place: usize) -> u8 {
+        front_of(&self.bytes[self.start_of(place)..])
+    }
+
+    #[inline]
+    fn start_of(&self, place: usize) -> usize {
+        place.checked_sub(1).map_or(0, |before| self.end_of(before))
+    }
+
+    #[inline]
     fn end_of(&self, place: usize) -> usize {
         let ends = self.bytes.len() - (self.rows + 1) * NUMBER_BYTES;
         let at = ends + place * NUMBER_BYTES;
@@ -74,7 +125,7 @@ impl Block {
 
     /// How many rows from the first one on satisfy `is_before`. No row behind them may satisfy it.
     pub(super) fn count_while(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
-        count_while(self.rows, |place| is_before(self.row(place).0))
+        count_while(self.rows, |place| is_before(self.row(place).name))
     }
 }
 
@@ -150,7 +201,8 @@ mod tests {
             for (place, (name, value)) in rows.iter().enumerate() {
                 let mut content = Vec::new();
                 add_content(value.as_deref(), &mut content);
-                prop_assert_eq!(block.row(place), (name.as_slice(), content.as_slice()));
+                let row = block.row(place);
+                prop_assert_eq!((row.name, row.content), (name.as_slice(), content.as_slice()));
             }
         }
 
@@ -166,8 +218,8 @@ mod tests {
                 bytes[place] = byte;
             }
             for bytes in [&bytes[..], &bytes[cut.index(bytes.len())..]] {
-                if let Some(block) = Block::new(Bytes::copy_from_slice(bytes)) {
-                    prop_assert!((0..block.rows).all(|place| is_row(block.row(place).0, block.row(place).1)));
+                if let Some(block) = Block::new(Arc::from(bytes)) {
+                    prop_assert!((0..block.rows).all(|place| is_row(block.row(place).name, block.row(place).content)));
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! Blocks that were read, kept in memory for the next read.
 
 use std::hash::{BuildHasherDefault, Hasher};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
@@ -16,7 +17,11 @@ type Place = (u64, usize);
 
 /// The blocks of the runs of one store.
 #[derive(Debug)]
-pub(in crate::store) struct BlockCache(Cache<Place, Block, ByBytes, BuildHasherDefault<PlaceHasher>>);
+pub(in crate::store) struct BlockCache {
+    blocks: Cache<Place, Block, ByBytes, BuildHasherDefault<PlaceHasher>>,
+    /// Whether a read has asked for a block since the last flush began.
+    is_read: AtomicBool,
+}
 
 /// Mixes the two numbers of a place, in the same way on every machine and in every run. In the
 /// simulator a read that finds its block here has no fault of the disk. So the content of the cache
@@ -63,24 +68,46 @@ impl BlockCache {
             .shards(SHARDS)
             .build()
             .expect("both capacities are given");
-        Self(Cache::with_options(
-            options,
-            ByBytes,
-            BuildHasherDefault::default(),
-            DefaultLifecycle::default(),
-        ))
+        Self {
+            blocks: Cache::with_options(
+                options,
+                ByBytes,
+                BuildHasherDefault::default(),
+                DefaultLifecycle::default(),
+            ),
+            is_read: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether a read has asked for a block since the last flush began. While transactions only
+    /// write, it does not pay to keep or to fetch blocks.
+    pub(in crate::store) fn is_read(&self) -> bool {
+        self.is_read.load(Ordering::Relaxed)
+    }
+
+    /// The same for a flush that begins.
+    pub(in crate::store) fn take_is_read(&self) -> bool {
+        self.is_read.swap(false, Ordering::Relaxed)
     }
 
     pub(super) fn get(&self, place: Place) -> Option<Block> {
-        self.0.get(&place)
+        if !self.is_read() {
+            self.is_read.store(true, Ordering::Relaxed);
+        }
+        self.blocks.get(&place)
+    }
+
+    /// Returns a block, which does not count as read.
+    pub(super) fn peek(&self, place: Place) -> Option<Block> {
+        self.blocks.peek(&place)
     }
 
     pub(super) fn insert(&self, place: Place, block: Block) {
-        self.0.insert(place, block);
+        self.blocks.insert(place, block);
     }
 
     /// Removes a block of a run that is closed.
     pub(super) fn remove(&self, place: Place) {
-        self.0.remove(&place);
+        self.blocks.remove(&place);
     }
 }

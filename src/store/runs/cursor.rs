@@ -1,10 +1,11 @@
 //! Rows of several runs, in one order.
 
+use std::cmp::Ordering;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 use std::vec;
 
-use super::block::Block;
+use super::block::{Block, RowSpan};
 use super::name::compare;
 use super::row::Row;
 use super::run::Run;
@@ -45,8 +46,9 @@ impl Reading {
 /// The rows of runs between two names, one after the other.
 #[derive(Debug)]
 pub(in crate::store) struct Rows {
-    /// The next row of each run that has one. The last element has the next row of all.
-    heads: Vec<(Row, Cursor)>,
+    cursors: Vec<Cursor>,
+    /// The places of the cursors that stand at a row. The last one stands at the next row of all.
+    order: Vec<usize>,
     direction: Direction,
 }
 
@@ -57,45 +59,51 @@ impl Rows {
         direction: Direction,
         reading: Reading,
     ) -> Result<Self, StoreError> {
-        let heads = Vec::with_capacity(runs.len());
-        let mut rows = Self { heads, direction };
+        let (cursors, order) = (Vec::with_capacity(runs.len()), Vec::with_capacity(runs.len()));
+        let mut rows = Self {
+            cursors,
+            order,
+            direction,
+        };
         for run in runs.iter().filter(|run| reading.wants(run.entry().newest.as_ref())) {
-            let mut cursor = Cursor::new(Arc::clone(run), bounds.clone(), direction, reading);
-            if let Some(row) = cursor.next()? {
-                rows.heads.push((row, cursor));
-                rows.settle();
-            }
+            rows.order.push(rows.cursors.len());
+            rows.cursors
+                .push(Cursor::new(Arc::clone(run), bounds.clone(), direction, reading));
+            rows.advance()?;
         }
         Ok(rows)
     }
 
-    /// Returns the next row; none behind the last one.
-    pub(in crate::store) fn next(&mut self) -> Result<Option<Row>, StoreError> {
-        let Some((row, cursor)) = self.heads.last_mut() else {
-            return Ok(None);
-        };
-        match cursor.next()? {
-            Some(following) => {
-                let row = std::mem::replace(row, following);
-                self.settle();
-                Ok(Some(row))
-            }
-            None => Ok(self.heads.pop().map(|(row, _)| row)),
-        }
+    /// The next row; none behind the last one.
+    #[inline]
+    pub(in crate::store) fn peek(&self) -> Option<Row<'_>> {
+        Some(self.cursors[*self.order.last()?].row())
     }
 
-    /// Moves the last head to its place. If the runs hardly overlap, it mostly stays.
-    fn settle(&mut self) {
-        let comes_later = |left: &Row, right: &Row| {
-            let order = compare(left.name(), right.name());
-            match self.direction {
-                Direction::Forward => order.is_gt(),
-                Direction::Backward => order.is_lt(),
-            }
+    /// Moves past the next row.
+    #[inline]
+    pub(in crate::store) fn advance(&mut self) -> Result<(), StoreError> {
+        let Some(&cursor) = self.order.last() else {
+            return Ok(());
         };
-        let mut place = self.heads.len() - 1;
-        while place > 0 && comes_later(&self.heads[place].0, &self.heads[place - 1].0) {
-            self.heads.swap(place, place - 1);
+        if !self.cursors[cursor].advance()? {
+            self.order.pop();
+        } else if self.order.len() > 1 {
+            self.settle();
+        }
+        Ok(())
+    }
+
+    /// Moves the last cursor to its place. If the runs hardly overlap, it mostly stays.
+    fn settle(&mut self) {
+        let mut place = self.order.len() - 1;
+        let name = self.cursors[self.order[place]].row().name;
+        let later = match self.direction {
+            Direction::Forward => Ordering::Greater,
+            Direction::Backward => Ordering::Less,
+        };
+        while place > 0 && compare(name, self.cursors[self.order[place - 1]].row().name) == later {
+            self.order.swap(place, place - 1);
             place -= 1;
         }
     }
@@ -113,6 +121,8 @@ struct Cursor {
     /// Blocks that were read ahead.
     ahead: vec::IntoIter<Block>,
     block: Block,
+    /// The row at which the cursor stands.
+    span: RowSpan,
     /// The rows of the block that are still to come.
     rows: Range<usize>,
 }
@@ -133,27 +143,49 @@ impl Cursor {
             blocks: first..end.max(first),
             ahead: Vec::new().into_iter(),
             block: Block::default(),
+            span: RowSpan::default(),
             rows: 0..0,
         }
     }
 
-    fn next(&mut self) -> Result<Option<Row>, StoreError> {
+    #[inline]
+    fn row(&self) -> Row<'_> {
+        self.block.row_in(self.span)
+    }
+
+    /// Moves to the next row, at first to the first one. Returns whether there is one.
+    #[inline]
+    fn advance(&mut self) -> Result<bool, StoreError> {
         loop {
             let place = match self.direction {
                 Direction::Forward => self.rows.next(),
                 Direction::Backward => self.rows.next_back(),
             };
             if let Some(place) = place {
-                return Ok(Some(Row::new(self.block.clone(), place)));
+                self.span = self.block.span(place);
+                return Ok(true);
             }
-            let Some(block) = self.next_block()? else {
-                return Ok(None);
-            };
-            let start = block.count_while(|name| is_before(name, &self.bounds.0));
-            let end = block.count_while(|name| !is_behind(name, &self.bounds.1));
-            self.rows = start..end;
-            self.block = block;
+            if !self.enter_block()? {
+                return Ok(false);
+            }
         }
+    }
+
+    /// Moves in front of the wanted rows of the next block. Returns whether there is one.
+    fn enter_block(&mut self) -> Result<bool, StoreError> {
+        let Some(block) = self.next_block()? else {
+            return Ok(false);
+        };
+        let (start, end) = &self.bounds;
+        self.rows = 0..block.rows();
+        if is_before(block.row(0).name, start) {
+            self.rows.start = block.count_while(|name| is_before(name, start));
+        }
+        if is_behind(block.row(block.rows() - 1).name, end) {
+            self.rows.end = block.count_while(|name| !is_behind(name, end));
+        }
+        self.block = block;
+        Ok(true)
     }
 
     fn next_block(&mut self) -> Result<Option<Block>, StoreError> {

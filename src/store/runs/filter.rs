@@ -20,7 +20,7 @@ const PLACE_BITS: u32 = (LINE_BYTES * 8).ilog2();
 const BITS_PER_KEY: usize = 10;
 
 /// The hash by which a filter knows a key.
-pub(in crate::store) fn hash_of(key: &[u8]) -> u64 {
+pub(super) fn hash_of(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
 
@@ -51,10 +51,19 @@ impl Filter {
         }
     }
 
+    /// Loads the bits of a key, see [`touch`](crate::store::touch::touch).
+    #[inline]
+    pub(super) fn touch(&self, hash: u64) -> u8 {
+        let line = self.line_of(hash);
+        self.0[line] ^ self.0[line + LINE_BYTES - 1]
+    }
+
     /// Whether a key with this hash may have been inserted.
+    #[inline]
     pub(super) fn may_have(&self, hash: u64) -> bool {
         let line = &self.0[self.line_of(hash)..][..LINE_BYTES];
-        probes(hash).all(|(byte, bit)| line[byte] & bit != 0)
+        // To stop at the first missing bit would be a branch that the processor cannot predict.
+        probes(hash).fold(0, |missing, (byte, bit)| missing | bit & !line[byte]) == 0
     }
 
     /// Frees the memory that `keys` keys do not need. Each line takes the bits of the line half of
@@ -70,6 +79,7 @@ impl Filter {
         self.0.shrink_to_fit();
     }
 
+    #[inline]
     fn line_of(&self, hash: u64) -> usize {
         let lines = self.0.len() / LINE_BYTES;
         ((hash >> 32) as usize & (lines - 1)) * LINE_BYTES

@@ -5,7 +5,6 @@
 use super::block::{Block, BlockBuilder};
 use super::filter::{Filter, hash_of};
 use super::name::{compare, cut, row_name};
-use super::row::Row;
 use super::run::Index;
 use crate::codec;
 use crate::time::{Hlc, Timestamp};
@@ -15,7 +14,7 @@ use crate::time::{Hlc, Timestamp};
 pub fn run(bytes: &[u8]) {
     if let Some(block) = Block::new(bytes.to_vec().into()) {
         for place in 0..block.count_while(|_| true) {
-            let row = Row::new(block.clone(), place);
+            let row = block.row(place);
             std::hint::black_box((row.key(), row.at(), row.value()));
         }
     }

@@ -10,6 +10,7 @@
 mod block;
 mod cache;
 mod cursor;
+mod fetch;
 mod filter;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
@@ -17,12 +18,13 @@ pub mod fuzzing;
 mod name;
 mod row;
 mod run;
+mod tree;
 mod writer;
 
 pub(super) use cache::BlockCache;
 pub(super) use cursor::{ALL, Reading, Rows};
-pub(super) use filter::hash_of;
-pub(super) use name::{FRONT, RowName, compare as order_of_names, row_name, split_timestamp};
-pub(super) use row::Row;
+pub(super) use fetch::fetch;
+pub(super) use name::{FRONT, RowName, compare as order_of_names, compare_keys, row_name, split_timestamp};
+pub(super) use row::{Row, RowCopy};
 pub(super) use run::{Run, RunEntry};
 pub(super) use writer::RunWriter;

@@ -6,6 +6,7 @@
 //! for a deletion.
 
 use std::cmp::Ordering;
+use std::hint::select_unpredictable;
 
 use crate::id::NodeId;
 use crate::time::{Hlc, Timestamp};
@@ -23,6 +24,7 @@ pub(in crate::store) const FRONT: Timestamp = Timestamp {
 };
 
 /// Whether these bytes can be a row.
+#[inline]
 pub(super) fn is_row(name: &[u8], content: &[u8]) -> bool {
     name.len() >= TIMESTAMP_BYTES && matches!(content, [DELETION] | [VALUE, ..])
 }
@@ -61,27 +63,53 @@ pub(in crate::store) fn row_name(key: &[u8], at: Timestamp) -> Vec<u8> {
 }
 
 /// The order of names: by key, and then by timestamp.
+#[inline]
 pub(in crate::store) fn compare(left: &[u8], right: &[u8]) -> Ordering {
     let ((left_key, left_at), (right_key, right_at)) = (cut(left), cut(right));
-    left_key.cmp(right_key).then_with(|| left_at.cmp(right_at))
+    compare_keys(left_key, right_key).then_with(|| compare_keys(left_at, right_at))
+}
+
+/// Whether a name is not above that of `key` at `at`.
+#[inline]
+pub(super) fn is_upto(name: &[u8], key: &[u8], at: Timestamp) -> bool {
+    let (own_key, own_at) = cut(name);
+    compare_keys(own_key, key)
+        .then_with(|| timestamp_of(own_at).cmp(&at))
+        .is_le()
+}
+
+/// The order of bytes. Most keys are so short that a call of `memcmp` would be most of the work.
+#[inline]
+pub(in crate::store) fn compare_keys(left: &[u8], right: &[u8]) -> Ordering {
+    const WORD: usize = size_of::<u64>();
+    let Some(last) = left.len().min(right.len()).checked_sub(WORD) else {
+        return left.cmp(right);
+    };
+    let word = |bytes: &[u8], at: usize| u64::from_be_bytes(bytes[at..at + WORD].try_into().expect("eight bytes"));
+    let mut at = 0;
+    while at < last && word(left, at) == word(right, at) {
+        at += WORD;
+    }
+    // The last word overlaps bytes that are equal.
+    let at = at.min(last);
+    (word(left, at), left.len()).cmp(&(word(right, at), right.len()))
 }
 
 /// How many of `places` ordered places satisfy `is_before`, from the first one on. No place behind
 /// them may satisfy it.
+#[inline]
 pub(super) fn count_while(places: usize, is_before: impl Fn(usize) -> bool) -> usize {
-    let (mut low, mut high) = (0, places);
-    while low < high {
-        let middle = low.midpoint(high);
-        if is_before(middle) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
+    let (mut first, mut left) = (0, places);
+    while left > 1 {
+        let middle = first + left / 2;
+        first = select_unpredictable(is_before(middle), middle, first);
+        left -= left / 2;
     }
-    low
+    first + usize::from(first > 0 || places > 0 && is_before(0))
 }
 
 /// Splits a name into the bytes of the key and those of the timestamp.
+#[inline]
 pub(super) fn cut(name: &[u8]) -> (&[u8], &[u8]) {
     name.split_at(name.len() - TIMESTAMP_BYTES)
 }
@@ -93,6 +121,7 @@ pub(in crate::store) fn split_timestamp(bytes: &[u8]) -> Option<(Timestamp, &[u8
     Some((timestamp_of(timestamp), rest))
 }
 
+#[inline]
 pub(super) fn timestamp_of(bytes: &[u8]) -> Timestamp {
     let (hlc, node) = bytes.split_at(8);
     Timestamp {
@@ -109,6 +138,15 @@ mod tests {
     use crate::key::Key;
 
     proptest! {
+        #[test]
+        fn keys_are_ordered_like_their_bytes_wherever_they_differ(
+            common in 0..26_usize,
+            ends in proptest::collection::vec(proptest::collection::vec(0..3_u8, 0..12), 2),
+        ) {
+            let [left, right] = [0, 1].map(|key| [vec![1; common], ends[key].clone()].concat());
+            prop_assert_eq!(compare_keys(&left, &right), left.cmp(&right));
+        }
+
         #[test]
         fn names_are_ordered_by_key_and_then_by_timestamp(
             rows in proptest::collection::vec((proptest::collection::vec(0..3_u8, 0..4), 0..4_u64, 0..3_u32), 2),

@@ -5,21 +5,21 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::block::Block;
 use super::cache::BlockCache;
-use super::filter::Filter;
-use super::name::{TIMESTAMP_BYTES, compare, count_while, cut};
+use super::filter::{Filter, hash_of};
+use super::name::{TIMESTAMP_BYTES, compare, compare_keys, count_while, cut, is_upto};
 use super::row::Row;
+use super::tree::BlockTree;
 use crate::codec;
 use crate::encoding::{Decode, Encode};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, File};
 use crate::store::sizes::TableSizes;
 use crate::table::name_in;
-use crate::time::Hlc;
+use crate::time::{Hlc, Timestamp};
 
 /// How many bytes of a removed run are given back at once. Some media answer no other write while
 /// they free space: a few hundred MiB took them a quarter of a second.
@@ -84,6 +84,11 @@ impl Index {
         &self.names[start as usize..self.name_ends[block] as usize]
     }
 
+    /// The first key of a block.
+    pub(super) fn key(&self, block: usize) -> &[u8] {
+        cut(self.name(block)).0
+    }
+
     /// How many blocks from the first one on have first names that satisfy `is_before`. No block
     /// behind them may satisfy it.
     pub(super) fn count_while(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
@@ -93,7 +98,7 @@ impl Index {
     fn table_sizes(&self) -> TableSizes {
         let (mut sizes, mut begin) = (TableSizes::default(), 0);
         while begin < self.lengths.len() {
-            let table = name_in(cut(self.name(begin)).0);
+            let table = name_in(self.key(begin));
             let end = match table {
                 // The rows of a table lie side by side: the blocks between need no look.
                 Some(name) => {
@@ -143,6 +148,7 @@ pub(in crate::store) struct Run {
     /// Where each block begins.
     starts: Vec<u64>,
     filter: Filter,
+    tree: BlockTree,
     table_sizes: TableSizes,
     cache: Arc<BlockCache>,
     is_obsolete: AtomicBool,
@@ -164,6 +170,7 @@ impl Run {
         });
         Self {
             starts: starts.collect(),
+            tree: BlockTree::new(index.lengths.len(), |block| index.key(block), cut(&index.last).0),
             table_sizes: index.table_sizes(),
             entry,
             path,
@@ -264,7 +271,7 @@ impl Run {
 
     /// The key of the first row, and that of the last.
     pub(in crate::store) fn keys(&self) -> (&[u8], &[u8]) {
-        (cut(self.index.name(0)).0, cut(&self.index.last).0)
+        (self.index.key(0), cut(&self.index.last).0)
     }
 
     /// About how many bytes each table has in it.
@@ -272,20 +279,42 @@ impl Run {
         &self.table_sizes
     }
 
-    /// Whether it may have rows of a key with [this hash](super::hash_of).
-    pub(in crate::store) fn may_have(&self, hash: u64) -> bool {
-        self.filter.may_have(hash)
+    /// Whether it may have rows of `key`, which has [this hash](hash_of).
+    #[inline]
+    pub(super) fn may_have(&self, key: &[u8], hash: u64) -> bool {
+        self.filter.may_have(hash) && {
+            let (first, last) = self.keys();
+            compare_keys(first, key).is_le() && compare_keys(key, last).is_le()
+        }
     }
 
-    /// The last row whose name is not above this one.
-    pub(in crate::store) fn last_upto(&self, name: &[u8]) -> Result<Option<Row>, StoreError> {
-        let begun = self.index.count_while(|first| compare(first, name).is_le());
-        let Some(number) = begun.checked_sub(1) else {
-            return Ok(None);
-        };
-        let block = self.block(number)?;
-        let place = block.count_while(|row| compare(row, name).is_le()) - 1;
-        Ok(Some(Row::new(block, place)))
+    /// Finds the newest row of `key` at or below `at`, and returns what `read` makes of it. `runs`
+    /// must be ordered with the newest first.
+    pub(in crate::store) fn find<T>(
+        runs: &[Arc<Self>],
+        (key, at): (&[u8], Timestamp),
+        read: impl FnOnce(Row<'_>) -> T,
+    ) -> Result<Option<T>, StoreError> {
+        let hash = hash_of(key);
+        for run in runs.iter().filter(|run| run.may_have(key, hash)) {
+            let mut descent = run.tree.root();
+            let is_begun = |block| is_upto(run.index.name(block), key, at);
+            while run.tree.descend(&mut descent, key, is_begun) {}
+            let block = run.block(descent.place)?;
+            let place = block.count_while(|name| is_upto(name, key, at)).checked_sub(1);
+            if let Some(row) = place.map(|place| block.row(place)).filter(|row| row.key() == key) {
+                return Ok(Some(read(row)));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn filter(&self) -> &Filter {
+        &self.filter
+    }
+
+    pub(super) fn tree(&self) -> &BlockTree {
+        &self.tree
     }
 
     pub(super) fn blocks(&self) -> usize {
@@ -302,9 +331,21 @@ impl Run {
         if let Some(block) = self.cache.get(place) {
             return Ok(block);
         }
-        let block = self.read(number..number + 1)?.swap_remove(0);
+        let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, self.index.lengths[number] as usize).collect();
+        self.read_from(number, Arc::make_mut(&mut bytes))?;
+        let block = self.verified(number, bytes)?;
         self.cache.insert(place, block.clone());
         Ok(block)
+    }
+
+    /// Returns a block if it is in the cache. Otherwise it tells the medium of the coming read.
+    pub(super) fn cached_or_announced(&self, number: usize) -> Option<Block> {
+        let block = self.cache.peek((self.entry.number, number));
+        if block.is_none() {
+            self.file
+                .announce(self.starts[number], self.index.lengths[number].into());
+        }
+        block
     }
 
     /// The first of these blocks that have at most about `bytes_max` bytes together, but at least
@@ -317,26 +358,33 @@ impl Run {
 
     /// Reads these blocks at once.
     pub(super) fn read(&self, blocks: Range<usize>) -> Result<Vec<Block>, StoreError> {
-        let offset = self.starts[blocks.start];
         let lengths = &self.index.lengths[blocks.clone()];
         let mut bytes = vec![0; lengths.iter().map(|length| *length as usize).sum()];
-        self.file
-            .read(offset, &mut bytes)
-            .map_err(|error| StoreError::of_file(&self.path, "read the file", error))?;
-        let mut bytes = Bytes::from(bytes);
+        self.read_from(blocks.start, &mut bytes)?;
+        let mut rest = &bytes[..];
         let parts = blocks.zip(lengths).map(|(number, length)| {
-            let block = bytes.split_to(*length as usize);
-            let damaged = |reason: &str| StoreError::Damaged {
-                file: self.path.clone(),
-                place: format!("the block at byte {}", self.starts[number]),
-                reason: reason.to_owned(),
-            };
-            if xxh3_64(&block) != self.index.sums[number] {
-                return Err(damaged("its bytes do not fit its checksum"));
-            }
-            Block::new(block).ok_or_else(|| damaged("its rows cannot be decoded"))
+            let block = rest.split_off(..*length as usize).expect("as many bytes were read");
+            self.verified(number, block.into())
         });
         parts.collect()
+    }
+
+    fn read_from(&self, block: usize, bytes: &mut [u8]) -> Result<(), StoreError> {
+        let read = self.file.read(self.starts[block], bytes);
+        read.map_err(|error| StoreError::of_file(&self.path, "read the file", error))
+    }
+
+    /// The block of this number, if these are its bytes.
+    fn verified(&self, number: usize, bytes: Arc<[u8]>) -> Result<Block, StoreError> {
+        let damaged = |reason: &str| StoreError::Damaged {
+            file: self.path.clone(),
+            place: format!("the block at byte {}", self.starts[number]),
+            reason: reason.to_owned(),
+        };
+        if xxh3_64(&bytes) != self.index.sums[number] {
+            return Err(damaged("its bytes do not fit its checksum"));
+        }
+        Block::new(bytes).ok_or_else(|| damaged("its rows cannot be decoded"))
     }
 }
 

@@ -7,12 +7,13 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::block::{BLOCK_BYTES, Block, BlockBuilder};
 use super::cache::BlockCache;
 use super::filter::{Filter, hash_of};
-use super::name::{compare, cut, timestamp_of};
+use super::name::{compare, compare_keys, cut, timestamp_of};
 use super::row::Row;
 use super::run::{Index, Run, RunEntry, file_name};
 use crate::codec;
 use crate::store::StoreError;
 use crate::store::disk::{Disk, File};
+use crate::store::touch::touch;
 
 /// How many bytes are written and made durable at once. If hundreds of MiB were synced at the end,
 /// the log, which is on the same medium, would wait for them.
@@ -27,6 +28,8 @@ pub(in crate::store) struct RunWriter {
     entry: RunEntry,
     keys: u64,
     filter: Filter,
+    /// The hashes of the keys in the block. They go into the filter together.
+    hashes: Vec<u64>,
     index: Index,
     block: BlockBuilder,
     /// Blocks that are not written yet.
@@ -54,6 +57,7 @@ impl RunWriter {
             entry: RunEntry::new(number),
             keys: 0,
             filter: Filter::for_keys(keys_max),
+            hashes: Vec::new(),
             index: Index::default(),
             block: BlockBuilder::default(),
             buffer: Vec::new(),
@@ -70,8 +74,8 @@ impl RunWriter {
     }
 
     /// Adds a row of another run.
-    pub(in crate::store) fn add_row(&mut self, row: &Row) -> Result<(), StoreError> {
-        self.add(row.name(), row.value())
+    pub(in crate::store) fn add_row(&mut self, row: Row<'_>) -> Result<(), StoreError> {
+        self.add(row.name, row.value())
     }
 
     /// Adds a row with this value; none is a deletion. Panics unless the row's name is above that
@@ -83,10 +87,10 @@ impl RunWriter {
             is_first || compare(&self.last, name).is_lt(),
             "a run is written in order"
         );
-        let covers = !is_first && cut(&self.last).0 == key;
+        let covers = !is_first && compare_keys(cut(&self.last).0, key).is_eq();
         if !covers {
             self.keys += 1;
-            self.filter.insert(hash_of(key));
+            self.hashes.push(hash_of(key));
         }
         let hlc = timestamp_of(at).hlc;
         if covers || value.is_none() {
@@ -116,6 +120,8 @@ impl RunWriter {
     }
 
     fn end_block(&mut self) -> Result<(), StoreError> {
+        touch(self.hashes.iter().map(|hash| self.filter.touch(*hash)));
+        self.hashes.drain(..).for_each(|hash| self.filter.insert(hash));
         let start = self.buffer.len();
         let rows = self.block.finish(&mut self.buffer);
         let block = &self.buffer[start..];

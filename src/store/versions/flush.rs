@@ -3,14 +3,13 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::super::StoreError;
-use super::super::chain::Version;
 use super::super::runs::RowName;
+use super::super::{OutcomeTable, StoreError};
+use super::arena::Stored;
 use super::layer::Layer;
 use super::retained::Discarded;
 use super::state::{Settled, State, outcome_key};
 use super::store::{Store, Writing};
-use crate::key::Value;
 use crate::limits::OUTCOME_WINDOW;
 use crate::time::Hlc;
 
@@ -19,8 +18,8 @@ use crate::time::Hlc;
 pub(super) struct Frozen {
     pub(super) layer: Layer,
     pub(super) state: State,
-    /// The new outcomes since the last flush, in any order.
-    pub(super) outcomes: Arc<Vec<Settled>>,
+    /// The new outcomes since the last flush.
+    pub(super) outcomes: OutcomeTable,
     /// The oldest snapshot that may still be read, also from memory.
     pub(super) oldest: Hlc,
     pub(super) covered: Covered,
@@ -51,6 +50,8 @@ pub struct Flush {
 #[must_use = "a flush has to be ended before the next one begins"]
 pub struct Flushed {
     pub(super) result: Result<FlushReport, StoreError>,
+    /// What is to be retained in the place of the whole layer.
+    pub(super) trimmed: Option<Box<Layer>>,
 }
 
 /// What a flush has done.
@@ -104,7 +105,12 @@ impl Flush {
                 expired: expire_outcomes(writing),
             })
         });
+        let trimmed = match (frozen.covered, &result) {
+            (Covered::Retained, Ok(_)) => frozen.layer.trimmed().map(Box::new),
+            _ => None,
+        };
         Flushed {
+            trimmed,
             result: result.map(|(report, collected)| FlushReport { collected, ..report }),
         }
     }
@@ -117,14 +123,15 @@ fn write_versions(writing: &mut Writing<'_>, frozen: &Frozen) -> Result<u64, Sto
         return Ok(0);
     }
     let is_first = writing.next.versions.is_empty();
-    let mut run = writing.begin_run(layer.keys() as u64)?.keep_in(writing.cache);
-    let (mut written, mut name) = (0, RowName::default());
-    for (key, chain) in layer.chains_from(Bound::Unbounded) {
+    let mut run = writing.begin_versions(layer.keys() as u64)?;
+    let (mut written, mut name, mut versions) = (0, RowName::default(), Vec::new());
+    for (key, chain) in layer.chains_from(Bound::Unbounded, frozen.state.oldest) {
+        versions.extend(chain);
         // A deletion at or below the oldest snapshot is only needed to hide older rows. There are
         // no older rows below the first run.
-        let is_void = |(at, value): &&Version| is_first && at.hlc <= frozen.oldest && value.is_none();
-        for (at, value) in chain.kept(frozen.state.oldest).skip_while(is_void) {
-            run.add(name.of(key, *at), value.as_ref().map(Value::as_bytes))?;
+        let is_void = |version: &Stored<'_>| is_first && version.at.hlc <= frozen.oldest && version.value.is_none();
+        for version in versions.drain(..).rev().skip_while(is_void) {
+            run.add(name.of(key, version.at), version.value)?;
             written += 1;
         }
     }
@@ -135,22 +142,22 @@ fn write_versions(writing: &mut Writing<'_>, frozen: &Frozen) -> Result<u64, Sto
 }
 
 /// Writes outcomes into a run. Returns how many there are.
-fn write_outcomes(writing: &mut Writing<'_>, outcomes: &[Settled]) -> Result<u64, StoreError> {
-    if outcomes.is_empty() {
+fn write_outcomes(writing: &mut Writing<'_>, outcomes: &OutcomeTable) -> Result<u64, StoreError> {
+    let count = outcomes.count() as u64;
+    if count == 0 {
         return Ok(0);
     }
-    let mut by_id: Vec<&Settled> = outcomes.iter().collect();
-    by_id.sort_unstable_by_key(|settled| settled.id);
-    let mut run = writing.begin_run(by_id.len() as u64)?;
+    let mut run = writing.begin_run(count)?;
     let (mut value, mut name) = (Vec::new(), RowName::default());
-    for settled in by_id {
+    for (id, ended) in outcomes.behind(None) {
+        let settled = Settled { id, ended };
         settled.write_value(&mut value);
         run.add(name.of(&outcome_key(settled.id), settled.ended.effective), Some(&value))?;
     }
     if let Some(run) = writing.end_run(run)? {
         writing.next.outcomes.insert(0, run);
     }
-    Ok(outcomes.len() as u64)
+    Ok(count)
 }
 
 /// Removes the runs in which all outcomes are expired. Returns how many outcomes these are.

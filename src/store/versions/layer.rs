@@ -6,35 +6,36 @@
 
 use std::ops::Bound;
 
-use indexmap::map::Entry;
+use indexmap::map::{Entry, RawEntryApiV1};
 
-use super::super::chain::{Chain, Version};
+use super::arena::{Arena, Stored};
 use super::order::{Chains, Order};
 use crate::key::Direction;
 use crate::key::{Key, KeyRange, Value};
+use crate::store::touch::touch;
 use crate::time::{Hlc, Timestamp};
-
-/// The estimated size of a version, in addition to a value that is not kept in place. Versions
-/// before the newest one lie in a list that grows by doubling.
-const VERSION_BYTES: u64 = 56;
 
 /// The estimated size of a key, in addition to its versions and to its bytes if these are not kept
 /// in place.
-const KEY_BYTES: u64 = 112;
+const KEY_BYTES: u64 = 64;
+
+/// How many keys a walk in their order touches at once.
+const TOUCHED_AT_ONCE: usize = 32;
 
 /// What a snapshot sees of a layer, key by key.
-pub(super) type SeenLayer<'a> = Box<dyn Iterator<Item = (&'a [u8], &'a Version)> + 'a>;
+pub(super) type SeenLayer<'a> = Box<dyn Iterator<Item = (&'a Key, Stored<'a>)> + 'a>;
 
 /// The versions that were written since the last flush began, or that a flush is writing. A
 /// deletion in a layer hides what lies below.
 #[derive(Debug, Default)]
 pub(super) struct Layer {
     chains: Chains,
+    arena: Arena,
     order: Order,
     /// Bytes of keys and values that were put here.
     bytes: u64,
-    /// About how many bytes everything that was put here takes in memory.
-    memory_bytes: u64,
+    /// About how many bytes the keys take in memory.
+    keys_bytes: u64,
     /// How many versions were put here.
     versions: u64,
     /// No version here lies above this timestamp.
@@ -42,9 +43,13 @@ pub(super) struct Layer {
 }
 
 impl Layer {
-    /// An empty layer for the versions after this one.
+    /// An empty layer for the versions after this one. It has room for a few more than this one
+    /// has, because evaluation waits while a map grows.
     pub(super) fn next(&self) -> Self {
+        let more = |count: usize| count + count / 8;
         Self {
+            chains: Chains::with_capacity_and_hasher(more(self.keys()), self.chains.hasher().clone()),
+            arena: Arena::with_capacity(more(self.arena.bytes())),
             order: self.order.next(),
             ..Self::default()
         }
@@ -52,20 +57,30 @@ impl Layer {
 
     /// The newest version of `key` at or below `at`, which may be a deletion. If it is `None`, the
     /// reader sees what lies below the layer.
-    pub(super) fn reached(&self, key: &Key, at: Timestamp) -> Option<&Version> {
-        self.chains.get(key)?.reached(at)
+    pub(super) fn reached(&self, key: &Key, at: Timestamp) -> Option<Stored<'_>> {
+        self.arena.reached(*self.chains.get(key)?, at)
     }
 
-    /// The newest version of `key`.
-    pub(super) fn newest(&self, key: &Key) -> Option<&Version> {
-        self.chains.get(key).map(Chain::newest)
+    /// The timestamp of the newest version of `key`.
+    pub(super) fn newest(&self, key: &Key) -> Option<Timestamp> {
+        Some(self.arena.get(*self.chains.get(key)?).at)
     }
 
-    /// Loads the memory that a read and a write of `key` need into the processor's caches. Several
-    /// calls in a row wait for memory at the same time, because none of them needs what another one
-    /// loads. Returns whether the layer has versions of the key.
-    pub(super) fn touch(&self, key: &Key) -> bool {
-        std::hint::black_box(self.chains.get(key).map(Chain::touch)).is_some()
+    /// [Touches](crate::store::touch) the newest versions of `keys`, and removes the keys that were
+    /// found from the list. Now and then it overlooks one.
+    pub(super) fn fetch(&self, keys: &mut Vec<&Key>) {
+        let hashes: Vec<u64> = keys.iter().map(|key| self.chains.hasher().hash_one(key)).collect();
+        // To compare the keys here would wait for each of them in turn.
+        let likely = |hash: &u64| self.chains.raw_entry_v1().from_hash(*hash, |_| true);
+        let entries: Vec<_> = hashes.iter().map(likely).collect();
+        self.touch(entries.iter().flatten());
+        let mut entries = entries.into_iter();
+        keys.retain(|key| entries.next().flatten().is_none_or(|(found, _)| found != *key));
+    }
+
+    fn touch<'a>(&self, entries: impl Iterator<Item = &'a (&'a Key, &'a usize)> + Clone) {
+        touch(entries.clone().map(|(key, head)| (key.as_bytes().len() ^ **head) as u8));
+        touch(entries.map(|(_, head)| self.arena.touch(**head)));
     }
 
     /// The keys of `range`, with the version that a snapshot at `at` sees of each. Keys of which
@@ -75,67 +90,82 @@ impl Layer {
         let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
         let chains = (!range.is_empty()).then(|| self.order.between(&self.chains, (start, end)));
         let chains = chains.into_iter().flatten();
-        let seen = chains.filter_map(move |(key, chain)| Some((key.as_bytes(), chain.reached(at)?)));
+        let seen = chains.filter_map(move |(key, head)| Some((key, self.arena.reached(*head, at)?)));
         match direction {
             Direction::Forward => Box::new(seen),
             Direction::Backward => Box::new(seen.rev()),
         }
     }
 
-    /// The keys from `start` on, each with its versions, ascending.
+    /// The keys from `start` on, ascending. Each comes with the versions that a snapshot at or
+    /// above `oldest` can see, the newest first.
     pub(super) fn chains_from<'a>(
         &'a self,
         start: Bound<&Key>,
-    ) -> impl Iterator<Item = (&'a [u8], &'a Chain)> + use<'a> {
-        let chains = self.order.between(&self.chains, (start, Bound::Unbounded));
-        chains.map(|(key, chain)| (key.as_bytes(), chain))
+        oldest: Hlc,
+    ) -> impl Iterator<Item = (&'a [u8], impl Iterator<Item = Stored<'a>> + use<'a>)> + use<'a> {
+        let mut ordered = self.order.between(&self.chains, (start, Bound::Unbounded));
+        let touched = std::iter::from_fn(move || {
+            let next: Vec<_> = ordered.by_ref().take(TOUCHED_AT_ONCE).collect();
+            self.touch(next.iter());
+            (!next.is_empty()).then_some(next)
+        });
+        let chains = touched.flatten();
+        chains.map(move |(key, head)| (key.as_bytes(), self.arena.kept(*head, oldest)))
     }
 
-    /// Adds a version. It must be above all versions of its key that lie below this layer. `oldest`
-    /// is the lowest snapshot that can still be read. Panics if this layer has a version of the key
-    /// that is not below the new one.
-    pub(super) fn put(&mut self, key: Key, version: Version, oldest: Hlc) {
+    /// Adds a version. It must be above all versions of its key that lie below this layer. Panics
+    /// if this layer has a version of the key that is not below the new one.
+    pub(super) fn put(&mut self, key: Key, at: Timestamp, value: Option<&[u8]>) {
         self.versions += 1;
-        let value_bytes = version.1.as_ref().map_or(0, |value| value.as_bytes().len());
         let key_bytes = key.as_bytes().len();
-        self.bytes += (key_bytes + value_bytes) as u64;
-        self.memory_bytes += VERSION_BYTES + apart(value_bytes);
-        self.highest = self.highest.max(Some(version.0));
+        self.bytes += (key_bytes + value.map_or(0, <[u8]>::len)) as u64;
+        self.highest = self.highest.max(Some(at));
         match self.chains.entry(key) {
             Entry::Vacant(place) => {
-                self.memory_bytes += KEY_BYTES + apart(key_bytes);
-                place.insert(Chain::new(version));
+                self.keys_bytes += KEY_BYTES + apart(key_bytes);
+                place.insert(self.arena.push(at, value, None));
                 self.order.add_last(&self.chains);
             }
-            Entry::Occupied(mut chain) => {
-                let ((last, _), at) = (chain.get().newest(), version.0);
+            Entry::Occupied(mut head) => {
+                let last = self.arena.get(*head.get()).at;
                 assert!(
-                    *last < at,
+                    last < at,
                     "{} has a version at {last}, so none can be written at {at}",
-                    chain.key()
+                    head.key()
                 );
-                chain.get_mut().push(version, oldest);
+                head.insert(self.arena.push(at, value, Some(*head.get())));
             }
         }
     }
 
     /// Adds the versions of a newer layer.
-    pub(super) fn absorb(&mut self, newer: Self, oldest: Hlc) {
-        self.bytes += newer.bytes;
-        self.memory_bytes += newer.memory_bytes;
-        self.versions += newer.versions;
-        self.highest = self.highest.max(newer.highest);
-        for (key, chain) in newer.chains {
-            match self.chains.entry(key) {
-                Entry::Vacant(place) => {
-                    place.insert(chain);
-                    self.order.add_last(&self.chains);
-                }
-                Entry::Occupied(mut older) => {
-                    for version in chain.into_versions() {
-                        older.get_mut().push(version, oldest);
-                    }
-                }
+    pub(super) fn absorb(&mut self, newer: &Self) {
+        self.copy(newer, |_| true);
+    }
+
+    /// A copy without the keys that have one version only. Once the newest versions are on disk, it
+    /// serves all reads as well as the whole layer. Returns `None` if it might save little.
+    pub(super) fn trimmed(&self) -> Option<Self> {
+        let covered = self.versions - self.keys() as u64;
+        (covered * 4 <= self.versions).then(|| {
+            let mut trimmed = Self::default();
+            trimmed.copy(self, |newest| newest.before.is_some());
+            trimmed
+        })
+    }
+
+    /// Adds those chains of another layer whose newest versions are wanted.
+    fn copy(&mut self, other: &Self, is_wanted: impl Fn(Stored<'_>) -> bool) {
+        let mut versions = Vec::new();
+        for (key, head) in other
+            .chains
+            .iter()
+            .filter(|(_, head)| is_wanted(other.arena.get(**head)))
+        {
+            versions.extend(other.arena.kept(*head, Hlc::ZERO));
+            for version in versions.drain(..).rev() {
+                self.put(key.clone(), version.at, version.value);
             }
         }
     }
@@ -151,10 +181,10 @@ impl Layer {
 
     /// About how many bytes everything that was put here takes in memory.
     pub(super) fn memory_bytes(&self) -> u64 {
-        self.memory_bytes
+        self.keys_bytes + self.arena.bytes() as u64
     }
 
-    /// The number of versions that were put here, whether they are still kept or not.
+    /// The number of versions that were put here.
     pub(super) fn versions(&self) -> u64 {
         self.versions
     }
@@ -165,12 +195,7 @@ impl Layer {
     }
 }
 
-/// How many of these bytes lie outside of the value or key itself.
+/// How many bytes of a key lie outside of the key itself.
 fn apart(bytes: usize) -> u64 {
     if bytes > Value::SHORT_BYTES { bytes as u64 } else { 0 }
-}
-
-/// What a reader gets from a version; none if it is a deletion.
-pub(super) fn seen((at, value): &Version) -> Option<(Timestamp, Value)> {
-    Some((*at, value.clone()?))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::StoreError;
-use super::super::runs::{ALL, Reading, Row, Rows, Run, RunWriter};
+use super::super::runs::{ALL, Reading, Row, RowCopy, Rows, Run, RunWriter, compare_keys};
 use crate::key::Direction;
 use crate::time::Hlc;
 
@@ -13,12 +13,18 @@ pub(super) struct Merge {
     /// The numbers of the runs.
     inputs: Vec<u64>,
     rows: Rows,
+    output: Output,
+}
+
+/// The merged run.
+#[derive(Debug)]
+struct Output {
     writer: RunWriter,
     /// Whether there is no older run, so that a deletion has nothing to hide.
     is_oldest: bool,
     /// The newest row so far of its key at or below the oldest snapshot. It is written unless a
     /// newer row covers it.
-    base: Option<Row>,
+    base: RowCopy,
 }
 
 impl Merge {
@@ -26,9 +32,11 @@ impl Merge {
         Ok(Self {
             inputs: runs.iter().map(|run| run.entry().number).collect(),
             rows: Rows::new(runs, &ALL, Direction::Forward, Reading::Streamed)?,
-            writer,
-            is_oldest,
-            base: None,
+            output: Output {
+                writer,
+                is_oldest,
+                base: RowCopy::default(),
+            },
         })
     }
 
@@ -39,7 +47,7 @@ impl Merge {
 
     /// Whether the merged run has this number.
     pub(super) fn writes(&self, number: u64) -> bool {
-        self.writer.number() == number
+        self.output.writer.number() == number
     }
 
     /// Processes about `bytes_max` bytes of rows, and leaves out covered ones. Returns whether all
@@ -48,33 +56,46 @@ impl Merge {
     pub(super) fn advance(&mut self, oldest: Hlc, bytes_max: u64) -> Result<bool, StoreError> {
         let mut bytes = 0;
         while bytes < bytes_max {
-            let Some(row) = self.rows.next()? else {
-                self.write_base()?;
+            let Some(row) = self.rows.peek() else {
+                self.output.write_base()?;
                 return Ok(true);
             };
             bytes += row.bytes();
-            if self.base.as_ref().is_some_and(|base| base.key() != row.key()) {
-                self.write_base()?;
-            }
-            if row.at().hlc <= oldest {
-                self.base = Some(row);
-            } else {
-                self.write_base()?;
-                self.writer.add_row(&row)?;
-            }
+            self.output.add(row, oldest)?;
+            self.rows.advance()?;
         }
         Ok(false)
     }
 
-    fn write_base(&mut self) -> Result<(), StoreError> {
-        match self.base.take() {
-            Some(row) if row.value().is_some() || !self.is_oldest => self.writer.add_row(&row),
-            _ => Ok(()),
-        }
-    }
-
     /// Returns the writer of the merged run, once all rows are processed.
     pub(super) fn finish(self) -> RunWriter {
-        self.writer
+        self.output.writer
+    }
+}
+
+impl Output {
+    fn add(&mut self, row: Row<'_>, oldest: Hlc) -> Result<(), StoreError> {
+        if row.at().hlc > oldest {
+            self.write_base()?;
+            return self.writer.add_row(row);
+        }
+        if self
+            .base
+            .row()
+            .is_some_and(|base| compare_keys(base.key(), row.key()).is_ne())
+        {
+            self.write_base()?;
+        }
+        self.base.set(row);
+        Ok(())
+    }
+
+    fn write_base(&mut self) -> Result<(), StoreError> {
+        match self.base.row() {
+            Some(row) if row.value().is_some() || !self.is_oldest => self.writer.add_row(row)?,
+            _ => {}
+        }
+        self.base.clear();
+        Ok(())
     }
 }

@@ -8,6 +8,7 @@
 //! Bytes, invariants and crash cases: `docs/storage.md`. Tests: in the parts, and in
 //! `tests/store/`.
 
+mod arena;
 mod fault;
 mod flush;
 mod held;
@@ -26,8 +27,8 @@ mod upgrade;
 use std::sync::Arc;
 
 use super::disk::Disk;
-use super::runs::{Reading, Run};
-use super::{History, OutcomeVisitor, Portion, StoreError, TableSizes, VersionVisitor, Versions};
+use super::runs::{self, Reading, Run};
+use super::{History, OutcomeTable, OutcomeVisitor, Portion, StoreError, TableSizes, VersionVisitor, Versions};
 use crate::id::{NodeId, TransactionId};
 use crate::key::Direction;
 use crate::key::{Key, KeyRange, Value};
@@ -37,12 +38,16 @@ use crate::transaction::{Ended, Versioned};
 use flush::{Covered, Frozen};
 pub use flush::{Flush, FlushReport, Flushed};
 use held::HeldSnapshots;
-use layer::{Layer, seen};
+use layer::Layer;
 use retained::RetainedLayers;
 pub use snapshot::FlushedVersions;
 use state::State;
 pub use state::{Settled, Standing};
 use store::{Reader, Store};
+
+/// How many keys are fetched at once. What is loaded for more would not stay in the processor's
+/// caches.
+const FETCHED_MAX: usize = 256;
 
 /// Versions of which the older ones are on disk.
 ///
@@ -215,7 +220,7 @@ impl DiskVersions {
     /// # Panics
     ///
     /// Panics if a flush was begun and has not ended.
-    pub fn begin_flush(&mut self, outcomes: impl Into<Arc<Vec<Settled>>>, beside: Standing) -> Flush {
+    pub fn begin_flush(&mut self, outcomes: impl Into<OutcomeTable>, beside: Standing) -> Flush {
         assert!(self.frozen.is_none(), "a flush begins before the last one has ended");
         let next = self.active.next();
         let layer = std::mem::replace(&mut self.active, next);
@@ -277,20 +282,20 @@ impl DiskVersions {
                     self.reader.state, frozen.state,
                     "the flush that ends is the last commit"
                 );
-                let rest = match frozen.covered {
-                    Covered::Retained => {
-                        let State { evaluated, flushes, .. } = frozen.state;
-                        self.retained.keep(frozen.layer, evaluated, flushes);
-                        None
+                let State { evaluated, flushes, .. } = frozen.state;
+                match (frozen.covered, flushed.trimmed) {
+                    (Covered::Retained, None) => self.retained.keep(frozen.layer, evaluated, flushes),
+                    (Covered::Retained, Some(trimmed)) => {
+                        self.retained.keep(*trimmed, evaluated, flushes);
+                        self.retained.discard(frozen.layer);
                     }
-                    Covered::Written => Some(frozen.layer),
-                };
-                self.retained.discard(rest, frozen.outcomes);
+                    (Covered::Written, _) => self.retained.discard(frozen.layer),
+                }
                 Ok(report)
             }
             Err(error) => {
                 let newer = std::mem::replace(&mut self.active, frozen.layer);
-                self.active.absorb(newer, self.oldest);
+                self.active.absorb(&newer);
                 Err(error)
             }
         }
@@ -326,7 +331,7 @@ impl DiskVersions {
     fn newest_below(&self, key: &Key) -> Option<Timestamp> {
         let frozen = self.frozen.as_ref().and_then(|frozen| frozen.layer.newest(key));
         match frozen {
-            Some((at, _)) => Some(*at),
+            Some(at) => Some(at),
             None => self
                 .read(|reader| read::reached_on_disk(reader, key, Timestamp::last_at(Hlc::MAX)))
                 .map(|(at, _)| at),
@@ -377,13 +382,10 @@ impl Versions for DiskVersions {
         let mut layers = self.layers(at).chain(flushed_last);
         let in_memory = layers.find_map(|layer| layer.reached(key, at));
         let (timestamp, value) = match in_memory {
-            Some(version) => seen(version)?,
-            None => {
-                let (at, value) = self.read(|reader| read::reached_on_disk(reader, key, at))?;
-                (at, value?)
-            }
+            Some(version) => version.owned(),
+            None => self.read(|reader| read::reached_on_disk(reader, key, at))?,
         };
-        Some(Versioned { timestamp, value })
+        value.map(|value| Versioned { timestamp, value })
     }
 
     fn portion(
@@ -402,11 +404,12 @@ impl Versions for DiskVersions {
     fn expect<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
         let frozen = self.frozen.as_ref().map(|frozen| &frozen.layer);
         let flushed_last = self.retained.of_last(self.reader.state.flushes);
-        for key in keys {
-            let mut layers = [Some(&self.active), frozen, flushed_last].into_iter().flatten();
-            if !layers.any(|layer| layer.touch(key)) {
-                self.reader.touch(key);
-            }
+        let mut keys: Vec<&Key> = keys.take(FETCHED_MAX).collect();
+        for layer in [Some(&self.active), frozen, flushed_last].into_iter().flatten() {
+            layer.fetch(&mut keys);
+        }
+        if !keys.is_empty() && self.store.is_read() {
+            runs::fetch(&self.reader.versions, keys.into_iter().map(Key::as_bytes));
         }
     }
 
@@ -419,7 +422,7 @@ impl Versions for DiskVersions {
         {
             panic!("{key} has a version at {last}, so none can be written at {at}");
         }
-        self.active.put(key, (at, value), self.oldest);
+        self.active.put(key, at, value.as_ref().map(Value::as_bytes));
     }
 
     fn set_evaluated(&mut self, evaluated: Hlc) {
@@ -429,10 +432,6 @@ impl Versions for DiskVersions {
             self.evaluated
         );
         self.evaluated = evaluated;
-    }
-
-    fn keeps_outcomes(&self) -> bool {
-        true
     }
 
     fn outcome(&self, id: TransactionId) -> Option<Ended> {

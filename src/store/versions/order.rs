@@ -13,14 +13,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ahash::RandomState;
 use indexmap::IndexMap;
 
-use super::super::chain::Chain;
 use crate::key::Key;
 
-/// The keys of a layer and their versions, in the order in which the keys came.
-pub(super) type Chains = IndexMap<Key, Chain, RandomState>;
+/// The keys of a layer in the order in which they came. Each has the head of its chain of
+/// versions: the place of the newest one in the arena.
+pub(super) type Chains = IndexMap<Key, usize, RandomState>;
 
 /// Chains by their keys, ascending.
-pub(super) type Ordered<'a> = Box<dyn DoubleEndedIterator<Item = (&'a Key, &'a Chain)> + 'a>;
+pub(super) type Ordered<'a> = Box<dyn DoubleEndedIterator<Item = (&'a Key, &'a usize)> + 'a>;
 
 /// The places of a layer's chains, in the order of their keys.
 #[derive(Debug)]
@@ -83,7 +83,8 @@ impl Order {
                 let at = |place: usize| chains.get_index(place).expect("it is the place of a chain");
                 let sorted = made.get_or_init(|| {
                     let mut places: Vec<usize> = (0..chains.len()).collect();
-                    places.sort_unstable_by_key(|place| at(*place).0);
+                    // With copies of the keys, the sort reads memory in sequence.
+                    places.sort_by_cached_key(|place| at(*place).0.clone());
                     places
                 });
                 let first = match start {
@@ -112,15 +113,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::id::NodeId;
-    use crate::time::{Hlc, Timestamp};
 
     fn add(chains: &mut Chains, order: &mut Order, key: Key) {
-        let at = Timestamp {
-            hlc: Hlc::from_bits(1),
-            node: NodeId::new(1),
-        };
-        if chains.insert(key, Chain::new((at, None))).is_none() {
+        if chains.insert(key, 0).is_none() {
             order.add_last(chains);
         }
     }

@@ -4,8 +4,9 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use super::super::chain::Version;
-use super::super::runs::{FRONT, Reading, Row, Rows, Run, hash_of, row_name};
+use super::super::runs::{FRONT, Reading, Row, Rows, Run, compare_keys, row_name};
 use super::super::{OutcomeVisitor, Portion, StoreError, VersionVisitor};
+use super::arena::Stored;
 use super::layer::{Layer, SeenLayer};
 use super::state::{Settled, outcome_key};
 use super::store::Reader;
@@ -21,23 +22,19 @@ pub(super) fn reached_on_disk(
     key: &Key,
     at: Timestamp,
 ) -> Result<Option<(Timestamp, Option<Value>)>, StoreError> {
-    let (hash, name) = (hash_of(key.as_bytes()), row_name(key.as_bytes(), at));
     // The versions of a key in a newer run are newer.
-    for run in reader.versions.iter().filter(|run| run.may_have(hash)) {
-        if let Some(row) = run.last_upto(&name)?.filter(|row| row.key() == key.as_bytes()) {
-            return Ok(Some((row.at(), row.value().map(Value::new))));
-        }
-    }
-    Ok(None)
+    Run::find(&reader.versions, (key.as_bytes(), at), version_of)
+}
+
+#[inline]
+fn version_of(row: Row<'_>) -> Version {
+    (row.at(), row.value().map(Value::new))
 }
 
 /// What a snapshot sees of the keys on disk, one after the other, deletions included.
 struct SeenRows {
     rows: Rows,
-    direction: Direction,
     at: Timestamp,
-    /// A row that was read and belongs to the next key.
-    ahead: Option<Row>,
 }
 
 impl SeenRows {
@@ -47,62 +44,22 @@ impl SeenRows {
         let bounds = (Bound::Included(start), end.map_or(Bound::Unbounded, Bound::Excluded));
         Ok(Self {
             rows: Rows::new(&reader.versions, &bounds, direction, Reading::Kept)?,
-            direction,
             at,
-            ahead: None,
         })
     }
 
-    /// Returns the next key of which the snapshot sees a row, with the newest row at or below the
+    /// Moves past the rows of `key`, if they come next. Returns the newest of them at or below the
     /// snapshot.
-    fn next(&mut self) -> Result<Option<Row>, StoreError> {
-        match self.direction {
-            Direction::Forward => self.next_forward(),
-            Direction::Backward => self.next_backward(),
-        }
-    }
-
-    /// Returns for each key the last row that is not above the snapshot.
-    fn next_forward(&mut self) -> Result<Option<Row>, StoreError> {
-        let mut found: Option<Row> = None;
-        loop {
-            let Some(row) = self.read()? else {
-                return Ok(found);
-            };
-            match &found {
-                Some(seen) if seen.key() != row.key() => {
-                    self.ahead = Some(row);
-                    return Ok(found);
-                }
-                _ if row.at() <= self.at => found = Some(row),
-                _ => {}
+    #[inline]
+    fn take(&mut self, key: &[u8]) -> Result<Option<Version>, StoreError> {
+        let mut seen: Option<Version> = None;
+        while let Some(row) = self.rows.peek().filter(|row| compare_keys(row.key(), key).is_eq()) {
+            if row.at() <= self.at && seen.as_ref().is_none_or(|(seen, _)| *seen < row.at()) {
+                seen = Some(version_of(row));
             }
+            self.rows.advance()?;
         }
-    }
-
-    /// Returns for each key the first row that is not above the snapshot, and skips the others.
-    fn next_backward(&mut self) -> Result<Option<Row>, StoreError> {
-        let found = loop {
-            match self.read()? {
-                None => return Ok(None),
-                Some(row) if row.at() <= self.at => break row,
-                Some(_) => {}
-            }
-        };
-        while let Some(row) = self.read()? {
-            if row.key() != found.key() {
-                self.ahead = Some(row);
-                break;
-            }
-        }
-        Ok(Some(found))
-    }
-
-    fn read(&mut self) -> Result<Option<Row>, StoreError> {
-        match self.ahead.take() {
-            Some(row) => Ok(Some(row)),
-            None => self.rows.next(),
-        }
+        Ok(seen)
     }
 }
 
@@ -121,11 +78,11 @@ pub(super) fn scan(
         return Ok(entries);
     }
     let mut layers: Vec<_> = layers.into_iter().map(Iterator::peekable).collect();
-    let mut rows = SeenRows::new(reader, range, at, direction)?;
-    let mut row = rows.next()?;
+    layers.retain_mut(|layer| layer.peek().is_some());
+    let mut on_disk = SeenRows::new(reader, range, at, direction)?;
     while entries.len() < portion.entries && (bytes < portion.bytes || entries.is_empty()) {
-        let heads = layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0));
-        let keys = heads.chain(row.as_ref().map(Row::key));
+        let heads = layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0.as_bytes()));
+        let keys = heads.chain(on_disk.rows.peek().map(Row::key));
         let next = match direction {
             Direction::Forward => keys.min(),
             Direction::Backward => keys.max(),
@@ -134,24 +91,16 @@ pub(super) fn scan(
             break;
         };
         // The newest layer that has the key hides all others. Each layer moves past the key.
-        let mut found: Option<&Version> = None;
-        for layer in &mut layers {
-            let here = layer.next_if(|(name, _)| *name == key.as_bytes());
-            found = found.or(here.map(|(_, version)| version));
+        let mut seen = on_disk.take(key.as_bytes())?;
+        for layer in layers.iter_mut().rev() {
+            if let Some((_, version)) = layer.next_if(|(name, _)| **name == key) {
+                seen = Some(version.owned());
+            }
         }
-        let on_disk = row.take_if(|row| row.key() == key.as_bytes());
-        let visible = match (found, &on_disk) {
-            (Some((at, value)), _) => value.clone().map(|value| (*at, value)),
-            (None, Some(row)) => row.value().map(|value| (row.at(), Value::new(value))),
-            (None, None) => None,
-        };
-        if let Some((timestamp, value)) = visible {
+        if let Some((timestamp, Some(value))) = seen {
             let entry = (key, Versioned { timestamp, value });
             bytes += Portion::bytes_of(&entry);
             entries.push(entry);
-        }
-        if on_disk.is_some() {
-            row = rows.next()?;
         }
     }
     Ok(entries)
@@ -169,14 +118,15 @@ pub(super) fn history(
 ) -> Result<(), StoreError> {
     let start = after.map(|(key, at)| row_name(key.as_bytes(), at));
     let mut rows = rows_behind(&reader.versions, start, reading)?;
-    let mut row = rows.next()?;
     let start = after.map_or(Bound::Unbounded, |(key, _)| Bound::Included(key));
     let oldest_first = layers.iter().rev();
-    let mut chains: Vec<_> = oldest_first.map(|layer| layer.chains_from(start).peekable()).collect();
+    let mut chains: Vec<_> = oldest_first
+        .map(|layer| layer.chains_from(start, oldest).peekable())
+        .collect();
     let mut versions: Vec<Version> = Vec::new();
     loop {
         let heads = chains.iter_mut().filter_map(|chains| Some(chains.peek()?.0));
-        let Some(key) = heads.chain(row.as_ref().map(Row::key)).min() else {
+        let Some(key) = heads.chain(rows.peek().map(Row::key)).min() else {
             return Ok(());
         };
         let key = Key::new(key);
@@ -187,18 +137,16 @@ pub(super) fn history(
             base: None,
             visit: &mut *visit,
         };
-        while let Some(found) = row.take_if(|row| row.key() == key.as_bytes()) {
-            versions.push((found.at(), found.value().map(Value::new)));
-            row = rows.next()?;
+        while let Some(row) = rows.peek().filter(|row| row.key() == key.as_bytes()) {
+            versions.push(version_of(row));
+            rows.advance()?;
         }
         for chains in &mut chains {
             let Some((_, chain)) = chains.next_if(|(name, _)| *name == key.as_bytes()) else {
                 continue;
             };
-            let unpassed = chain
-                .kept(oldest)
-                .filter(|(at, _)| passed.is_none_or(|passed| *at > passed));
-            versions.extend(unpassed.cloned());
+            let unpassed = chain.take_while(|version| Some(version.at) > passed);
+            versions.extend(unpassed.map(Stored::owned));
         }
         // The newest version in a layer may also be on disk, above versions that only the layer
         // has.
@@ -253,11 +201,12 @@ pub(super) fn settled(
 ) -> Result<(), StoreError> {
     let after = after.map(|id| row_name(&outcome_key(id), Timestamp::last_at(Hlc::MAX)));
     let mut rows = rows_behind(&reader.outcomes, after, Reading::Streamed)?;
-    while let Some(row) = rows.next()? {
-        let Settled { id, ended } = Settled::of_row(&row, &reader.file)?;
+    while let Some(row) = rows.peek() {
+        let Settled { id, ended } = Settled::of_row(row, &reader.file)?;
         if visit(id, &ended).is_break() {
             return Ok(());
         }
+        rows.advance()?;
     }
     Ok(())
 }
@@ -265,11 +214,6 @@ pub(super) fn settled(
 /// The outcome of `id` on disk.
 pub(super) fn outcome(reader: &Reader, id: TransactionId) -> Result<Option<Ended>, StoreError> {
     let key = outcome_key(id);
-    let (hash, name) = (hash_of(&key), row_name(&key, Timestamp::last_at(Hlc::MAX)));
-    for run in reader.outcomes.iter().filter(|run| run.may_have(hash)) {
-        if let Some(row) = run.last_upto(&name)?.filter(|row| row.key() == key) {
-            return Ok(Some(Settled::of_row(&row, &reader.file)?.ended));
-        }
-    }
-    Ok(None)
+    let read = |row: Row<'_>| Ok(Settled::of_row(row, &reader.file)?.ended);
+    Run::find(reader.outcomes_from(&key), (&key, Timestamp::last_at(Hlc::MAX)), read)?.transpose()
 }

@@ -3,15 +3,14 @@
 //! If a newer version in the same flush covers a version, only reads of older snapshots need the
 //! covered one, and these end after a while. Most of the work of a flush would be to write such
 //! versions and to remove them again. So a flush writes only the newest version of each key, as
-//! long as there is room to keep the whole layer in memory. The layer is kept until no snapshot
-//! below the flush may be read any more. A restart forgets these snapshots: the oldest one is then
-//! the bound of that flush.
+//! long as there is room to keep the layer in memory. The layer, or its part with covered versions,
+//! is kept until no snapshot below the flush may be read any more. A restart forgets these
+//! snapshots: the oldest one is then the bound of that flush.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::layer::Layer;
-use super::state::Settled;
 use super::store::Reader;
 use crate::store::runs::Run;
 use crate::time::{Hlc, Timestamp};
@@ -43,7 +42,6 @@ pub(super) struct RetainedLayers {
 #[derive(Debug, Default)]
 pub(super) struct Discarded {
     layers: Vec<Layer>,
-    outcomes: Vec<Arc<Vec<Settled>>>,
     /// When the last reader of a run is dropped, the file of the run is gone.
     readers: Vec<Arc<Reader>>,
 }
@@ -51,12 +49,8 @@ pub(super) struct Discarded {
 impl Discarded {
     /// Drops everything. Large files of obsolete runs are given back piece by piece.
     pub(super) fn retire(self) {
-        let Self {
-            layers,
-            outcomes,
-            readers,
-        } = self;
-        drop((layers, outcomes));
+        let Self { layers, readers } = self;
+        drop(layers);
         for reader in readers.into_iter().filter_map(Arc::into_inner) {
             let runs = reader.versions.into_iter().chain(reader.outcomes);
             runs.filter_map(Arc::into_inner).for_each(Run::retire);
@@ -108,10 +102,9 @@ impl RetainedLayers {
             .map(|retained| &retained.layer)
     }
 
-    /// Takes what was flushed, to be dropped later.
-    pub(super) fn discard(&mut self, layer: Option<Layer>, outcomes: Arc<Vec<Settled>>) {
-        self.discarded.layers.extend(layer);
-        self.discarded.outcomes.push(outcomes);
+    /// Takes a layer that was flushed, to be dropped later.
+    pub(super) fn discard(&mut self, layer: Layer) {
+        self.discarded.layers.push(layer);
     }
 
     /// Takes a reader that was replaced, to be dropped later.

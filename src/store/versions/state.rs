@@ -1,7 +1,7 @@
 //! The state of the versions at a flush, and the outcomes beside them.
 
-use super::super::StoreError;
 use super::super::runs::Row;
+use super::super::{OutcomeTable, StoreError};
 use crate::codec;
 use crate::encoding::{Decode, Encode};
 use crate::id::TransactionId;
@@ -65,7 +65,7 @@ impl Settled {
 
     /// Decodes the outcome in a row. `file` is the name of the file in an error. The checksums are
     /// correct, so an error means that these bytes are no outcome.
-    pub(super) fn of_row(row: &Row, file: &str) -> Result<Self, StoreError> {
+    pub(super) fn of_row(row: Row<'_>, file: &str) -> Result<Self, StoreError> {
         let parse = || {
             let id = <[u8; 16]>::try_from(row.key()).ok()?;
             let (content, outcome) = row.value()?.split_first_chunk()?;
@@ -83,6 +83,17 @@ impl Settled {
             place: format!("the outcome with the key {}", Key::new(row.key())),
             reason: "its value cannot be decoded".to_owned(),
         })
+    }
+}
+
+impl From<Vec<Settled>> for OutcomeTable {
+    /// Panics if an id comes twice.
+    fn from(outcomes: Vec<Settled>) -> Self {
+        let mut table = Self::default();
+        for Settled { id, ended } in outcomes {
+            table.insert(id, ended);
+        }
+        table
     }
 }
 

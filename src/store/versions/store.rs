@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use super::super::StoreError;
 use super::super::disk::Disk;
-use super::super::runs::{BlockCache, Run, RunEntry, RunWriter, hash_of};
+use super::super::runs::{BlockCache, Run, RunEntry, RunWriter};
 use super::manifest::{Contents, Found, Manifest};
 use super::merge::Merge;
 use super::plan::{self, Load};
@@ -52,6 +52,8 @@ pub(super) struct Reader {
     pub(super) state: State,
     /// The oldest snapshot from which on there is something to merge, if nothing more is written.
     pub(super) merge_from: Option<Hlc>,
+    /// For each run of outcomes the highest key in it and in all older ones.
+    outcomes_upto: OnceLock<Vec<Key>>,
 }
 
 /// The state that only flushes change.
@@ -78,12 +80,17 @@ impl Reader {
         self.versions.iter().chain(&self.outcomes)
     }
 
-    /// Loads the filters' bits of a key into the processor's caches, as
-    /// [`Layer::touch`](super::layer::Layer::touch) does with versions.
-    pub(super) fn touch(&self, key: &Key) {
-        let hash = hash_of(key.as_bytes());
-        let may_have = self.versions.iter().filter(|run| run.may_have(hash));
-        std::hint::black_box(may_have.count());
+    /// The runs in which the outcome with this key may be. Ids begin with their time, so there is
+    /// none for nearly every id that is evaluated.
+    pub(super) fn outcomes_from(&self, key: &[u8]) -> &[Arc<Run>] {
+        let upto = self.outcomes_upto.get_or_init(|| {
+            let mut upto: Vec<Key> = self.outcomes.iter().map(|run| Key::new(run.keys().1)).collect();
+            for older in (1..upto.len()).rev() {
+                upto[older - 1] = Ord::max(&upto[older - 1], &upto[older]).clone();
+            }
+            upto
+        });
+        &self.outcomes[..upto.iter().take_while(|upto| upto.as_bytes() >= key).count()]
     }
 
     fn has(&self, number: u64) -> bool {
@@ -127,6 +134,7 @@ impl Store {
             outcomes: open(&contents.outcomes)?,
             merge_from: plan::due_from(&contents.versions),
             state: contents.state,
+            outcomes_upto: OnceLock::new(),
         };
         let files = Files {
             manifest,
@@ -148,6 +156,11 @@ impl Store {
 
     pub(super) fn failure(&self) -> Option<&StoreError> {
         self.failure.get()
+    }
+
+    /// Whether runs were read since the last flush began.
+    pub(super) fn is_read(&self) -> bool {
+        self.cache.is_read()
     }
 
     /// Notes a failure, after which nothing is read or written. The first one is kept.
@@ -201,6 +214,7 @@ impl Store {
             disk: &*self.disk,
             name: &self.name,
             cache: &self.cache,
+            is_read: self.cache.take_is_read(),
             before: reader,
             next: Reader {
                 file: reader.file.clone(),
@@ -270,7 +284,9 @@ impl Store {
 pub(super) struct Writing<'a> {
     disk: &'a dyn Disk,
     name: &'a str,
-    pub(super) cache: &'a Arc<BlockCache>,
+    cache: &'a Arc<BlockCache>,
+    /// Whether runs were read since the flush before.
+    is_read: bool,
     before: &'a Reader,
     pub(super) next: Reader,
     next_number: &'a mut u64,
@@ -284,6 +300,16 @@ impl Writing<'_> {
         RunWriter::create(self.disk, self.name, number, keys_max)
     }
 
+    /// The same for versions. While runs are read, its blocks go into the cache.
+    pub(super) fn begin_versions(&mut self, keys_max: u64) -> Result<RunWriter, StoreError> {
+        let writer = self.begin_run(keys_max)?;
+        Ok(if self.is_read {
+            writer.keep_in(self.cache)
+        } else {
+            writer
+        })
+    }
+
     /// Ends a run. Returns `None` if it has no rows.
     pub(super) fn end_run(&self, writer: RunWriter) -> Result<Option<Arc<Run>>, StoreError> {
         Ok(writer.finish(self.cache)?.map(Arc::new))
@@ -292,8 +318,8 @@ impl Writing<'_> {
     fn begin_merge(&mut self, runs: Range<usize>) -> Result<Merge, StoreError> {
         let is_oldest = runs.end == self.next.versions.len();
         let runs = self.next.versions[runs].to_vec();
-        let writer = self.begin_run(runs.iter().map(|run| run.entry().rows).sum())?;
-        Merge::new(&runs, is_oldest, writer.keep_in(self.cache))
+        let writer = self.begin_versions(runs.iter().map(|run| run.entry().rows).sum())?;
+        Merge::new(&runs, is_oldest, writer)
     }
 
     /// Replaces these runs with the merged one. Returns how many rows were left out.

@@ -1,0 +1,135 @@
+//! Outcomes of transactions in memory, in the order of their ids.
+//!
+//! The executor decides which outcomes count. Tests: here, and `tests/flush.rs`.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use crate::id::{NodeId, TransactionId};
+use crate::key::Value;
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::{Abort, Content, Ended, Outcome};
+
+/// The ids of so many milliseconds are one slice.
+const SLICE_MS: u64 = 64;
+
+/// The ends of transactions by their ids.
+///
+/// The table consists of slices, by the time at which the ids were made. This is also the order of
+/// ids. A clone shares the slices, and only those that one of the two changes later are copied.
+#[derive(Clone, Debug, Default)]
+pub struct OutcomeTable {
+    slices: BTreeMap<u64, Arc<BTreeMap<TransactionId, Packed>>>,
+}
+
+/// An [`Ended`] in less than half of its bytes.
+#[derive(Clone, Debug)]
+struct Packed {
+    hlc: Hlc,
+    node: NodeId,
+    content: Content,
+    output: Result<Value, Box<Abort>>,
+}
+
+impl Packed {
+    fn new(ended: Ended) -> Self {
+        Self {
+            hlc: ended.effective.hlc,
+            node: ended.effective.node,
+            content: ended.content,
+            output: match ended.outcome {
+                Outcome::Committed(output) => Ok(output),
+                Outcome::Aborted(abort) => Err(Box::new(abort)),
+            },
+        }
+    }
+
+    fn ended(&self) -> Ended {
+        let (hlc, node) = (self.hlc, self.node);
+        Ended {
+            effective: Timestamp { hlc, node },
+            content: self.content,
+            outcome: match &self.output {
+                Ok(output) => Outcome::Committed(output.clone()),
+                Err(abort) => Outcome::Aborted(Abort::clone(abort)),
+            },
+        }
+    }
+}
+
+impl OutcomeTable {
+    /// The end of `id`.
+    pub(crate) fn get(&self, id: TransactionId) -> Option<Ended> {
+        self.slices.get(&slice_of(id))?.get(&id).map(Packed::ended)
+    }
+
+    /// Keeps the end of `id`. Panics if the table has one.
+    pub(crate) fn insert(&mut self, id: TransactionId, ended: Ended) {
+        let at = ended.effective;
+        let slice = Arc::make_mut(self.slices.entry(slice_of(id)).or_default());
+        let before = slice.insert(id, Packed::new(ended));
+        assert!(before.is_none(), "I-10: {id} has had an outcome before {at}");
+    }
+
+    /// Adds the outcomes of other ids.
+    pub(crate) fn absorb(&mut self, other: &Self) {
+        for (id, ended) in other.behind(None) {
+            self.insert(id, ended);
+        }
+    }
+
+    /// The number of outcomes.
+    pub(crate) fn count(&self) -> usize {
+        self.slices.values().map(|slice| slice.len()).sum()
+    }
+
+    /// The outcomes of the ids above `after`, ascending.
+    pub(crate) fn behind(&self, after: Option<TransactionId>) -> impl Iterator<Item = (TransactionId, Ended)> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let slices = self.slices.range(after.map_or(0, slice_of)..);
+        let entries = slices.flat_map(move |(_, slice)| slice.range((start, Bound::Unbounded)));
+        entries.map(|(id, packed)| (*id, packed.ended()))
+    }
+
+    /// Drops the first slice if its last id satisfies `is_over`. Returns whether it did.
+    pub(crate) fn drop_first_slice_if(&mut self, is_over: impl Fn(TransactionId) -> bool) -> bool {
+        let first = self.slices.first_entry();
+        let first = first.filter(|first| first.get().last_key_value().is_none_or(|(last, _)| is_over(*last)));
+        first.map(|first| first.remove()).is_some()
+    }
+}
+
+fn slice_of(id: TransactionId) -> u64 {
+    id.unix_millis() / SLICE_MS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outcomes_come_back_whole_and_in_order_over_slices_and_a_clone_keeps_its_own() {
+        let entry = |ms: u64| {
+            let ended = Ended {
+                effective: Timestamp::last_at(Hlc::from_bits(ms)),
+                content: Content::from_bits(ms as u32),
+                outcome: match ms % 2 {
+                    0 => Outcome::Committed(Value::new(ms.to_string())),
+                    _ => Outcome::Aborted(Abort::Refused(ms.to_string())),
+                },
+            };
+            (TransactionId::from_parts(ms, [0; 10]), ended)
+        };
+        let mut table = OutcomeTable::default();
+        for (id, ended) in [200, 63, 64, 2].map(entry) {
+            table.insert(id, ended);
+        }
+        let before = table.clone();
+        assert!(table.behind(Some(entry(2).0)).eq([63, 64, 200].map(entry)));
+        assert!(!table.drop_first_slice_if(|id| id.unix_millis() < 63));
+        assert!(table.drop_first_slice_if(|id| id.unix_millis() < 64));
+        assert_eq!((table.count(), table.get(entry(63).0)), (2, None));
+        assert_eq!((before.count(), before.get(entry(63).0)), (4, Some(entry(63).1)));
+    }
+}

@@ -1,6 +1,8 @@
 //! The executor over versions on disk: flushed, opened again and restored, it is the one that never
 //! left memory.
 
+use std::sync::Arc;
+
 use crate::records;
 use crate::store::medium;
 
@@ -9,9 +11,11 @@ use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::limits::VERSION_RETENTION;
 use plimsoll::protocol::{Evaluated, Query, Scan};
+use plimsoll::replica::{DiskState, ReplicaState, StateOptions};
+use plimsoll::store::disk::SimulatedDisk;
 use plimsoll::store::versions::{DiskVersions, Flush};
 use plimsoll::store::{History, StoreError, Versions};
-use plimsoll::thunk::{Increment, Put};
+use plimsoll::thunk::{Get, Increment, Put};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::Outcome;
 use proptest::prelude::*;
@@ -273,4 +277,35 @@ fn a_read_that_fails_lets_nothing_out_and_ends_evaluation() {
     assert!(executor.flushed_checkpoint().is_err());
     let flush = executor.begin_flush();
     assert!(executor.end_flush(flush.write()).is_err());
+}
+
+/// A node keeps records until they are flushed, and refuses transactions when it keeps too many.
+#[test]
+fn transactions_that_write_nothing_are_flushed_too() {
+    let disk = Arc::new(SimulatedDisk::new(1));
+    let mut state = DiskState::open(disk, full_registry(), StateOptions::default()).expect("a sound disk");
+    let keys = vec![Key::from("k")];
+    let read = stamped(at_ms(1), 1, id_made_at_ms(1, 1), &Get { keys });
+    state.evaluate(&batch(&[&read], at_ms(2))).expect("a sound disk");
+    let flush = state.begin_flush(1).expect("an outcome is worth a flush");
+    state.end_flush(flush.write()).expect("a sound disk");
+    assert_eq!(state.flushed(), at_ms(2));
+    assert!(state.begin_flush(1).is_none(), "nothing is new");
+}
+
+#[test]
+fn an_outcome_is_found_behind_later_flushes_of_older_ids() {
+    let mut executor = open(&Memory::default());
+    let ids = [5_000, 30, 20].map(|ms| id_made_at_ms(ms, 1));
+    for (ms, id) in (100..).zip(ids) {
+        let read = stamped(at_ms(ms), 1, id, &Get { keys: Vec::new() });
+        executor
+            .evaluate(&batch(&[&read], at_ms(ms)))
+            .expect("the medium does not fail");
+        flush(&mut executor);
+    }
+    for (ms, id) in (100..).zip(ids) {
+        let found = executor.outcome(id).expect("the medium does not fail");
+        assert_eq!(found.map(|(at, _)| at.hlc), Some(at_ms(ms)));
+    }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 pub struct Policy {
     /// After so many bytes of new records in the log, the driver checks what can be dropped.
     pub prune_bytes: usize,
-    /// So many bytes of new versions are worth a flush. The more there are, the more of them share
-    /// a page.
+    /// So many bytes of new versions and outcomes are worth a flush. They are in memory until then.
     pub flush_bytes: u64,
-    /// After this much timestamp time any new versions are worth a flush.
+    /// After this much timestamp time anything new is worth a flush. A restart evaluates again what
+    /// came after the last one.
     pub flush_after: Duration,
 }
 

@@ -291,7 +291,7 @@ fn versions_are_written_once_the_log_behind_them_is_durable() {
     let options = StateOptions {
         cache_bytes: 1 << 20,
         retained_bytes: 0,
-        piece_bytes: 1 << 10,
+        ..StateOptions::default()
     };
     let state = DiskState::open(Arc::new(disk), registry, options).unwrap();
     let policy = Policy {

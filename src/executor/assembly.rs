@@ -9,7 +9,8 @@ use super::chunk::{Chunk, ChunkCursor};
 use super::digest::DigestFold;
 use super::outcomes::Outcomes;
 use crate::limits::{KEY_BYTES_MAX, OUTPUT_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::store::{MemoryVersions, Versions};
+use crate::store::versions::{DiskVersions, Standing};
+use crate::store::{MemoryVersions, StoreError, Versions};
 use crate::time::Hlc;
 use crate::transaction::Outcome;
 
@@ -94,6 +95,17 @@ impl Assembly {
 impl Default for Assembly {
     fn default() -> Self {
         Self::new()
+    }
+}
+
+impl Assembly<DiskVersions> {
+    /// Writes the entries in memory to the disk, if they have at least `bytes_min` bytes.
+    pub(super) fn spill(&mut self, bytes_min: u64) -> Result<(), StoreError> {
+        if self.outcomes.unflushed_bytes_with(&self.versions) >= bytes_min {
+            let flush = self.outcomes.begin_flush(&mut self.versions, Standing::default());
+            self.outcomes.end_flush(&mut self.versions, flush.write())?;
+        }
+        Ok(())
     }
 }
 

@@ -31,6 +31,12 @@ impl SerialExecutor<DiskVersions> {
         Ok(Self::restore(registry, checkpoint))
     }
 
+    /// About how many bytes of versions and outcomes a flush would write. A transaction that writes
+    /// nothing counts too: its record stays in the log until its outcome is flushed.
+    pub fn unflushed_bytes(&self) -> u64 {
+        self.outcomes.unflushed_bytes_with(&self.versions)
+    }
+
     /// Begins to flush everything evaluated so far. The caller writes the flush, on another thread
     /// if that helps, and [ends](SerialExecutor::end_flush) it. Evaluation continues in the
     /// meantime.
@@ -44,7 +50,7 @@ impl SerialExecutor<DiskVersions> {
             noted: self.digest.noted(),
             fold: self.digest.value(),
         };
-        self.versions.begin_flush(self.outcomes.begin_flush(), standing)
+        self.outcomes.begin_flush(&mut self.versions, standing)
     }
 
     /// Ends a flush. What was evaluated before the flush began is then durable.
@@ -59,12 +65,7 @@ impl SerialExecutor<DiskVersions> {
     ///
     /// Panics if no flush was begun.
     pub fn end_flush(&mut self, flushed: Flushed) -> Result<FlushReport, StoreError> {
-        let report = self.versions.end_flush(flushed);
-        match report {
-            Ok(_) => self.outcomes.flush_succeeded(),
-            Err(_) => self.outcomes.flush_failed(),
-        }
-        report
+        self.outcomes.end_flush(&mut self.versions, flushed)
     }
 
     /// Keeps the snapshot at `at` readable, see [`DiskVersions::hold`].

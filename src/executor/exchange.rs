@@ -11,7 +11,7 @@ use super::assembly::{Assembly, ChunkError};
 use super::checkpoint::Checkpoint;
 use super::chunk::{Chunk, ChunkCursor};
 use crate::handoff::{ChunkTaken, SnapshotRequest};
-use crate::store::{History, MemoryVersions, Versions};
+use crate::store::{DiskVersions, History, MemoryVersions, StoreError, Versions};
 use crate::time::Hlc;
 
 /// The checkpoint whose pieces are sent to other replicas.
@@ -104,6 +104,21 @@ enum Stage<V> {
 impl<V> Default for SnapshotIntake<V> {
     fn default() -> Self {
         Self { stage: Stage::Nothing }
+    }
+}
+
+impl SnapshotIntake<DiskVersions> {
+    /// Writes the pieces in memory to the disk, if they have at least `bytes_min` bytes. So a
+    /// snapshot may be larger than memory. What is written counts only once the whole is installed.
+    ///
+    /// # Errors
+    ///
+    /// The medium fails or is full.
+    pub fn spill(&mut self, bytes_min: u64) -> Result<(), StoreError> {
+        match &mut self.stage {
+            Stage::Pieces(assembly) => assembly.spill(bytes_min),
+            Stage::Nothing | Stage::Complete(_) => Ok(()),
+        }
     }
 }
 

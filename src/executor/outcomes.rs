@@ -8,7 +8,8 @@ use std::ops::ControlFlow;
 
 use crate::id::TransactionId;
 use crate::limits::{ID_AHEAD_MAX, OUTCOME_WINDOW};
-use crate::store::{History, OutcomeTable, OutcomeVisitor, Versions};
+use crate::store::versions::{DiskVersions, Flush, FlushReport, Flushed, Standing};
+use crate::store::{History, OutcomeTable, OutcomeVisitor, StoreError, Versions};
 use crate::time::Hlc;
 use crate::transaction::{Abort, Ended};
 
@@ -64,22 +65,33 @@ impl Outcomes {
         self.unflushed.insert(id, ended);
     }
 
-    /// Returns the new outcomes since the last call, for a flush.
-    pub(super) fn begin_flush(&mut self) -> OutcomeTable {
+    /// About how many bytes a flush of these outcomes and of `versions` would write.
+    pub(super) fn unflushed_bytes_with(&self, versions: &DiskVersions) -> u64 {
+        self.unflushed.bytes() + versions.unflushed_bytes()
+    }
+
+    /// Begins a flush of `versions`, with the new outcomes since the last one.
+    pub(super) fn begin_flush(&mut self, versions: &mut DiskVersions, standing: Standing) -> Flush {
         assert_eq!(self.flushing.count(), 0, "a flush begins before the last one has ended");
         self.flushing = std::mem::take(&mut self.unflushed);
-        self.flushing.clone()
+        versions.begin_flush(self.flushing.clone(), standing)
     }
 
-    /// The flush is durable, so its outcomes are found on disk.
-    pub(super) fn flush_succeeded(&mut self) {
-        self.spent = std::mem::take(&mut self.flushing);
-    }
-
-    /// The flush has failed.
-    pub(super) fn flush_failed(&mut self) {
-        let newer = std::mem::replace(&mut self.unflushed, std::mem::take(&mut self.flushing));
-        self.unflushed.absorb(&newer);
+    /// Ends the flush. Its outcomes are found on disk from now on, or else go with the next flush.
+    pub(super) fn end_flush(
+        &mut self,
+        versions: &mut DiskVersions,
+        flushed: Flushed,
+    ) -> Result<FlushReport, StoreError> {
+        let (report, outcomes) = (versions.end_flush(flushed), std::mem::take(&mut self.flushing));
+        match report {
+            Ok(_) => self.spent = outcomes,
+            Err(_) => {
+                let newer = std::mem::replace(&mut self.unflushed, outcomes);
+                self.unflushed.absorb(&newer);
+            }
+        }
+        report
     }
 
     /// Forgets outcomes of ids that would be refused as expired at every timestamp above

@@ -242,15 +242,19 @@ pub struct StateOptions {
     pub retained_bytes: u64,
     /// How many bytes a piece of a snapshot may have. A piece with one entry may have more.
     pub piece_bytes: usize,
+    /// After so many bytes of a snapshot have come, they are written to the disk.
+    pub intake_bytes: u64,
 }
 
 impl Default for StateOptions {
-    /// 64 MiB in memory of the versions on disk, 512 MiB of others, and the largest pieces.
+    /// 64 MiB in memory of the versions on disk, 512 MiB of others, the largest pieces, and 32 MiB
+    /// of them in memory.
     fn default() -> Self {
         Self {
             cache_bytes: 64 << 20,
             retained_bytes: 512 << 20,
             piece_bytes: SNAPSHOT_CHUNK_BYTES_MAX,
+            intake_bytes: 32 << 20,
         }
     }
 }
@@ -428,6 +432,7 @@ impl ReplicaState for DiskState {
 
     fn add(&mut self, bytes: &[u8]) -> Result<ChunkTaken, StoreError> {
         let (disk, current, options) = (&self.disk, self.current, self.options);
+        self.intake.spill(options.intake_bytes)?;
         self.intake.add(bytes, || {
             remove_versions(&**disk, 1 - current)?;
             let mut versions = open_versions(disk, 1 - current, options.cache_bytes)?;
@@ -454,8 +459,7 @@ impl ReplicaState for DiskState {
     }
 
     fn begin_flush(&mut self, bytes_min: u64) -> Option<Flush> {
-        let versions = self.executor.versions();
-        let worth = versions.unflushed_bytes() + u64::from(versions.has_to_merge());
+        let worth = self.executor.unflushed_bytes() + u64::from(self.executor.versions().has_to_merge());
         let is_due = !self.is_flushing && worth >= bytes_min;
         is_due.then(|| {
             self.is_flushing = true;

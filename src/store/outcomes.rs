@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use crate::codec::encoded_len;
 use crate::id::{NodeId, TransactionId};
 use crate::key::Value;
 use crate::time::{Hlc, Timestamp};
@@ -14,6 +15,9 @@ use crate::transaction::{Abort, Content, Ended, Outcome};
 /// The ids of so many milliseconds are one slice.
 const SLICE_MS: u64 = 64;
 
+/// Bytes of an outcome beside its encoding: those of the id, the timestamp and the content.
+const FIXED_BYTES: usize = 32;
+
 /// The ends of transactions by their ids.
 ///
 /// The table consists of slices, by the time at which the ids were made. This is also the order of
@@ -21,6 +25,8 @@ const SLICE_MS: u64 = 64;
 #[derive(Clone, Debug, Default)]
 pub struct OutcomeTable {
     slices: BTreeMap<u64, Arc<BTreeMap<TransactionId, Packed>>>,
+    /// About how many bytes were ever inserted.
+    bytes: u64,
 }
 
 /// An [`Ended`] in less than half of its bytes.
@@ -67,6 +73,7 @@ impl OutcomeTable {
     /// Keeps the end of `id`. Panics if the table has one.
     pub(crate) fn insert(&mut self, id: TransactionId, ended: Ended) {
         let at = ended.effective;
+        self.bytes += (FIXED_BYTES + encoded_len(&ended.outcome)) as u64;
         let slice = Arc::make_mut(self.slices.entry(slice_of(id)).or_default());
         let before = slice.insert(id, Packed::new(ended));
         assert!(before.is_none(), "I-10: {id} has had an outcome before {at}");
@@ -77,6 +84,11 @@ impl OutcomeTable {
         for (id, ended) in other.behind(None) {
             self.insert(id, ended);
         }
+    }
+
+    /// About how many bytes were ever inserted.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// The number of outcomes.

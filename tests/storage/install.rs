@@ -7,7 +7,7 @@ use plimsoll::executor::Heading;
 use plimsoll::id::Epoch;
 use plimsoll::protocol::ChunkTaken;
 use plimsoll::protocol::message::SnapshotRequest;
-use plimsoll::replica::{DiskState, ReplicaState};
+use plimsoll::replica::{DiskState, ReplicaState, StateOptions};
 use plimsoll::store::disk::{Crash, Disk, SimulatedDisk};
 use plimsoll::store::{History, StoreError};
 use plimsoll::time::Hlc;
@@ -16,6 +16,7 @@ use super::crashes::short;
 use super::life::{Life, Unwatched, heading};
 use super::replica::{Layout, state_options};
 use super::workload::{Workload, all, contents};
+use crate::store::flushed::history;
 
 fn try_open(disk: &SimulatedDisk, workload: &Workload) -> Result<DiskState, StoreError> {
     DiskState::open(
@@ -170,6 +171,36 @@ fn a_replica_goes_on_from_an_installed_snapshot_as_the_one_that_sent_it() {
     }
     assert_eq!(stored(&state), workload.contents[80]);
     assert_eq!(held(&state), held(&peer));
+}
+
+/// Flushes come between the versions of one key, and between outcomes.
+#[test]
+fn a_snapshot_goes_to_the_disk_while_it_comes_and_all_its_versions_can_be_read() {
+    let workload = Workload::new(short().transactions);
+    let mut peer = open(&flushed_after(&workload, 80), &workload);
+    let disk = SimulatedDisk::new(1);
+    let options = StateOptions {
+        retained_bytes: u64::MAX,
+        intake_bytes: 1,
+        ..state_options(short().layout)
+    };
+    let opened = DiskState::open(Arc::new(disk.clone()), Arc::clone(&workload.registry), options);
+    let mut state = opened.expect("a sound disk");
+    let (bound, _) = transfer(&mut peer, &mut state).expect("a sound disk");
+    let names = names_of_versions(&disk);
+    assert!(names.iter().any(|name| name.starts_with("versions-b-")), "{names:?}");
+    state.restore(bound).expect("a sound disk");
+    let oldest = held(&peer).oldest;
+    let [received, sent] = [&state, &peer].map(|state| history(state.executor().versions(), oldest));
+    assert!(
+        sent.windows(2).any(|pair| pair[0].0 == pair[1].0),
+        "no key has two versions"
+    );
+    assert_eq!(received, sent);
+    for transaction in &workload.transactions {
+        let [received, sent] = [&state, &peer].map(|state| state.status(transaction.id).expect("a sound disk"));
+        assert_eq!(received, sent);
+    }
 }
 
 /// The snapshots take the two names in turn, so the second one lies where the flush would write.

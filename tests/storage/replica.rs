@@ -98,6 +98,7 @@ pub(crate) fn state_options(layout: Layout) -> StateOptions {
         cache_bytes: CACHE_BYTES,
         retained_bytes: layout.retained_bytes,
         piece_bytes: 700,
+        intake_bytes: 2_000,
     }
 }
 

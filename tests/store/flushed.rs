@@ -133,7 +133,7 @@ fn at(place: u64) -> Timestamp {
 
 type Shown = Vec<(Key, Timestamp, Option<Value>)>;
 
-fn history(versions: &impl Versions, oldest: Hlc) -> Shown {
+pub(crate) fn history(versions: &impl Versions, oldest: Hlc) -> Shown {
     let mut shown = Vec::new();
     versions.history(oldest, None, &mut |key, at, value| {
         shown.push((key.clone(), at, value.cloned()));
@@ -182,6 +182,7 @@ fn compare(disk: &DiskVersions, memory: &MemoryVersions, last: u64) -> Result<()
     prop_assert_eq!(disk.evaluated(), memory.evaluated());
     prop_assert_eq!(disk.oldest(), memory.oldest());
     let oldest = memory.oldest();
+    disk.expect((0..8).map(key).collect::<Vec<_>>().iter());
     prop_assert_eq!(history(disk, oldest), history(memory, oldest));
     for place in (0..=last).filter(|place| at(*place).hlc >= oldest) {
         let at = at(place);
@@ -415,6 +416,45 @@ fn a_run_whose_index_is_larger_than_any_frame_opens_again() {
 
 fn second(number: u64) -> Timestamp {
     Timestamp::last_at(Hlc::from_unix_millis(1_800_000_000_000 + 1_000 * number))
+}
+
+/// The runs overlap and have hundreds of blocks, of which the cache holds a part. One key has more
+/// versions than fit into a block.
+#[test]
+fn keys_that_were_fetched_together_read_as_in_memory_at_every_snapshot() {
+    const HOT: u64 = 300;
+    let key = |number: u64| {
+        Key::new(format!(
+            "{}/{number}",
+            ["a", "a long name of a table"][number as usize % 2]
+        ))
+    };
+    for retained_bytes in [0, u64::MAX] {
+        let (mut disk, mut memory) = (open(&Memory::default()), MemoryVersions::default());
+        disk.retain(retained_bytes);
+        for time in 1..=90 {
+            let others = (0..3_000).filter(|number| number % 40 == time % 40 && *number != HOT);
+            for number in others.chain([HOT]) {
+                let value = ((number + time) % 7 > 0).then(|| Value::new([time as u8; 600]));
+                disk.put(key(number), second(time), value.clone());
+                memory.put(key(number), second(time), value);
+            }
+            disk.set_evaluated(second(time).hlc);
+            if time % 28 == 0 {
+                flush(&mut disk).expect("the medium does not fail");
+            }
+        }
+        for keys in (0..3_100).map(key).collect::<Vec<_>>().chunks(64) {
+            disk.expect(keys.iter());
+            for (key, time) in keys.iter().flat_map(|key| [0, 20, 56, 70, 90].map(|time| (key, time))) {
+                assert_eq!(
+                    disk.get(key, second(time)),
+                    memory.get(key, second(time)),
+                    "{key} at {time}"
+                );
+            }
+        }
+    }
 }
 
 /// There is more to merge than goes with one flush.

@@ -5,7 +5,7 @@ mod blocks;
 mod crashes;
 mod deleted;
 mod disk;
-mod flushed;
+pub(crate) mod flushed;
 mod folder;
 mod log;
 pub(crate) mod medium;

@@ -22,6 +22,7 @@ const STATE: StateOptions = StateOptions {
     cache_bytes: 1 << 20,
     retained_bytes: 4 << 10,
     piece_bytes: 8 << 10,
+    intake_bytes: 1 << 20,
 };
 const NODE: NodeId = NodeId::new(1);
 

@@ -38,6 +38,7 @@ const STATE: StateOptions = StateOptions {
     cache_bytes: 1 << 20,
     retained_bytes: 64 << 10,
     piece_bytes: 8 << 10,
+    intake_bytes: 12 << 10,
 };
 
 /// When a small world prunes and flushes.

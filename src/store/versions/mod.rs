@@ -225,7 +225,10 @@ impl DiskVersions {
         let next = self.active.next();
         let layer = std::mem::replace(&mut self.active, next);
         self.retained.release(self.oldest);
-        let covered = match self.retained.has_room_for(&layer) {
+        // Only snapshots below its bound read a retained layer. The versions of a checkpoint that
+        // is being received lie above the bound.
+        let is_evaluated = layer.highest().is_none_or(|highest| highest.hlc <= self.evaluated);
+        let covered = match is_evaluated && self.retained.has_room_for(&layer) {
             true => Covered::Retained,
             false => Covered::Written,
         };

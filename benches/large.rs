@@ -1,7 +1,8 @@
 //! What a database costs that is larger than what is kept in memory:
-//! `cargo bench --bench large -- ROWS SECONDS`, a million rows and 60 s unless they are given.
+//! `cargo bench --bench large -- ROWS SECONDS BYTES`. Those that are left out are a million rows,
+//! 60 s, and about 100 bytes a row.
 //!
-//! Three replicas in a folder are loaded with rows of 100 bytes, and 256 tasks transfer between
+//! Three replicas in a folder are loaded with these rows, and 256 tasks transfer between
 //! rows that are drawn at random. Then the process is killed, and another one opens the folder, and
 //! reads rows that are in no memory but the system's.
 
@@ -28,6 +29,7 @@ use support::{draw, processor_seconds, processor_seconds_by_thread};
 
 const ACCOUNTS: Table<u64, Account> = Table::new("accounts");
 const ROWS_AT_ONCE: u64 = 1_000;
+const BYTES_BESIDE_OWNER: u64 = 10;
 const LOADING: u64 = 16;
 const TRANSFERRING: u64 = 256;
 const READING: u64 = 2;
@@ -79,7 +81,7 @@ async fn open(folder: &Path) -> Plimsoll {
     database.open().await.expect("a folder of its own")
 }
 
-async fn load(database: &Plimsoll, rows: u64) {
+async fn load(database: &Plimsoll, rows: u64, bytes: u64) {
     let began = Instant::now();
     let mut tasks = JoinSet::new();
     for task in 0..LOADING {
@@ -87,7 +89,7 @@ async fn load(database: &Plimsoll, rows: u64) {
         tasks.spawn(async move {
             for first in (task * ROWS_AT_ONCE..rows).step_by((LOADING * ROWS_AT_ONCE) as usize) {
                 let row = |number| {
-                    let owner = format!("{number:090}");
+                    let owner = "x".repeat(bytes.saturating_sub(BYTES_BESIDE_OWNER) as usize);
                     ACCOUNTS.entry(number, &Account { balance: 0, owner })
                 };
                 let entries = (first..rows.min(first + ROWS_AT_ONCE)).map(row);
@@ -196,31 +198,31 @@ fn written_bytes() -> u64 {
 }
 
 fn held() -> String {
-    format!("{} MiB resident", of_process("status", "VmRSS:") >> 10)
+    let [now, most] = ["VmRSS:", "VmHWM:"].map(|name| of_process("status", name) >> 10);
+    format!("{now} MiB resident, at most {most}")
 }
 
 /// The part that ends with a kill.
-async fn live(folder: &Path, rows: u64, seconds: u64) {
+async fn live(folder: &Path, [rows, seconds, bytes]: [u64; 3]) {
     let database = open(folder).await;
-    load(&database, rows).await;
-    measure(&database, rows, seconds).await;
+    load(&database, rows, bytes).await;
+    if seconds > 0 {
+        measure(&database, rows, seconds).await;
+    }
     println!("{CHILD}");
     std::future::pending::<()>().await;
 }
 
 #[tokio::main(worker_threads = 2)]
 async fn main() {
-    let numbers: Vec<u64> = std::env::args().filter_map(|argument| argument.parse().ok()).collect();
-    let (rows, seconds) = match numbers[..] {
-        [rows, seconds] => (rows, seconds),
-        _ => (1_000_000, 60),
-    };
+    let mut given = std::env::args().filter_map(|argument| argument.parse().ok());
+    let numbers @ [rows, ..] = [1_000_000, 60, 100].map(|default: u64| given.next().unwrap_or(default));
     if let Some(folder) = std::env::var_os(CHILD) {
-        return live(Path::new(&folder), rows, seconds).await;
+        return live(Path::new(&folder), numbers).await;
     }
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("bench-large-{}", std::process::id()));
     let mut child = Command::new(std::env::current_exe().expect("this program"))
-        .args([rows, seconds].map(|number| number.to_string()))
+        .args(numbers.map(|number| number.to_string()))
         .env(CHILD, &folder)
         .stdout(Stdio::piped())
         .spawn()

@@ -76,7 +76,7 @@ pub(crate) fn from_disk(stores: &Stores, picks: &[Key], scale: Scale, ratios: &m
     let [own, limit] = by_turns(rounds, [&mut || gets(&stores.versions, picks), &mut limit]);
     ratios.rates("versions-get-disk", "reads/s", (own, limit));
     let starts = &picks[..scale.of(SCANS).min(picks.len())];
-    for length in [100, 1] {
+    for length in [1_000, 100, 1] {
         for direction in [Direction::Forward, Direction::Backward] {
             let entries = Cell::new((0, 0));
             let [own, limit] = by_turns(

@@ -477,3 +477,49 @@ impl Log for OnDisk {
         self.log.drop_below(first)
     }
 }
+
+/// A log whose next segment takes several pieces.
+fn open_large(disk: &SimulatedDisk) -> Records {
+    let options = SegmentOptions {
+        segment_bytes: 4 << 20,
+        ..SMALL
+    };
+    let opened = SegmentLog::open(Arc::new(disk.clone()), OWNER, options, &mut |_, _| {});
+    opened.expect("the disk is sound").0
+}
+
+fn write_64_kib(log: &mut Records) {
+    let appended = log.append((log.durable(), vec![7; 64 << 10]));
+    appended.and_then(|_| log.sync()).expect("the disk is sound");
+}
+
+#[test]
+fn the_next_segment_is_filled_in_pieces_also_after_a_crash_in_between() {
+    let mut disk = SimulatedDisk::new(1);
+    for count in [26, 70] {
+        let mut log = open_large(&disk);
+        let opened = disk.used();
+        for _ in 0..count {
+            let before = disk.used();
+            write_64_kib(&mut log);
+            assert!(disk.used() < before + (2 << 20), "at entry {}", log.durable());
+        }
+        assert!(disk.used() > opened, "no next segment was begun");
+        disk = disk.crash(Crash::KeepAll);
+    }
+    let entries = open_large(&disk).read(0, usize::MAX).expect("the disk is sound");
+    assert!(entries.iter().map(|(number, _)| *number).eq(0..96));
+}
+
+#[test]
+fn a_piece_without_room_is_a_shortage_and_gives_its_room_back() {
+    let disk = SimulatedDisk::new(1);
+    let mut log = open_large(&disk);
+    let used = disk.used();
+    disk.set_capacity(Some(used + (3 << 19)));
+    (0..28).for_each(|_| write_64_kib(&mut log));
+    assert_eq!((log.shortage().is_some(), disk.used()), (true, used));
+    disk.set_capacity(None);
+    assert!(log.seek_room().expect("the disk is sound"));
+    assert_eq!(disk.used(), 2 * used);
+}

@@ -20,6 +20,7 @@
 //!
 //! Tests: here, `tests/store/log.rs`, `tests/store/segments.rs`.
 
+mod blank;
 mod frame;
 mod recovery;
 mod segment;
@@ -30,6 +31,7 @@ use std::sync::Arc;
 
 use crate::encoding::{Decode, Encode};
 
+use self::blank::Blank;
 use self::frame::{FRAME_HEADER_BYTES, MARK_BYTES};
 use self::segment::{FRAMES_AT, Header, Segment};
 use super::disk::Disk;
@@ -92,6 +94,7 @@ pub struct SegmentLog<E> {
     must_begin: bool,
     /// Names of files that can be written again.
     spares: Vec<String>,
+    blank: Blank,
     pending: Pending,
     durable: u64,
     /// How many spares were ever made. Their names need it.
@@ -152,6 +155,7 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
             segments: found.segments.into(),
             must_begin: false,
             spares: found.spares,
+            blank: Blank::default(),
             pending: Pending::default(),
             durable: found.entries,
             spares_made: found.spares_made,
@@ -234,23 +238,35 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
     /// Ensures that the next segment exists before more than half of the last one is used. If it
     /// cannot be made, the other half is left to entries that must be written without more space.
     fn provide_next(&mut self) -> Result<(), StoreError> {
-        let upcoming = self.pending.bytes.len() as u64;
-        let is_due = |last: &Segment| last.offset() + upcoming > last.bytes() / 2;
-        if self.shortage.is_none() && self.spares.is_empty() && self.segments.back().is_some_and(is_due) {
-            self.seek_spare()?;
-        }
-        Ok(())
+        let is_needed = self.shortage.is_none() && self.spares.is_empty();
+        let Some(last) = self.segments.back().filter(|_| is_needed) else {
+            return Ok(());
+        };
+        let used = last.offset() + self.pending.bytes.len() as u64;
+        let Some(left) = (last.bytes() / 2).checked_sub(used) else {
+            return self.seek_spare();
+        };
+        // The next segment grows while the second quarter of this one is used.
+        let grown = self
+            .blank
+            .grow(&*self.disk, self.options.segment_bytes.saturating_sub(4 * left));
+        self.note_shortage(grown)
     }
 
     /// Makes a spare, or notes that there is no space for one.
     fn seek_spare(&mut self) -> Result<(), StoreError> {
         self.spares_made += 1;
-        let name = segment::spare_name(self.spares_made);
-        self.shortage = match segment::prepare(&*self.disk, &name, self.options.segment_bytes) {
-            Ok(_) => {
-                self.spares.push(name);
-                None
-            }
+        let (name, bytes) = (segment::spare_name(self.spares_made), self.options.segment_bytes);
+        let finished = std::mem::take(&mut self.blank).finish(&*self.disk, bytes, &name);
+        let prepared = finished.and_then(|()| segment::prepare(&*self.disk, &name, bytes));
+        let made = prepared.map(|_| self.spares.push(name));
+        self.note_shortage(made)
+    }
+
+    /// Notes whether the next segment has found space. Returns all other errors.
+    fn note_shortage(&mut self, result: Result<(), StoreError>) -> Result<(), StoreError> {
+        self.shortage = match result {
+            Ok(()) => None,
             Err(full @ StoreError::Full { .. }) => Some(full),
             Err(error) => return Err(error),
         };

@@ -388,7 +388,7 @@ pub(super) fn prepare(disk: &dyn Disk, name: &str, bytes: u64) -> Result<Arc<dyn
 }
 
 /// Writes zeros, durably.
-fn fill(file: &dyn File, from: u64, to: u64) -> io::Result<()> {
+pub(super) fn fill(file: &dyn File, from: u64, to: u64) -> io::Result<()> {
     let zeros = vec![0; ZEROS_BYTES.min(to.saturating_sub(from) as usize)];
     let mut offset = from;
     while offset < to {

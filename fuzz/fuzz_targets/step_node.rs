@@ -88,7 +88,7 @@ impl Driven {
                         self.state.restore(bound).expect("memory does not fail");
                         inputs.insert(0, Input::Restored { bound });
                     }
-                    Effect::DiscardChunks => self.state.discard(),
+                    Effect::DiscardChunks => self.state.discard().expect("memory does not fail"),
                     Effect::Halt { .. } => self.has_halted = true,
                     _ => {}
                 }

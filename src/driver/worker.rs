@@ -144,7 +144,7 @@ impl<S: ReplicaState> Worker<S> {
                 self.note_table_sizes();
                 done.push(Done::Report(Report::Restored(bound)));
             }
-            Work::DiscardChunks => self.shared.write().discard(),
+            Work::DiscardChunks => self.shared.write().discard()?,
             Work::Load(registry) => {
                 self.shared.pipeline().load(Arc::clone(&registry));
                 self.shared.write().set_registry(registry);

@@ -116,8 +116,8 @@ pub trait ReplicaState: Send + Sync {
     /// durable.
     fn restore(&mut self, bound: Hlc) -> Result<(), StoreError>;
 
-    /// Discards the pieces that were received.
-    fn discard(&mut self);
+    /// Discards the pieces that were received, also on disk.
+    fn discard(&mut self) -> Result<(), StoreError>;
 
     /// Begins a flush, if it is worth it and no other flush is under way. The caller writes the
     /// flush, on another thread if that helps, and then [ends](ReplicaState::end_flush) it. The
@@ -213,8 +213,9 @@ impl ReplicaState for MemoryState {
         Ok(())
     }
 
-    fn discard(&mut self) {
+    fn discard(&mut self) -> Result<(), StoreError> {
         self.intake.discard();
+        Ok(())
     }
 
     fn begin_flush(&mut self, _: u64) -> Option<Flush> {
@@ -431,8 +432,13 @@ impl ReplicaState for DiskState {
     }
 
     fn add(&mut self, bytes: &[u8]) -> Result<ChunkTaken, StoreError> {
+        let spilled = self.intake.spill(self.options.intake_bytes);
+        if let Err(StoreError::Full { .. }) = spilled {
+            // The node stops, and needs the room when it starts again.
+            self.discard()?;
+        }
+        spilled?;
         let (disk, current, options) = (&self.disk, self.current, self.options);
-        self.intake.spill(options.intake_bytes)?;
         self.intake.add(bytes, || {
             remove_versions(&**disk, 1 - current)?;
             let mut versions = open_versions(disk, 1 - current, options.cache_bytes)?;
@@ -454,8 +460,9 @@ impl ReplicaState for DiskState {
         remove_versions(&*self.disk, 1 - self.current)
     }
 
-    fn discard(&mut self) {
+    fn discard(&mut self) -> Result<(), StoreError> {
         self.intake.discard();
+        remove_versions(&*self.disk, 1 - self.current)
     }
 
     fn begin_flush(&mut self, bytes_min: u64) -> Option<Flush> {

@@ -98,10 +98,12 @@ fn a_crash_in_any_operation_of_an_installation_leaves_the_old_state_or_the_new_o
         let mut state = open(&target, &workload);
         let old = held(&state);
         assert_ne!(old, new);
+        let before = names_of_versions(&target);
         target.record();
         // Pieces that nobody goes on from, and after them all.
         let (bound, pieces) = transfer(&mut peer, &mut state).expect("a sound disk");
-        state.discard();
+        state.discard().expect("a sound disk");
+        assert_eq!(names_of_versions(&target), before);
         let (again, _) = transfer(&mut peer, &mut state).expect("a sound disk");
         assert!(bound == again && pieces > 2, "{pieces} pieces");
         let taken_in = target.operations();

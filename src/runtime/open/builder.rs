@@ -162,7 +162,7 @@ impl Builder {
     }
 
     /// Sets how many bytes of the data on disk are kept in memory for reads, for all replicas
-    /// together. The default is an eighth of the machine's memory.
+    /// together. The default is an eighth of the machine's memory, or of its container's.
     pub fn cache(mut self, bytes: usize) -> Self {
         self.cache_bytes = bytes;
         self

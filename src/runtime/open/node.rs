@@ -178,7 +178,7 @@ impl NodeBuilder {
     }
 
     /// Sets how many bytes of the data on disk are kept in memory for reads. The default is an
-    /// eighth of the machine's memory.
+    /// eighth of the machine's memory, or of its container's.
     pub fn cache(mut self, bytes: usize) -> Self {
         self.cache_bytes = bytes;
         self

@@ -48,6 +48,10 @@ impl Arena {
         Self { bytes, base: 0 }
     }
 
+    pub(super) fn shrink(&mut self) {
+        self.bytes.shrink_to_fit();
+    }
+
     /// How many bytes the versions take.
     pub(super) fn bytes(&self) -> usize {
         self.bytes.len()

@@ -55,6 +55,12 @@ impl Layer {
         }
     }
 
+    /// Gives back room that the layer has not come near to using.
+    pub(super) fn shrink(&mut self) {
+        self.chains.shrink_to(4 * self.keys());
+        self.arena.shrink();
+    }
+
     /// The newest version of `key` at or below `at`, which may be a deletion. If it is `None`, the
     /// reader sees what lies below the layer.
     pub(super) fn reached(&self, key: &Key, at: Timestamp) -> Option<Stored<'_>> {

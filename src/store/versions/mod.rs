@@ -458,7 +458,7 @@ impl Versions for DiskVersions {
         self.oldest = self.oldest.max(oldest);
         self.retained.release(self.oldest);
         if self.active.keys() == 0 {
-            // No flush comes that would drop them.
+            // Perhaps no flush comes that would drop them.
             drop(self.retained.take_discarded());
         }
     }

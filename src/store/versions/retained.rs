@@ -70,7 +70,8 @@ impl RetainedLayers {
 
     /// Keeps a layer whose newest versions were written by the flush of this number at the
     /// evaluated bound `upto`. The bound is above all others.
-    pub(super) fn keep(&mut self, layer: Layer, upto: Hlc, flush: u64) {
+    pub(super) fn keep(&mut self, mut layer: Layer, upto: Hlc, flush: u64) {
+        layer.shrink();
         self.bytes += layer.memory_bytes();
         self.layers.push_back(Retained { layer, upto, flush });
     }

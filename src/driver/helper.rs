@@ -45,6 +45,9 @@ impl<S: ReplicaState> Helper<S> {
 /// Evaluates a record before its turn. If it turns out that the record needs its turn, it is left
 /// to the worker.
 pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, task: Task<'_>) {
+    if task.unfetched.len() > 1 {
+        shared.read().executor().fetch(task.unfetched.iter());
+    }
     let (at, transaction) = (task.at, &task.record.transaction);
     let known = shared.read().executor().compute_unevaluated(at, transaction);
     let computed = match known {

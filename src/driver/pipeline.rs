@@ -57,6 +57,8 @@ struct Line {
     /// `turn`.
     aside: Option<Timestamp>,
     schedule: Schedule,
+    /// The records that were added to the schedule last, until a task takes them along.
+    unfetched: Vec<Arc<Record>>,
     /// How often a schedule was thrown away. A result for an earlier schedule is useless.
     generation: u64,
     registry: Arc<Registry>,
@@ -107,6 +109,9 @@ pub(super) struct Task<'a> {
     generation: u64,
     pub(super) at: Timestamp,
     pub(super) record: Arc<Record>,
+    /// Records whose keys are to be fetched first. Reads from the disk make records costly, so
+    /// helpers work just when fetching matters most.
+    pub(super) unfetched: Vec<Arc<Record>>,
     pub(super) registry: Arc<Registry>,
     has_ended: bool,
 }
@@ -361,13 +366,14 @@ impl Pipeline {
         merged(&written, (range, portion, direction), stored)
     }
 
-    fn hand<'a>(&'a self, line: MutexGuard<'a, Line>, at: Timestamp, record: Arc<Record>) -> Task<'a> {
+    fn hand<'a>(&'a self, mut line: MutexGuard<'a, Line>, at: Timestamp, record: Arc<Record>) -> Task<'a> {
         let upto = line.batches.back().map_or(at.hlc, |last| last.upto);
         let task = Task {
             pipeline: self,
             generation: line.generation,
             at,
             record,
+            unfetched: std::mem::take(&mut line.unfetched),
             registry: Arc::clone(&line.registry),
             has_ended: false,
         };
@@ -449,6 +455,7 @@ impl Line {
             .or(self.turn.map(|turn| (turn, true)));
         let is_passed = |at: Timestamp| from.is_some_and(|(from, counts)| at < from || at == from && !counts);
         let mut added = 0;
+        self.unfetched.clear();
         for batch in &self.batches {
             let records = &batch.records;
             let mut rest = &records[records.partition_point(|(at, _)| is_passed(*at))..];
@@ -461,6 +468,7 @@ impl Line {
                 }
                 for (at, record) in of_time {
                     self.schedule.add(*at, Arc::clone(record));
+                    self.unfetched.push(Arc::clone(record));
                 }
                 if is_first
                     && added == 0

@@ -181,12 +181,7 @@ impl<V: Versions> SerialExecutor<V> {
         let (timestamp, record) = rest.first()?;
         // The keys of a single record gain little from being fetched side by side.
         if run.next.is_multiple_of(EXPECTED) && rest.len() > 1 {
-            let footprints = rest
-                .iter()
-                .take(EXPECTED)
-                .map(|(_, record)| &record.transaction.footprint);
-            self.versions
-                .expect(footprints.flat_map(|footprint| footprint.writes.iter().chain(&footprint.reads)));
+            self.fetch(rest.iter().take(EXPECTED).map(|(_, record)| record));
         }
         run.next += 1;
         // A bound covers every record of its time, so evaluation stops before all of them or none.
@@ -203,6 +198,13 @@ impl<V: Versions> SerialExecutor<V> {
                 None
             }
         }
+    }
+
+    /// Announces the keys of records that are about to be evaluated, see [`Versions::expect`].
+    pub fn fetch<'a>(&self, records: impl Iterator<Item = &'a Arc<Record>>) {
+        let footprints = records.map(|record| &record.transaction.footprint);
+        let keys = footprints.flat_map(|footprint| footprint.writes.iter().chain(&footprint.reads));
+        self.versions.expect(keys);
     }
 
     /// Applies the result of a record.

@@ -14,6 +14,7 @@ pub mod page;
 pub mod placement;
 pub mod port;
 pub mod queue;
+pub mod recording;
 pub mod report;
 pub mod run;
 pub mod scenario;
@@ -22,6 +23,7 @@ pub mod study;
 pub mod swarm;
 pub mod sweep;
 pub mod topology;
+pub mod watch;
 pub mod world;
 
 pub use kit::Kit;

@@ -10,6 +10,7 @@ use command::place::{PlaceArguments, place};
 use command::run::{RunArguments, run_scenario};
 use command::study::{StudyArguments, run_study};
 use command::sweep::{SweepArguments, run_sweep};
+use command::watch::{WatchArguments, watch};
 use command::{NOT_WRITTEN, PASSED, UNUSABLE, print};
 use plimsoll_sim::bundled;
 
@@ -18,6 +19,7 @@ Examples:
   plimsoll-sim list
   plimsoll-sim run three-regions
   plimsoll-sim run three-regions --seed 7 --json report.json --history history.edn
+  plimsoll-sim watch five-regions
   plimsoll-sim sweep swarm --seeds 1..51
   plimsoll-sim study lan --vary workload.clients_per_region=1,16,64
   plimsoll-sim place --clients clients.toml --replicas 3
@@ -43,6 +45,8 @@ enum Command {
     /// Run a scenario and print its report.
     #[command(after_help = EXAMPLES)]
     Run(RunArguments),
+    /// Watch a scenario run in a browser, at any speed, and add faults by click.
+    Watch(WatchArguments),
     /// Run a scenario with many seeds and print what they come to together.
     #[command(after_help = EXAMPLES)]
     Sweep(SweepArguments),
@@ -72,6 +76,7 @@ fn main() -> ExitCode {
     ExitCode::from(match arguments.command {
         Command::List => list(),
         Command::Run(arguments) => run_scenario(&arguments),
+        Command::Watch(arguments) => watch(&arguments),
         Command::Sweep(arguments) => run_sweep(&arguments),
         Command::Study(arguments) => run_study(&arguments),
         Command::Logs(arguments) => write_logs(&arguments),

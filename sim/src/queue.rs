@@ -68,6 +68,11 @@ impl<E: Copy> Queue<E> {
         self.heap.pop().map(|entry| (entry.time_us, entry.event))
     }
 
+    /// Like [`Queue::pop`], unless the first event comes after `until_us`.
+    pub fn pop_until(&mut self, until_us: u64) -> Option<(u64, E)> {
+        if self.next_us()? > until_us { None } else { self.pop() }
+    }
+
     /// The time of the first event.
     pub fn next_us(&self) -> Option<u64> {
         self.heap.peek().map(|entry| entry.time_us)

@@ -8,6 +8,7 @@
 pub(crate) mod judge;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -27,7 +28,7 @@ use crate::report::{Busy, Report, RunFacts};
 use crate::scenario::{CutConfig, Planted, Problem, Scenario};
 use crate::swarm;
 use crate::topology::Topology;
-use crate::world::{Crash, DiskSample, NodeSummary, Progress, Run, TraceEntry, World};
+use crate::world::{Breach, Crash, DiskSample, NodeSummary, Progress, Run, TraceEntry, World};
 
 /// A finished run.
 #[derive(Clone, Debug)]
@@ -44,9 +45,11 @@ pub struct Finished {
     pub epochs_us: Vec<u64>,
     /// How far each node had come, sampled from time to time.
     pub watermarks: Vec<WatermarkSample>,
-    /// For each crash of a coordinator, the time until the next epoch had its first answer, in
-    /// virtual microseconds.
-    pub recoveries_us: Vec<u64>,
+    /// For each crash of a coordinator, the time from it until the next epoch had its first answer,
+    /// in virtual microseconds.
+    pub recoveries_us: Vec<Range<u64>>,
+    /// The first rule that a node broke, of those that the world itself checks.
+    pub first_breach: Option<Breach>,
     /// The crashes, in the order of time.
     pub crashes: Vec<Crash>,
     /// What was on each node's disk, sampled every minute.
@@ -110,6 +113,7 @@ pub fn run(
         epochs_us: outcome.epochs.iter().map(|(begun_us, _)| *begun_us).collect(),
         recoveries_us: recoveries(&outcome, &recorder.history),
         watermarks: outcome.watermarks,
+        first_breach: outcome.breaches.into_iter().next(),
         crashes: outcome.crashes,
         nodes: outcome.nodes,
         disks: outcome.disks,
@@ -141,7 +145,7 @@ pub fn logs_at_epoch_end(
 
 /// Makes the cluster of a scenario with its clients, at the first moment. The scenario's faults
 /// must already be drawn.
-fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Result<World<Fleet>, Vec<Problem>> {
+pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Result<World<Fleet>, Vec<Problem>> {
     let scripts = scripts(&scenario.workload).map_err(|error| {
         vec![Problem {
             line: None,
@@ -289,7 +293,7 @@ fn kind_of(cut: &CutConfig, scenario: &Scenario) -> &'static str {
 /// For each crash of a coordinator, the time until the next epoch had its first answer, in
 /// microseconds. The answer must be to a transaction that was submitted after the crash, and that
 /// has its place in that epoch or a later one. If there was no such answer, the crash is left out.
-fn recoveries(run: &Run, history: &History) -> Vec<u64> {
+fn recoveries(run: &Run, history: &History) -> Vec<Range<u64>> {
     let mut open = BTreeMap::new();
     let mut committed = Vec::new();
     for entry in &history.entries {
@@ -312,7 +316,7 @@ fn recoveries(run: &Run, history: &History) -> Vec<u64> {
         let after = committed
             .iter()
             .filter(|(submitted_us, hlc, _)| submitted_us > lost_us && hlc > start);
-        Some(after.map(|(_, _, answered_us)| answered_us).min()? - lost_us)
+        Some(*lost_us..after.map(|(_, _, answered_us)| *answered_us).min()?)
     };
     let lost = run.crashes.iter().filter(|crash| crash.is_coordinator);
     lost.filter_map(|crash| first_after(&crash.time_us)).collect()

@@ -19,6 +19,9 @@ use crate::swarm::{budget, draw};
 /// From this many seeds on, every class of faults that can be drawn must have happened.
 const SEEDS_FOR_EVERY_KIND: u64 = 50;
 
+/// How many of the slowest recoveries are named.
+const SLOWEST_MAX: usize = 5;
+
 /// The result of a sweep. The names of the fields are those of its JSON.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Summary {
@@ -49,6 +52,11 @@ pub struct Summary {
     /// The time from the crash of a coordinator to the first answer of the next epoch, over all
     /// runs.
     pub recovery_ms: Recovery,
+    /// The longest recovery of each of the runs with the longest ones, longest first.
+    pub slowest_recoveries: Vec<SlowRecovery>,
+    /// The verdict of each run, by seed.
+    #[serde(skip)]
+    pub judgements: Vec<(u64, Judgement)>,
     /// The runs that failed, by seed.
     pub failures: Vec<Failure>,
     /// Kinds of faults that may be drawn but never happened in a sweep of many seeds. Such a sweep
@@ -69,6 +77,19 @@ pub struct Recovery {
     pub p99: f64,
     /// The longest.
     pub max: f64,
+}
+
+/// One recovery from the crash of a coordinator.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct SlowRecovery {
+    /// The seed of its run.
+    pub seed: u64,
+    /// When the coordinator crashed, in virtual seconds.
+    pub at_s: f64,
+    /// How long it took, in virtual milliseconds.
+    pub took_ms: f64,
+    /// The command that makes the run again.
+    pub replay: String,
 }
 
 /// A run that failed.
@@ -151,7 +172,7 @@ fn summarize(
     let mut recoveries: Vec<u64> = outcomes
         .iter()
         .flat_map(|outcome| &outcome.finished.recoveries_us)
-        .copied()
+        .map(|recovery| recovery.end - recovery.start)
         .collect();
     recoveries.sort_unstable();
     let at = |share: f64| {
@@ -191,10 +212,28 @@ fn summarize(
             p99: at(0.99),
             max: at(1.0),
         },
+        slowest_recoveries: slowest_recoveries(outcomes, &replay),
+        judgements: reports().map(|report| (report.seed, report.judgement())).collect(),
         failures: failures.collect(),
         never_happened,
         recoveries: recoveries.len(),
     }
+}
+
+fn slowest_recoveries(outcomes: &[Outcome], replay: impl Fn(u64) -> String) -> Vec<SlowRecovery> {
+    let longest = outcomes.iter().filter_map(|Outcome { seed, finished }| {
+        let recovery = finished.recoveries_us.iter().max_by_key(|us| us.end - us.start)?;
+        Some(SlowRecovery {
+            seed: *seed,
+            at_s: recovery.start as f64 / 1e6,
+            took_ms: (recovery.end - recovery.start) as f64 / 1e3,
+            replay: replay(*seed),
+        })
+    });
+    let mut slowest: Vec<SlowRecovery> = longest.collect();
+    slowest.sort_by(|one, other| other.took_ms.total_cmp(&one.took_ms));
+    slowest.truncate(SLOWEST_MAX);
+    slowest
 }
 
 /// Counts in one line.

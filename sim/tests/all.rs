@@ -9,6 +9,7 @@ mod fail_over;
 mod found;
 mod kit;
 mod kit_staged;
+mod pages;
 mod planted;
 mod tpcc;
 mod upgrade;

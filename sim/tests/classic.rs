@@ -327,7 +327,7 @@ fn n3_cut_off_during_an_epoch_change() {
     classic("n3-cut-off-during-an-epoch-change", |run| {
         assert!(only_crash(run).is_coordinator && times(run, "cut-symmetric") > 500);
         assert!(run.epoch_changes > 0);
-        let recovery_us = run.recoveries_us[0];
+        let recovery_us = run.recoveries_us[0].end - run.recoveries_us[0].start;
         assert!(
             recovery_us > 1_200_000,
             "no group could end the epoch before 5.2 s: {recovery_us}"

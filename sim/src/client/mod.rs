@@ -185,6 +185,11 @@ impl Fleet {
         }
     }
 
+    /// What the clients have seen so far.
+    pub fn recorder(&self) -> &Recorder {
+        &self.recorder
+    }
+
     /// Returns what the clients saw.
     pub fn into_recorder(self) -> Recorder {
         self.recorder

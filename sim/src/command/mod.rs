@@ -5,6 +5,7 @@ pub(crate) mod place;
 pub(crate) mod run;
 pub(crate) mod study;
 pub(crate) mod sweep;
+pub(crate) mod watch;
 
 use std::fs;
 use std::io::{self, Write};

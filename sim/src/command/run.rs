@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use plimsoll_sim::recording::{Around, Recording};
 use plimsoll_sim::report::{Judgement, Report};
 use plimsoll_sim::run::{Finished, run};
 use plimsoll_sim::scenario::{Scenario, ScenarioError};
@@ -28,6 +29,11 @@ pub(crate) struct RunArguments {
     /// Write the report as a page with pictures, which needs no network, to this file.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
+    /// What the space-time diagram of the page shows: a moment (12.5s), an operation by the number
+    /// of its entry in the history (1234), or a transaction by its id. If not given: the first
+    /// violation, or else the slowest transaction.
+    #[arg(long, value_name = "WHAT", requires = "html")]
+    around: Option<Around>,
     /// Write what the clients saw to this file: EDN for .edn, lines of JSON for .json, .jsonl and
     /// .ndjson.
     #[arg(long, value_name = "FILE")]
@@ -130,7 +136,10 @@ fn write_files(arguments: &RunArguments, scenario: &Scenario, finished: &Finishe
     }
     if let Some(path) = &arguments.html {
         let replay = replay(&arguments.scenario, arguments.seed, &arguments.settings);
-        write_file(path, &page::of_run(finished, &draw(scenario, arguments.seed), &replay))?;
+        let drawn = draw(scenario, arguments.seed);
+        let recording = Recording::of(finished, &drawn, arguments.around.as_ref())
+            .map_err(|why| format!("{} is not written: --around: {why}", path.display()))?;
+        write_file(path, &page::of_run(finished, &drawn, &recording, &replay))?;
     }
     if let Some(path) = &arguments.history {
         let written = finished.history.write_to_file(path);

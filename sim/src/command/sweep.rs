@@ -1,11 +1,12 @@
 //! `sweep`: one scenario with many seeds.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use plimsoll_sim::scenario::ScenarioError;
-use plimsoll_sim::shrink::shrink;
+use plimsoll_sim::shrink::{Shrunk, shrink};
 use plimsoll_sim::swarm::draw;
 use plimsoll_sim::sweep::sweep;
 use plimsoll_sim::{bundled, page};
@@ -90,34 +91,36 @@ pub(crate) fn run_sweep(arguments: &SweepArguments) -> u8 {
             return UNUSABLE;
         }
     };
+    let mut written = print(&summary.table());
+    let is_wanted = arguments.shrink_to.is_some() || arguments.runs.html.is_some();
+    let first_failures = summary.failures.iter().take(if is_wanted { SHRUNK_MAX } else { 0 });
+    let shrunk: BTreeMap<u64, Shrunk> = first_failures
+        .filter_map(|failure| Some((failure.seed, shrink(&draw(&scenario, failure.seed), failure.seed)?)))
+        .collect();
+    if let Some(folder) = &arguments.shrink_to {
+        for (seed, shrunk) in &shrunk {
+            written = written.and(save(folder, &arguments.scenario, *seed, shrunk));
+        }
+    }
     let page = || {
         let seeds = format!("--seeds {first}..{end}");
         let again = command("sweep", &arguments.scenario, &seeds, &arguments.settings);
-        page::of_sweep(&summary, &again)
+        page::of_sweep(&summary, &scenario, &shrunk, &again)
     };
-    let mut written = print(&summary.table()).and(arguments.runs.write(&summary, page));
-    if let Some(folder) = &arguments.shrink_to {
-        for failure in summary.failures.iter().take(SHRUNK_MAX) {
-            let Some(shrunk) = shrink(&draw(&scenario, failure.seed), failure.seed) else {
-                continue;
-            };
-            let stem = arguments.scenario.trim_end_matches(".toml").replace(['/', '\\'], "-");
-            let path = folder.join(format!("shrunk-{stem}-{}.toml", failure.seed));
-            let text = toml::to_string(&shrunk.scenario).map_err(|error| error.to_string());
-            let saved = text.and_then(|text| {
-                let written = fs::create_dir_all(folder).and_then(|()| fs::write(&path, text));
-                written.map_err(|error| format!("{} cannot be written: {error}", path.display()))
-            });
-            if saved.is_ok() {
-                let faults = shrunk.scenario.faults.count();
-                let path = path.display();
-                eprintln!(
-                    "seed {}: {} fails with {faults} faults after {} runs; replay with\n  plimsoll-sim run {path} --seed {}",
-                    failure.seed, shrunk.check, shrunk.runs, failure.seed
-                );
-            }
-            written = written.and(saved);
-        }
-    }
-    conclude(summary.judgement(), written)
+    conclude(summary.judgement(), written.and(arguments.runs.write(&summary, page)))
+}
+
+/// Writes the small form of a failure of the scenario `name` into a folder, and says how to run it.
+fn save(folder: &Path, name: &str, seed: u64, shrunk: &Shrunk) -> Result<(), String> {
+    let stem = name.trim_end_matches(".toml").replace(['/', '\\'], "-");
+    let path = folder.join(format!("shrunk-{stem}-{seed}.toml"));
+    let text = toml::to_string(&shrunk.scenario).map_err(|error| error.to_string())?;
+    let written = fs::create_dir_all(folder).and_then(|()| fs::write(&path, text));
+    let (path, faults) = (path.display(), shrunk.scenario.faults.count());
+    written.map_err(|error| format!("{path} cannot be written: {error}"))?;
+    eprintln!(
+        "seed {seed}: {} fails with {faults} faults after {} runs; replay with\n  plimsoll-sim run {path} --seed {seed}",
+        shrunk.check, shrunk.runs
+    );
+    Ok(())
 }

@@ -6,7 +6,7 @@ use plotters::prelude::*;
 const SIZE: (u32, u32) = (960, 260);
 
 /// Colours that colour-blind readers can tell apart.
-const COLORS: [RGBColor; 8] = [
+const COLORS: [RGBColor; 10] = [
     RGBColor(0, 114, 178),
     RGBColor(213, 94, 0),
     RGBColor(0, 158, 115),
@@ -15,6 +15,8 @@ const COLORS: [RGBColor; 8] = [
     RGBColor(86, 180, 233),
     RGBColor(90, 90, 90),
     RGBColor(140, 86, 75),
+    RGBColor(51, 34, 136),
+    RGBColor(153, 153, 51),
 ];
 
 /// The scale of the left axis.
@@ -60,6 +62,12 @@ fn color(number: usize) -> RGBColor {
     COLORS[number % COLORS.len()]
 }
 
+/// The colour with this number, as CSS.
+pub(super) fn css_color(number: usize) -> String {
+    let RGBColor(red, green, blue) = color(number);
+    format!("rgb({red},{green},{blue})")
+}
+
 /// A number as written at an axis.
 fn number(value: f64) -> String {
     ((value * 100.0).round() / 100.0).to_string()
@@ -70,9 +78,9 @@ impl Chart<'_> {
     pub(super) fn draw(&self) -> String {
         let named = self.lines.iter().filter(|line| !line.name.is_empty());
         let names = named.map(|line| {
-            let RGBColor(red, green, blue) = color(line.color);
+            let color = css_color(line.color);
             let name = super::escaped(&line.name);
-            format!(" <span style=\"color:rgb({red},{green},{blue})\">{name}</span>")
+            format!(" <span style=\"color:{color}\">{name}</span>")
         });
         let (title, names) = (self.title, names.collect::<String>());
         format!(

@@ -1,9 +1,11 @@
 //! The faults of a scenario, in words and in the order of time.
 
+use serde::Serialize;
+
 use crate::scenario::{DiskFault, Scenario, SlowPart};
 
 /// One fault.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Fault {
     /// Its beginning, in seconds since the start.
     pub(crate) from_s: f64,

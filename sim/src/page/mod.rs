@@ -1,12 +1,16 @@
-//! Reports as pages: one HTML file with its charts inside, which needs no network and no script.
+//! Reports as pages: one HTML file with its charts inside, which needs no network. Only the
+//! space-time diagram needs a script, and that is inside too.
 //!
 //! [`of_run`] shows one run over its time, with its faults. [`of_sweep`] shows the results of many
 //! seeds, and [`of_study`] compares settings. Nothing is measured here.
 
 mod chart;
 mod curves;
+mod diagram;
 mod faults;
+mod holders;
 mod series;
+mod sweep;
 
 use std::fmt::Write;
 
@@ -14,24 +18,26 @@ use chart::{Chart, Line, Scale, Span};
 use curves::Curves;
 pub(crate) use faults::{Fault, faults_of};
 use series::Series;
+pub use sweep::of_sweep;
 
+use crate::recording::Recording;
 use crate::report::{Judgement, Report};
 use crate::run::Finished;
 use crate::scenario::Scenario;
 use crate::study::Study;
-use crate::sweep::Summary;
 
 const STYLE: &str = include_str!("page.css");
 
 /// Returns the page of a run. `scenario` is the scenario as it was run: for a swarm, the one that
 /// was [drawn](crate::swarm::draw). `replay` is the command that makes the run again.
-pub fn of_run(finished: &Finished, scenario: &Scenario, replay: &str) -> String {
+pub fn of_run(finished: &Finished, scenario: &Scenario, recording: &Recording, replay: &str) -> String {
     let report = &finished.report;
     let title = format!("{}, seed {}", report.scenario, report.seed);
     let mut page = begin(&title, report.judgement());
     let faults = faults_of(scenario, finished.virtual_us as f64 / 1e6);
     regions(&mut page, report);
-    charts(&mut page, finished, scenario, &faults);
+    diagram::write(&mut page, finished, recording, &faults);
+    charts(&mut page, finished, scenario, recording, &faults);
     if !faults.is_empty() {
         page.push_str("<h2>What went wrong</h2>\n<p>The numbers are those over the pictures; grey lines there are new epochs.</p>\n<table>\n");
         row(&mut page, "th", ["", "from, s", "until, s", "what"]);
@@ -58,59 +64,6 @@ pub fn of_run(finished: &Finished, scenario: &Scenario, replay: &str) -> String 
         row(&mut page, "td", [label, &value]);
     }
     page.push_str("</table>\n");
-    end(page, replay)
-}
-
-/// Returns the page of a sweep. `replay` is the command that makes the sweep again.
-pub fn of_sweep(summary: &Summary, replay: &str) -> String {
-    let title = format!("{}, {} seeds", summary.scenario, summary.seeds);
-    let mut page = begin(&title, summary.judgement());
-    page.push_str("<table>\n");
-    let recovery = &summary.recovery_ms;
-    for (label, value) in [
-        (
-            "seeds",
-            format!(
-                "{} passed, {} failed, {} undecided",
-                summary.passed, summary.failed, summary.unknown
-            ),
-        ),
-        ("virtual time", format!("{:.2} hours", summary.virtual_hours)),
-        ("transactions", format!("{} took effect", grouped(summary.committed))),
-        (
-            "epochs",
-            format!("{} begun after the first", grouped(summary.epoch_changes)),
-        ),
-        (
-            "recovery",
-            format!(
-                "p50 {:.0} ms, p99 {:.0} ms, longest {:.0} ms: from the death of a coordinator to the first answer of the next epoch",
-                recovery.p50, recovery.p99, recovery.max
-            ),
-        ),
-    ] {
-        row(&mut page, "td", [label, &value]);
-    }
-    page.push_str("</table>\n");
-    if !summary.failures.is_empty() {
-        page.push_str("<h2>Failures</h2>\n");
-        for failure in &summary.failures {
-            let (violation, replay) = (escaped(&failure.violation), escaped(&failure.replay));
-            let _ = writeln!(
-                page,
-                "<h3>Seed {}</h3>\n<pre class=\"fail\">{violation}</pre>\n<pre>{replay}</pre>",
-                failure.seed
-            );
-        }
-    }
-    let never = summary.never_happened.iter().map(|kind| ((*kind).to_owned(), 0));
-    let faults = summary.faults.iter().map(|(kind, times)| (kind.clone(), *times));
-    counts(&mut page, "Faults that happened", never.chain(faults));
-    let rare = summary
-        .rare_states
-        .iter()
-        .map(|(state, times)| ((*state).to_owned(), *times));
-    counts(&mut page, "Rare states that were reached", rare);
     end(page, replay)
 }
 
@@ -212,7 +165,7 @@ fn regions(page: &mut String, report: &Report) {
     page.push_str("</table>\n");
 }
 
-fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, faults: &[Fault]) {
+fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, recording: &Recording, faults: &[Fault]) {
     let end_s = finished.virtual_us as f64 / 1e6;
     let names: Vec<&str> = finished.report.regions.iter().map(|(name, _)| name.as_str()).collect();
     let series = Series::of(&finished.history, names.len(), end_s);
@@ -270,9 +223,9 @@ fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, faults: &
         .draw(),
     );
     let lags = series::lags(&finished.watermarks);
-    let lines = lags.into_iter().enumerate().map(|(color, (node, points))| Line {
+    let lines = lags.into_iter().map(|(node, points)| Line {
         name: node.to_string(),
-        color,
+        color: node.number() as usize - 1,
         is_faint: false,
         points,
     });
@@ -285,11 +238,14 @@ fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, faults: &
         )
         .draw(),
     );
-    let distributions: Vec<Vec<(f64, f64)>> = series.distributions();
-    let longest = distributions
-        .iter()
-        .filter_map(|points| points.last())
-        .map(|(ms, _)| *ms);
+    let title = "How far each coordinator's stream is behind the time, at a majority";
+    page.push_str(&over_time(title, "ms", Scale::Logarithmic, holders::lags(recording)).draw());
+    holders::write(page, recording, end_s);
+    distributions(page, finished, by_region(&series.distributions(), false));
+}
+
+fn distributions(page: &mut String, finished: &Finished, lines: Vec<Line>) {
+    let longest = lines.iter().filter_map(|line| line.points.last()).map(|(ms, _)| *ms);
     let bounds: Vec<f64> = finished
         .report
         .regions
@@ -302,7 +258,7 @@ fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, faults: &
         y: "%",
         scale: Scale::Linear,
         until: longest.fold(1.0, f64::max),
-        lines: by_region(&distributions, false),
+        lines,
         spans: &[],
         marks: &bounds,
     };
@@ -387,15 +343,17 @@ mod tests {
         let settings: Vec<String> = settings.iter().map(|setting| (*setting).to_owned()).collect();
         let scenario = bundled::load(scenario, &settings).expect("it is bundled");
         let finished = run("<it>", &scenario, seed, &mut |_| {}).expect("it can be run");
-        let page = of_run(&finished, &draw(&scenario, seed), "again & again");
+        let drawn = draw(&scenario, seed);
+        let recording = Recording::of(&finished, &drawn, None).expect("nothing is chosen");
+        let page = of_run(&finished, &drawn, &recording, "again & again");
         (finished, page)
     }
 
     #[test]
     fn a_page_has_its_pictures_its_faults_and_its_checks_and_needs_nothing_else() {
         let (finished, page) = page_of("crash", &["world.load_s=12"], 1);
-        assert_eq!(page.matches("<svg").count(), 4);
-        assert!(!page.contains("NaN") && !page.contains("<script") && !page.contains("src="));
+        assert_eq!(page.matches("<svg").count(), 6);
+        assert!(!page.contains("NaN") && !page.contains("src="));
         assert!(page.contains("&lt;it&gt;, seed 1") && page.contains("again &amp; again"));
         assert!(
             page.contains("every check passed") && page.contains("crashes"),

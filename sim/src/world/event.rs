@@ -143,6 +143,12 @@ impl Trace {
         EventKind::ALL.map(|kind| (kind, self.counts[kind as usize]))
     }
 
+    /// The events after the first `count`, as far as they are kept.
+    pub(super) fn after(&self, count: u64) -> impl Iterator<Item = TraceEntry> {
+        let first = count.max(self.total - self.last.len() as u64);
+        (first..self.total).map(|number| self.last[number as usize % KEPT])
+    }
+
     /// The last events, oldest first.
     pub(super) fn last(mut self) -> Vec<TraceEntry> {
         if self.total as usize > KEPT {

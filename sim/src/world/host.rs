@@ -10,6 +10,7 @@
 
 mod clients;
 mod faults;
+mod glance;
 mod log;
 mod poison;
 mod stores;
@@ -31,6 +32,7 @@ use plimsoll::replica::{DiskState, ReplicaState};
 use plimsoll::store::versions::Flush;
 use plimsoll::time::Hlc;
 
+pub(crate) use glance::Glance;
 use worker::{Desk, Task};
 
 use super::caller::Caller;
@@ -341,6 +343,9 @@ impl Host {
             outside.begin_epoch(node.membership());
         }
         let before = std::mem::replace(&mut running.bounds, bounds);
+        if let Some(tape) = outside.tape.as_mut().filter(|_| !self.has_lost_disk) {
+            tape.on_step(time_us..begin_us, self.place, bounds, node.coordinators_reached());
+        }
         if bounds.0 < before.0 || bounds.1 < before.1 || bounds.1 > bounds.0 {
             self.breaches.push(Breach {
                 time_us: begin_us,

@@ -16,11 +16,13 @@ mod durability;
 mod event;
 mod faults;
 mod host;
+mod observed;
 mod outcome;
 mod outside;
 mod planted;
 mod storage;
 mod stranger;
+pub(crate) mod tape;
 
 #[cfg(test)]
 mod tests;
@@ -39,6 +41,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub use crash::Crash;
 pub use event::{EventKind, TraceEntry};
+pub(crate) use host::Glance;
+pub(crate) use observed::Observed;
 pub use outcome::{
     Breach, DISK_SAMPLE_US, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Rule, Run, SAMPLE_US,
 };
@@ -85,6 +89,8 @@ pub struct World<C> {
     members: usize,
     load_us: u64,
     limit_us: u64,
+    /// The moment of the last event.
+    last_us: u64,
     phase: Phase,
 }
 
@@ -158,6 +164,7 @@ impl<C: Clients> World<C> {
             members: membership.members.len(),
             load_us,
             limit_us: load_us + us(scenario.world.drain_s * 1e3),
+            last_us: 0,
             phase: Phase::Load,
         })
     }
@@ -204,6 +211,15 @@ impl<C: Clients> World<C> {
         on_progress: &mut dyn FnMut(Progress),
         on_end: &mut dyn FnMut(NodeId, &DiskState),
     ) -> (Run, C) {
+        self.begin();
+        self.advance(u64::MAX, on_progress);
+        let last_us = self.last_us;
+        on_progress(self.progress(last_us));
+        self.finish(last_us, on_end)
+    }
+
+    /// Starts the nodes and the clients.
+    fn begin(&mut self) {
         for host in &mut self.hosts {
             host.start(0, &mut self.outside);
         }
@@ -214,18 +230,21 @@ impl<C: Clients> World<C> {
         }
         self.clients.start(&mut self.actions);
         self.act(0);
-        let mut last_us = 0;
+    }
+
+    /// Takes the events up to and at `until_us`. Returns whether the run goes on after them.
+    fn advance(&mut self, until_us: u64, on_progress: &mut dyn FnMut(Progress)) -> bool {
         let mut events_at_this_moment = 0;
-        while let Some((time_us, event)) = self.outside.queue.pop() {
+        while let Some((time_us, event)) = self.outside.queue.pop_until(until_us) {
             if self.phase == Phase::Load && time_us >= self.load_us {
                 self.clients.stop();
                 self.phase = Phase::Finish;
                 self.look_for_the_end();
             }
             if matches!(self.phase, Phase::Settled(_)) || time_us >= self.limit_us {
-                break;
+                return false;
             }
-            events_at_this_moment = if time_us == last_us {
+            events_at_this_moment = if time_us == self.last_us {
                 events_at_this_moment + 1
             } else {
                 0
@@ -234,7 +253,7 @@ impl<C: Clients> World<C> {
                 events_at_this_moment < EVENTS_AT_ONE_MOMENT_MAX,
                 "virtual time stands still at {time_us} us: the last event was {event:?}"
             );
-            last_us = time_us;
+            self.last_us = time_us;
             // Log messages of the nodes carry the virtual time.
             let _at = tracing::error_span!("at", s = time_us as f64 / 1e6).entered();
             self.on_event(time_us, event);
@@ -250,8 +269,7 @@ impl<C: Clients> World<C> {
                 on_progress(self.progress(time_us));
             }
         }
-        on_progress(self.progress(last_us));
-        self.finish(last_us, on_end)
+        true
     }
 
     fn progress(&self, time_us: u64) -> Progress {
@@ -277,6 +295,9 @@ impl<C: Clients> World<C> {
                 if host.is_current(incarnation) {
                     let mark = host.on_synced(time_us, &mut self.outside);
                     self.note(time_us, EventKind::Synced, node.into(), mark);
+                    if let Some(tape) = &mut self.outside.tape {
+                        tape.on_synced(time_us, node.into(), &self.outside.durability);
+                    }
                 }
             }
             Event::Freed { node, incarnation } => {
@@ -309,6 +330,7 @@ impl<C: Clients> World<C> {
             Event::Request { node, slot } => {
                 let request = self.outside.requests.take(slot);
                 self.note(time_us, EventKind::Request, node.into(), request.call);
+                self.outside.record(|tape| tape.on_request(time_us, request.call));
                 self.hosts[usize::from(node)].on_request(time_us, request, &mut self.outside);
             }
             Event::Response { slot } => {
@@ -316,6 +338,7 @@ impl<C: Clients> World<C> {
                 let content = content_of_response(&response);
                 self.note(time_us, EventKind::Response, client as u32, content);
                 self.answers += 1;
+                self.outside.record(|tape| tape.on_response(time_us, &response));
                 self.clients.on_response(time_us, client, response, &mut self.actions);
                 self.act(time_us);
                 self.look_for_the_end();
@@ -499,6 +522,7 @@ impl<C: Clients> World<C> {
     /// Carries out the actions of the clients.
     fn act(&mut self, now_us: u64) {
         for action in self.actions.drain(..) {
+            self.outside.record(|tape| tape.on_action(now_us, &action));
             match action {
                 Action::Send { node, request } => self.outside.request(now_us, node, request),
                 Action::WakeAt { client, time_us } => {

@@ -18,6 +18,7 @@ use super::event::Event;
 use super::faults::FaultCounts;
 use super::outcome::MessageCounts;
 use super::stranger::STRANGER;
+use super::tape::Tape;
 use crate::cost::{ns, us};
 use crate::network::Network;
 use crate::port::{ClientRequest, ClientResponse};
@@ -43,6 +44,8 @@ pub(super) struct Outside {
     pub(super) durability: Durability,
     /// Observes the inside of every node.
     pub(super) watcher: Watcher,
+    /// Records what happens, if the run is observed.
+    pub(super) tape: Option<Box<Tape>>,
     pub(super) planted: Option<Planted>,
     /// A bug of the core that is planted in every node.
     pub(super) bug: Option<Bug>,
@@ -106,6 +109,7 @@ impl Outside {
             network: Network::new(scenario, &topology, seed),
             durability: Durability::default(),
             watcher: Watcher::new(genesis, scenario.world.invariants.resolve()),
+            tape: None,
             planted: scenario.faults.planted,
             bug: scenario.faults.core_bug(),
             #[cfg(test)]
@@ -138,6 +142,13 @@ impl Outside {
         };
         outside.begin_epoch(genesis);
         outside
+    }
+
+    /// Writes on the tape, if there is one.
+    pub(super) fn record(&mut self, write: impl FnOnce(&mut Tape)) {
+        if let Some(tape) = &mut self.tape {
+            write(tape);
+        }
     }
 
     /// The genesis id of the cluster.
@@ -215,6 +226,7 @@ impl Outside {
     pub(super) fn send(&mut self, at_us: u64, from: usize, to: usize, packet: Packet) {
         let arrival = self.network.send(at_us, from, to, packet.bytes.len());
         let node = self.machine_of(to) as u16;
+        self.record(|tape| tape.on_send(at_us, (from, to), arrival, &packet.bytes));
         for again_us in [arrival.second_us, arrival.late_us].into_iter().flatten() {
             let mut bytes = self.buffers.pop().unwrap_or_default();
             bytes.extend_from_slice(&packet.bytes);
@@ -286,6 +298,7 @@ impl Outside {
 
     /// Sends an answer to a client.
     pub(super) fn respond(&mut self, at_us: u64, client: usize, response: ClientResponse) {
+        self.record(|tape| tape.on_answer(at_us, response.call));
         let slot = self.responses.insert((client, response));
         self.queue.push(at_us + self.client_delay_us, Event::Response { slot });
     }

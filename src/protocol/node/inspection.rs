@@ -78,7 +78,7 @@ impl Node {
 
     /// Up to where a majority durably holds the stream of each coordinator, as far as this node
     /// knows. Coordinators that have resigned are left out.
-    pub(crate) fn coordinators_reached(&self) -> impl Iterator<Item = (NodeId, Hlc)> {
+    pub fn coordinators_reached(&self) -> impl Iterator<Item = (NodeId, Hlc)> {
         let coordinators = self.membership().coordinators.iter();
         let reached = coordinators.map(|coordinator| (*coordinator, self.stable(*coordinator)));
         reached.filter(|(_, reached)| *reached != Hlc::MAX)

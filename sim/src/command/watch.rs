@@ -1,0 +1,49 @@
+//! `watch`: one scenario, live in a browser.
+
+use std::net::{Ipv4Addr, TcpListener};
+
+use plimsoll_sim::bundled;
+use plimsoll_sim::watch::{Session, serve};
+
+use super::{NOT_WRITTEN, UNUSABLE, print};
+
+#[derive(clap::Args)]
+pub(crate) struct WatchArguments {
+    /// A scenario file, or the bare name of a bundled scenario.
+    scenario: String,
+    /// The seed of all draws: the run is the one that `run` makes with it.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// The port on 127.0.0.1 at which the page is served; any free one if not given.
+    #[arg(long)]
+    port: Option<u16>,
+    /// Set a key of the scenario, whatever the file says; may be given several times.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    settings: Vec<String>,
+}
+
+/// Serves the page until the process is ended. Returns the exit status if it cannot.
+pub(crate) fn watch(arguments: &WatchArguments) -> u8 {
+    let (status, message) = match prepare(arguments) {
+        Ok((session, listener)) => (
+            NOT_WRITTEN,
+            format!("the page cannot be served: {}", serve(session, listener)),
+        ),
+        Err(message) => (UNUSABLE, message),
+    };
+    eprintln!("{message}");
+    status
+}
+
+fn prepare(arguments: &WatchArguments) -> Result<(Session, TcpListener), String> {
+    let scenario = bundled::load(&arguments.scenario, &arguments.settings).map_err(|error| error.to_string())?;
+    let session = Session::new(&arguments.scenario, &scenario, arguments.seed)?;
+    let port = arguments.port.unwrap_or(0);
+    let unusable = |error| format!("port {port} cannot be used: {error}; name another one with --port");
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(unusable)?;
+    let address = listener.local_addr().map_err(unusable)?;
+    print(&format!(
+        "Open http://{address}/ in a browser. Ctrl-C ends the simulation.\n"
+    ))?;
+    Ok((session, listener))
+}

@@ -1,0 +1,104 @@
+//! The pages as the program writes and serves them. Their scripts do not run here.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+use serde_json::Value;
+
+fn simulator(arguments: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_plimsoll-sim"));
+    command
+        .args(arguments.split(' '))
+        .args(["--set", "world.load_s=2", "--set", "world.warm_up_s=0"]);
+    command
+}
+
+/// The page that the program writes. It must end with `status`.
+fn page(name: &str, arguments: &str, status: i32) -> String {
+    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("pages-{name}.html"));
+    let output = simulator(arguments)
+        .arg("--html")
+        .arg(&file)
+        .output()
+        .expect("it was built");
+    assert_eq!(output.status.code(), Some(status), "{output:?}");
+    fs::read_to_string(file).expect("it was written")
+}
+
+#[test]
+fn the_diagram_has_the_way_of_the_slowest_transaction_through_its_node() {
+    let page = page("run", "run list-append", 0);
+    let data = page.split("id=\"recording\">").nth(1).unwrap().split('<').next();
+    let data: Value = serde_json::from_str(data.unwrap()).unwrap();
+    let mut operations = data["operations"].as_array().unwrap().iter();
+    let marked = operations.find(|one| one["mark"] == 0).unwrap();
+    let station = &marked["stations"][marked["calls"][0]["node"].as_u64().unwrap() as usize];
+    let moments = [
+        &marked["from"],
+        &station["durable"],
+        &station["ordered"],
+        &marked["until"],
+    ];
+    assert!(moments.map(|at| at.as_u64().unwrap()).is_sorted(), "{marked}");
+}
+
+#[test]
+fn the_page_of_a_sweep_has_the_shrunk_failure_and_the_slowest_recovery() {
+    let faults =
+        "--set faults.planted=stale-strict-read --set faults.crash=[{place=1,at_s=0.8}] --set faults.hosts_live=true";
+    let page = page("sweep", &format!("sweep list-append --seeds 1..2 {faults}"), 1);
+    for part in [
+        "href=\"#seed-1\"",
+        "still fails with 0 of the 1 faults",
+        "[world]",
+        "--around 0.800s",
+    ] {
+        assert!(page.contains(part), "{part} in {page}");
+    }
+}
+
+struct Server(Child);
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn watch_serves_its_own_page_and_refuses_those_of_other_sites() {
+    let mut server = Server(simulator("watch three-regions").stdout(Stdio::piped()).spawn().unwrap());
+    let line = BufReader::new(server.0.stdout.take().unwrap())
+        .lines()
+        .next()
+        .unwrap()
+        .unwrap();
+    let address = line.split('/').nth(2).unwrap();
+    let _unused = TcpStream::connect(address).unwrap();
+    let crash = r#"{"click":{"node":[2,"crash"]}}"#;
+    let foreign = format!("{address}\r\nOrigin: http://example.com");
+    for (request, host, body, told) in [
+        ("GET /", address, "", "<canvas"),
+        ("GET /", "example.com", "", "403 Forbidden"),
+        ("GET /../Cargo.toml", address, "", "404 Not Found"),
+        ("POST /order", address, "{", "400 Bad Request"),
+        ("POST /order", address, r#"{"seek":1000000}"#, "\"now_us\":1000000"),
+        ("POST /order", &foreign, crash, "403 Forbidden"),
+        ("POST /order", address, crash, "n3 crashes"),
+        ("GET /watched.toml", address, "", "at_s = 1.001"),
+        ("GET /report", address, "", "Around 1.001 s"),
+    ] {
+        let (mut stream, mut response, length) = (TcpStream::connect(address).unwrap(), String::new(), body.len());
+        write!(
+            stream,
+            "{request} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n{body}"
+        )
+        .unwrap();
+        stream.read_to_string(&mut response).unwrap();
+        assert!(response.contains(told), "{request}: {response}");
+    }
+}

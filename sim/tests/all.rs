@@ -8,6 +8,7 @@ mod command_line;
 mod fail_over;
 mod found;
 mod kit;
+mod kit_seats;
 mod kit_staged;
 mod pages;
 mod planted;

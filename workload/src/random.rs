@@ -54,6 +54,20 @@ impl Stream {
         ((u128::from(self.bits()) * u128::from(end)) >> u64::BITS) as u64
     }
 
+    /// The place of one of the weights. Each is as likely as its share of their sum.
+    ///
+    /// # Panics
+    ///
+    /// The sum is 0.
+    pub fn weighted(&mut self, weights: &[u64]) -> usize {
+        let (drawn, mut sum) = (self.below(weights.iter().sum()), 0);
+        let place = weights.iter().position(|weight| {
+            sum += weight;
+            drawn < sum
+        });
+        place.expect("a draw below the sum of the weights falls into one of them")
+    }
+
     /// Whether something with this probability happens. Draws nothing if it never or always
     /// happens.
     pub fn chance(&mut self, probability: f64) -> bool {

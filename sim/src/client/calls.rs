@@ -8,7 +8,7 @@ use plimsoll_workload::history::function;
 
 use super::doubt::{Request, Told, told};
 use super::recorder::{CallKind, Caller, End};
-use super::script::{Ask, Ending, Event, Next, Reply, Script};
+use super::script::{Ask, Ending, Event, Next, Reply, Script, Turn};
 use super::slot::{Open, Role, State};
 use super::{Fleet, Pace, Phase};
 use crate::port::{Action, ClientRequest, ClientResponse, RequestBody};
@@ -28,7 +28,10 @@ impl Fleet {
         let read = self.draw_read(client);
         let random = &mut self.slots[client].random;
         let (kind, script) = match read {
-            None => (CallKind::Transaction, self.scripts.transaction(random)),
+            None => match self.scripts.turn(client, now_us, random) {
+                Turn::Begin(script) => (CallKind::Transaction, script),
+                Turn::RestUntil(time_us) => return self.slots[client].wait_until(time_us, actions),
+            },
             Some((kind, mode)) => (kind, self.scripts.read(mode, random)),
         };
         let begun = Begun {

@@ -35,7 +35,7 @@ use crate::port::{Action, ClientResponse, Clients};
 pub use doubt::Doubts;
 use doubt::Ended;
 pub use recorder::{CallKind, Counts, End, Latencies, Recorder, RegionMeasures};
-pub use script::{Ask, Ending, Event, Next, Reply, Script, Scripts};
+pub use script::{Ask, Ending, Event, Next, Reply, Script, Scripts, Turn};
 use slot::{Role, Slot, State};
 pub(crate) use staged::{Noted, StagedScript};
 

@@ -29,11 +29,26 @@ pub trait Scripts {
     /// Returns the next transaction of a client.
     fn transaction(&mut self, random: &mut Stream) -> Box<dyn Script>;
 
+    /// Says what a client does that may begin a transaction now. Scripts that tell clients apart
+    /// implement this; otherwise the client begins the next [transaction](Scripts::transaction).
+    fn turn(&mut self, _client: usize, _now_us: u64, random: &mut Stream) -> Turn {
+        Turn::Begin(self.transaction(random))
+    }
+
     /// Returns a client's next read outside transactions, of this snapshot.
     fn read(&mut self, mode: ReadMode, random: &mut Stream) -> Box<dyn Script>;
 
     /// Returns the strict reads that are made when the load has ended.
     fn final_reads(&mut self) -> Vec<Box<dyn Script>>;
+}
+
+/// What a client does when it may begin a transaction.
+#[derive(Debug)]
+pub enum Turn {
+    /// It begins this one.
+    Begin(Box<dyn Script>),
+    /// It does nothing until this later moment, in virtual microseconds.
+    RestUntil(u64),
 }
 
 /// One call of a client, from its first request to its end.
@@ -249,6 +264,10 @@ impl OneRequest {
 impl Scripts for Box<dyn Scripts> {
     fn transaction(&mut self, random: &mut Stream) -> Box<dyn Script> {
         self.as_mut().transaction(random)
+    }
+
+    fn turn(&mut self, client: usize, now_us: u64, random: &mut Stream) -> Turn {
+        self.as_mut().turn(client, now_us, random)
     }
 
     fn read(&mut self, mode: ReadMode, random: &mut Stream) -> Box<dyn Script> {

@@ -1,11 +1,12 @@
 //! What a failed kit reports: the seed, the failed checks, the faults that are needed for the
-//! failure, the trace, and the command that runs the seed again.
+//! failure, the trace, the page, and the command that runs the seed again.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use plimsoll::transaction::ThunkId;
 
+use crate::page::Heading;
 use crate::report::Percentiles;
 use crate::scenario::FaultsConfig;
 
@@ -20,7 +21,12 @@ pub struct Failed {
     /// Each check that failed, by its name, and why. A check is the user's own or one of the
     /// simulator's.
     pub checks: Vec<(String, String)>,
-    /// With how many clients it still fails. The checks and the trace are of that run.
+    /// With how many transactions it still fails, without those of the set-up. The checks, the
+    /// trace and the page are of that run. A run that panicked has none that are known.
+    pub transactions: usize,
+    /// How many transactions the clients of the seed had begun.
+    pub transactions_drawn: usize,
+    /// How many clients submit the transactions that are left.
     pub clients: usize,
     /// After how many virtual seconds of load it fails.
     pub load_s: f64,
@@ -30,6 +36,8 @@ pub struct Failed {
     pub faults_drawn: usize,
     /// The file with everything that happened; `None` if it could not be written.
     pub trace: Option<PathBuf>,
+    /// The HTML page that shows the transactions; `None` if it could not be written.
+    pub page: Option<PathBuf>,
     /// The command that runs this seed again.
     pub replay: String,
 }
@@ -43,6 +51,8 @@ pub struct Passed {
     pub virtual_seconds: f64,
     /// Transactions that clients saw commit, without those of the set-up.
     pub committed: u64,
+    /// How many of these there were in a virtual second of load.
+    pub commits_per_s: f64,
     /// How long clients waited for these, in virtual milliseconds.
     pub commit_ms: Percentiles,
     /// How many times stages were run again because something that they had read had changed.
@@ -59,6 +69,29 @@ pub struct Passed {
     pub reached: std::collections::BTreeMap<&'static str, u64>,
     /// Checks that could not decide, with the seed and why.
     pub undecided: Vec<String>,
+}
+
+impl Failed {
+    /// What the page says of the failure as a whole.
+    pub(super) fn heading(&self) -> Heading<'_> {
+        let faults = match (self.faults_drawn, self.faults.count()) {
+            (0, _) => "The cluster had no faults.".to_owned(),
+            (drawn, 0) => {
+                format!("It fails without any of the {drawn} faults of machines and links that the seed had.")
+            }
+            (drawn, left) => format!("Of the {drawn} faults of the seed, {left} are left."),
+        };
+        let transactions = match (self.transactions_drawn, self.transactions) {
+            (0, _) => String::new(),
+            (drawn, left) => format!(" Of the clients' {drawn} transactions, {left} are left."),
+        };
+        Heading {
+            title: format!("A simulated test, seed {}", self.seed),
+            checks: &self.checks,
+            size: format!("This is the smallest failing run that was found.{transactions} {faults}"),
+            replay: &self.replay,
+        }
+    }
 }
 
 impl std::error::Error for Failed {}
@@ -87,9 +120,19 @@ impl fmt::Display for Failed {
             }
         }
         let (clients, load_s) = (self.clients, self.load_s);
-        writeln!(f, "it fails with {clients} clients after {load_s:.2} virtual seconds")?;
+        let plural = if clients == 1 { "" } else { "s" };
+        if let (left, drawn @ 1..) = (self.transactions, self.transactions_drawn) {
+            writeln!(
+                f,
+                "it fails with {left} of {drawn} transactions, by {clients} client{plural} in {load_s:.2} virtual seconds"
+            )?;
+        }
+        writeln!(f)?;
+        if let Some(page) = &self.page {
+            writeln!(f, "the transactions, on a page: {}", page.display())?;
+        }
         if let Some(trace) = &self.trace {
-            writeln!(f, "\neverything that happened there: {}", trace.display())?;
+            writeln!(f, "everything that happened there: {}", trace.display())?;
         }
         write!(f, "\nreplay with:\n  {}", self.replay)
     }
@@ -125,10 +168,10 @@ pub(super) fn replay(seed: u64, test: Option<&str>) -> String {
     }
 }
 
-/// Writes a trace to the folder of temporary files. Returns the path, or `None` if it could not be
-/// written.
-pub(super) fn write_trace(seed: u64, test: Option<&str>, trace: &str) -> Option<PathBuf> {
+/// Writes a trace or a page to the folder of temporary files. Returns the path, or `None` if it
+/// could not be written.
+pub(super) fn write_file(seed: u64, test: Option<&str>, ending: &str, text: &str) -> Option<PathBuf> {
     let name: String = test.unwrap_or("run").replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-    let path = Path::new(&std::env::temp_dir()).join(format!("plimsoll-{name}-seed-{seed}.txt"));
-    std::fs::write(&path, trace).is_ok().then_some(path)
+    let path = Path::new(&std::env::temp_dir()).join(format!("plimsoll-{name}-seed-{seed}.{ending}"));
+    std::fs::write(&path, text).is_ok().then_some(path)
 }

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::seen::Sight;
 use super::state::State;
 use super::told::Told;
+use super::words::seconds;
 
 /// How many entries one run shows each invariant along the way, before it begins to skip moments.
 const ENTRIES_SHOWN: usize = 400_000;
@@ -80,7 +81,9 @@ impl<'a> Invariants<'a> {
     /// Checks a state that a client or replica saw.
     pub(super) fn on_sight(&mut self, sight: &Sight) {
         let state = State::new(&sight.entries, sight.at);
-        self.ask(&state, || format!("in what {} found at {}", sight.whose, sight.at));
+        self.ask(&state, || {
+            format!("in what {} found at {:.3} s", sight.whose, seconds(sight.at))
+        });
     }
 
     /// Returns the invariants that are broken now and were not before.

@@ -8,13 +8,16 @@ use plimsoll::codec;
 use plimsoll::key::Value;
 use plimsoll::thunk::{Registry, Thunk};
 use plimsoll::transaction::ThunkId;
-use serde::Serialize;
 
 use super::seen::behind_guards;
+use super::words::{Tables, in_words};
 
-/// Every kind of thunk that a kit knows.
+/// Every kind of thunk that a kit knows, and its tables.
 #[derive(Clone, Default)]
-pub(super) struct Kinds(BTreeMap<ThunkId, Kind>);
+pub(super) struct Kinds {
+    thunks: BTreeMap<ThunkId, Kind>,
+    pub(super) tables: Tables,
+}
 
 #[derive(Clone, Copy)]
 struct Kind {
@@ -34,7 +37,7 @@ impl Kinds {
             arguments: told::<T>,
             output: told_output::<T>,
         };
-        let known = self.0.entry(id).or_insert(kind);
+        let known = self.thunks.entry(id).or_insert(kind);
         assert!(
             known.of == of,
             "two thunks are called {} v{}: give one of them another name",
@@ -48,7 +51,7 @@ impl Kinds {
     /// deterministic are named at once.
     pub(super) fn registry(&self) -> Registry {
         let mut registry = Registry::with_builtins();
-        for (id, kind) in &self.0 {
+        for (id, kind) in &self.thunks {
             if !registry.contains(id) {
                 (kind.register)(&mut registry);
             }
@@ -61,7 +64,7 @@ impl Kinds {
     pub(super) fn call(&self, thunk: &ThunkId, arguments: &Value) -> String {
         let (inner, inner_arguments) = behind_guards(thunk, arguments);
         let how = if inner == *thunk { "" } else { "staged " };
-        let told = self.0.get(&inner).map(|kind| (kind.arguments)(&inner_arguments));
+        let told = self.thunks.get(&inner).map(|kind| (kind.arguments)(&inner_arguments));
         match told {
             Some(Ok(told)) => format!("{how}{} {told}", inner.name),
             _ => format!("{how}{} {inner_arguments:?}", inner.name),
@@ -70,7 +73,7 @@ impl Kinds {
 
     /// Writes an output in words. Returns an error if it is not an output of this thunk.
     pub(super) fn output(&self, thunk: &ThunkId, output: &Value) -> Result<String, String> {
-        match self.0.get(thunk) {
+        match self.thunks.get(thunk) {
             Some(kind) => (kind.output)(output),
             None => Ok(format!("{output:?}")),
         }
@@ -96,9 +99,4 @@ fn told_output<T: Thunk>(output: &Value) -> Result<String, String> {
         )
     })?;
     Ok(in_words(&decoded, output))
-}
-
-/// Writes a value as JSON, which most types support; otherwise writes its bytes.
-fn in_words(value: &impl Serialize, bytes: &Value) -> String {
-    serde_json::to_string(value).unwrap_or_else(|_| format!("{bytes:?}"))
 }

@@ -11,24 +11,32 @@
 mod failure;
 mod invariant;
 mod kinds;
+mod memory;
 mod prepared;
 mod reached;
 mod replay;
 mod scripts;
 mod seed;
 mod seen;
+mod smallest;
 mod state;
+mod story;
+mod timetable;
 mod told;
 mod trace;
+mod words;
 
+use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
 use plimsoll::client::arguments;
 use plimsoll::client::staged::{Stage, Staging};
+use plimsoll::table::{Table, TableKey};
 use plimsoll::thunk::Thunk;
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll_workload::check::Verdict;
+use serde::de::DeserializeOwned;
 
 // Names that a test needs: the random numbers of its closures, and when the clients of its scenario
 // call.
@@ -37,21 +45,18 @@ pub use plimsoll_workload::{Arrivals, random::Stream};
 pub use failure::{Failed, Passed};
 use invariant::{AtEnd, Invariant, panic_in_words};
 use kinds::Kinds;
+pub use memory::Memory;
 pub use reached::sometimes;
 use scripts::{Draw, Drawn, Source};
 use seed::SeedRun;
 pub use state::State;
+use timetable::Departure;
 pub use told::{Call, CallEnd, Told};
 
 use crate::client::Latencies;
 use crate::report::Percentiles;
 use crate::scenario::{FaultsConfig, Problem, Scenario, SwarmConfig};
-use crate::shrink::{shrink_faults, shrink_load};
 use crate::swarm;
-
-/// How many runs may be made to find out which faults a failure needs, and as many for its clients
-/// and its length.
-const SHRINK_RUNS_MAX: usize = 40;
 
 /// The share of the clients' calls that read everything, for each of three kinds of reads.
 const LOOKS: f64 = 0.04;
@@ -175,6 +180,19 @@ impl Kit {
         self
     }
 
+    /// Names a table, so that the page and the trace of a failure show its rows with their types.
+    /// Other rows are shown as bytes.
+    #[must_use]
+    pub fn table<K, V, I>(mut self, table: Table<K, V, I>) -> Self
+    where
+        K: TableKey + Debug,
+        V: Debug + DeserializeOwned + 'static,
+        I: 'static,
+    {
+        self.kinds.tables.add(table);
+        self
+    }
+
     /// Submits a transaction and waits for its answer before the clients begin. Several are
     /// submitted in the given order. The invariants are checked after the last one.
     #[must_use]
@@ -200,9 +218,27 @@ impl Kit {
     ///
     /// The weight is 0.
     #[must_use]
-    pub fn weighted<T: Thunk>(mut self, weight: u32, draw: impl Fn(&mut Stream) -> T + 'static) -> Self {
+    pub fn weighted<T: Thunk>(self, weight: u32, draw: impl Fn(&mut Stream) -> T + 'static) -> Self {
+        self.remembering(weight, move |random, _| Some(draw(random)))
+    }
+
+    /// Like [`Kit::weighted`], for transactions that depend on what the same client did before:
+    /// `draw` also gets the client's [`Memory`].
+    ///
+    /// If `draw` returns `None`, another workload is asked. If none has a transaction, the client
+    /// rests for 50 ms.
+    ///
+    /// # Panics
+    ///
+    /// The weight is 0.
+    #[must_use]
+    pub fn remembering<T: Thunk>(
+        mut self,
+        weight: u32,
+        draw: impl Fn(&mut Stream, &Memory<'_>) -> Option<T> + 'static,
+    ) -> Self {
         self.kinds.add::<T>();
-        let draw = Draw::Thunk(Box::new(move |random| drawn(&draw(random))));
+        let draw = Draw::Thunk(Box::new(move |random, memory| draw(random, memory).as_ref().map(drawn)));
         self.asking(weight, draw)
     }
 
@@ -395,22 +431,25 @@ impl Kit {
         reached::take();
         for (place, seed) in seeds.iter().enumerate() {
             let scenario = swarm::draw(&self.undrawn(), *seed);
-            let run = self.judged(&scenario, *seed);
-            let mut failures = run.failures();
-            if failures.is_empty() && place == 0 {
-                failures.extend(differs(&run, &self.judged(&scenario, *seed)));
+            let mut run = self.judged(&scenario, *seed, None);
+            if place == 0
+                && run.failures().is_empty()
+                && let Some(why) = differs(&run, &self.judged(&scenario, *seed, None))
+            {
+                run.fail("same-twice", why);
             }
-            if !failures.is_empty() {
-                return Err(Box::new(self.failed(&scenario, *seed, failures, run.trace)));
+            if !run.failures().is_empty() {
+                return Err(Box::new(self.failed(&scenario, *seed, run)));
             }
             if asked.is_some()
-                && let Some(path) = failure::write_trace(*seed, self.test().as_deref(), &run.trace)
+                && let Some(path) = failure::write_file(*seed, self.test().as_deref(), "txt", &run.trace)
             {
                 eprintln!("seed {seed} passed; everything that happened: {}", path.display());
             }
             latencies = [&latencies, &run.latencies].into_iter().collect();
             passed.add(*seed, run);
         }
+        passed.commits_per_s = passed.committed as f64 / (passed.seeds as f64 * self.undrawn().world.load_s);
         passed.commit_ms = Percentiles::of(&latencies);
         passed.reached = self.sometimes.iter().map(|name| (*name, 0)).collect();
         passed.reached.extend(reached::take());
@@ -466,46 +505,16 @@ impl Kit {
     }
 
     /// Makes one run with all verdicts. A panic in it counts as a failed check.
-    fn judged(&self, scenario: &Scenario, seed: u64) -> SeedRun {
-        let run = catch_unwind(AssertUnwindSafe(|| self.simulate(scenario, seed)));
+    fn judged(&self, scenario: &Scenario, seed: u64, timetable: Option<&[Departure]>) -> SeedRun {
+        let run = catch_unwind(AssertUnwindSafe(|| self.simulate(scenario, seed, timetable)));
         match run {
             Ok(Ok(run)) => run,
             Ok(Err(problems)) => panic!("the kit cannot be run with seed {seed}: {}", in_words(&problems)),
-            Err(panic) => SeedRun::of_panic(panic_in_words(&*panic)),
-        }
-    }
-
-    /// Describes a failure by the smallest run that fails in the same way.
-    fn failed(&self, scenario: &Scenario, seed: u64, checks: Vec<(String, String)>, trace: String) -> Failed {
-        let first = checks[0].0.clone();
-        let mut smallest = (checks, trace);
-        let mut fails = |smaller: &Scenario| {
-            let run = self.judged(smaller, seed);
-            let failures = run.failures();
-            let is_alike = failures.iter().any(|(name, _)| *name == first);
-            if is_alike {
-                smallest = (failures, run.trace);
+            Err(panic) => {
+                let mut run = SeedRun::default();
+                run.fail("panic", panic_in_words(&*panic));
+                run
             }
-            is_alike
-        };
-        let mut smaller = scenario.clone();
-        if scenario.faults.count() > 0 {
-            smaller = shrink_faults(scenario, SHRINK_RUNS_MAX, &mut fails);
-        }
-        // A rule about the end may ask for something that only a long enough load brings about.
-        if !self.at_end.iter().any(|rule| rule.name == first) {
-            smaller = shrink_load(&smaller, SHRINK_RUNS_MAX, &mut fails);
-        }
-        let (test, (checks, trace)) = (self.test(), smallest);
-        Failed {
-            seed,
-            clients: smaller.workload.clients_per_region,
-            load_s: smaller.world.load_s,
-            faults: smaller.faults,
-            faults_drawn: scenario.faults.count(),
-            trace: failure::write_trace(seed, test.as_deref(), &trace),
-            replay: failure::replay(seed, test.as_deref()),
-            checks,
         }
     }
 }
@@ -530,33 +539,14 @@ fn in_words(problems: &[Problem]) -> String {
 }
 
 /// Says how two runs of one seed differ.
-fn differs(first: &SeedRun, second: &SeedRun) -> Option<(String, String)> {
+fn differs(first: &SeedRun, second: &SeedRun) -> Option<String> {
     (first.trace_hash != second.trace_hash).then(|| {
-        let why = format!(
+        format!(
             "two runs of this seed differ (traces {:016x} and {:016x}): a thunk, or a closure of the workload, depends on more than its \
              arguments, its reads and the random numbers that it is given",
             first.trace_hash, second.trace_hash
-        );
-        ("same-twice".to_owned(), why)
+        )
     })
-}
-
-impl SeedRun {
-    fn of_panic(message: String) -> Self {
-        let violation = plimsoll_workload::check::Violation::new("panic", message, Vec::new());
-        Self {
-            trace_hash: 0,
-            virtual_us: 0,
-            committed: 0,
-            reruns: 0,
-            runs_max: 0,
-            latencies: Default::default(),
-            costs: Default::default(),
-            faults: Default::default(),
-            verdicts: vec![("panic".to_owned(), Verdict::Fail(vec![violation]))],
-            trace: String::new(),
-        }
-    }
 }
 
 impl Passed {

@@ -11,6 +11,7 @@
 //! remaining replica only by a snapshot, with no record of their evaluation. Their results are not
 //! known, and what depends on them is left undecided.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::client::admit;
@@ -24,12 +25,15 @@ use plimsoll_workload::check::ReplicaTrace;
 use super::invariant::Invariants;
 use super::kinds::Kinds;
 use super::seen::{Seen, Sight, Submitted, behind_guards};
-use super::state::{Entries, Replayed, State};
+use super::state::{Entries, Reads, Replayed, State, Watched};
+use super::words::seconds;
 use crate::client::Reply;
-use crate::clock::START_UNIX_MS;
 
 /// How many mistakes of one kind are named.
 const NAMED_MAX: usize = 5;
+
+/// How many of the rows that a transaction only read are kept: more than a page shows.
+const READS_MAX: usize = 64;
 
 /// The result of the replay.
 #[derive(Default)]
@@ -40,6 +44,10 @@ pub(super) struct Outcomes {
     pub(super) outcomes: BTreeMap<TransactionId, (Timestamp, Outcome)>,
     /// What each transaction changed.
     pub(super) changes: BTreeMap<TransactionId, Vec<Changed>>,
+    /// The first rows that each transaction read and did not change.
+    pub(super) reads: BTreeMap<TransactionId, Reads>,
+    /// The database after the last transaction that broke an invariant.
+    pub(super) broken_state: Entries,
     /// The invariants that do not hold any more after a transaction.
     pub(super) breaks: BTreeMap<TransactionId, Vec<&'static str>>,
     /// The highest cost of a transaction of each thunk.
@@ -96,6 +104,7 @@ impl Replay<'_> {
                 let broken = invariants.after_transaction(&State::new(&replayed.entries, at.hlc), told);
                 if !broken.is_empty() {
                     result.breaks.insert(*id, broken);
+                    result.broken_state.clone_from(&replayed.entries);
                 }
             }
         }
@@ -166,6 +175,7 @@ impl Replay<'_> {
     }
 
     fn evaluate(&self, at: Timestamp, id: TransactionId, replayed: &mut Replayed, result: &mut Outcomes) {
+        let reads = &RefCell::default();
         let Effects { outcome, writes, cost } = match self.seen.submitted.get(&id) {
             None => {
                 note(&mut result.unexplained, || {
@@ -183,7 +193,9 @@ impl Replay<'_> {
             Some(Submitted::Thunk { thunk, arguments }) => {
                 let admitted = admit(self.registry, id, thunk.clone(), arguments.clone());
                 let evaluated = admitted.map_err(|error| error.to_string()).and_then(|transaction| {
-                    let evaluated = self.registry.evaluate(&transaction, at, replayed);
+                    let evaluated = self
+                        .registry
+                        .evaluate(&transaction, at, &Watched { view: replayed, reads });
                     evaluated.map_err(|error| error.to_string())
                 });
                 match evaluated {
@@ -208,6 +220,8 @@ impl Replay<'_> {
             after: after.clone(),
         });
         result.changes.insert(id, changed.collect());
+        let only_read = reads.take().into_iter().filter(|(key, _)| !writes.contains_key(key));
+        result.reads.insert(id, only_read.take(READS_MAX).collect());
         replayed.write(at, writes);
         result.outcomes.insert(id, (at, outcome));
     }
@@ -269,22 +283,25 @@ impl Replay<'_> {
 
     /// Writes an outcome in words.
     pub(super) fn outcome(&self, id: TransactionId, at: Timestamp, outcome: &Outcome) -> String {
-        match (outcome, self.seen.submitted.get(&id)) {
-            (Outcome::Committed(output), Some(Submitted::Thunk { thunk, arguments })) => {
-                let (thunk, _) = behind_guards(thunk, arguments);
-                let output = self.kinds.output(&thunk, output).unwrap_or_else(|why| why);
-                format!("committed at {}, output {output}", moment(at))
-            }
-            (Outcome::Committed(output), _) => format!("committed at {}, output {output:?}", moment(at)),
-            (Outcome::Aborted(abort), _) => format!("aborted at {}: {abort}", moment(at)),
+        match outcome {
+            Outcome::Committed(output) => format!("committed at {}, output {}", moment(at), self.output(id, output)),
+            Outcome::Aborted(abort) => format!("aborted at {}: {abort}", moment(at)),
         }
+    }
+
+    /// Writes the output of a transaction in words.
+    pub(super) fn output(&self, id: TransactionId, output: &Value) -> String {
+        let Some(Submitted::Thunk { thunk, arguments }) = self.seen.submitted.get(&id) else {
+            return format!("{output:?}");
+        };
+        let (thunk, _) = behind_guards(thunk, arguments);
+        self.kinds.output(&thunk, output).unwrap_or_else(|why| why)
     }
 }
 
 /// A timestamp as virtual seconds since the beginning, with the node that issued it. Timestamps of
 /// one millisecond are counted.
 pub(super) fn moment(at: Timestamp) -> String {
-    let since_ms = at.hlc.unix_millis().saturating_sub(START_UNIX_MS);
     let count = match at.hlc.counter() {
         0 => String::new(),
         count => format!(" ({count})"),
@@ -294,7 +311,7 @@ pub(super) fn moment(at: Timestamp) -> String {
         true => String::new(),
         false => format!(" by {}", at.node),
     };
-    format!("{:.3} s{count}{node}", since_ms as f64 / 1e3)
+    format!("{:.3} s{count}{node}", seconds(at.hlc))
 }
 
 fn compare(sight: &Sight, entries: &Entries, unexplained: &mut Vec<String>) {
@@ -305,14 +322,14 @@ fn compare(sight: &Sight, entries: &Entries, unexplained: &mut Vec<String>) {
     let differs = |key: &&&Key| sight.entries.get(**key) != entries.get(**key);
     let Some(key) = keys.iter().find(differs) else { return };
     let shown = |entries: &Entries| match entries.get(*key) {
-        Some(found) => format!("{:?} of {}", found.value, found.timestamp),
+        Some(found) => format!("{:?} of {}", found.value, moment(found.timestamp)),
         None => "nothing".to_owned(),
     };
     note(unexplained, || {
         format!(
-            "{} at {} found {} at the key {key}; replayed in the order of timestamps there is {}",
+            "{} at {:.3} s found {} at the key {key}; replayed in the order of timestamps there is {}",
             sight.whose,
-            sight.at,
+            seconds(sight.at),
             shown(&sight.entries),
             shown(entries)
         )

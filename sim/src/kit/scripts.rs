@@ -16,8 +16,13 @@ use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::Stream;
 
 use super::kinds::Kinds;
+use super::memory::Memory;
 use super::seen::{Seen, Sight, Submitted, behind_guards, entries_of, everything};
-use crate::client::{Ask, Ending, Event, Next, Noted, Reply, Script, Scripts, StagedScript};
+use super::timetable::Departure;
+use crate::client::{Ask, Ending, Event, Next, Noted, Reply, Script, Scripts, StagedScript, Turn};
+
+/// How long a client rests that has nothing to submit, in microseconds.
+const REST_US: u64 = 50_000;
 
 /// A transaction that was drawn.
 #[derive(Clone, Debug)]
@@ -36,13 +41,16 @@ pub(super) struct Source {
     pub(super) draw: Draw,
 }
 
+/// Draws a transaction for a client with this memory, if there is one for it.
+type DrawThunk = Box<dyn Fn(&mut Stream, &Memory<'_>) -> Option<Drawn>>;
+
 /// Draws stages, and starts them.
 type DrawStages = Box<dyn Fn(&mut Stream, &Setting) -> StagedScript>;
 
 /// What a closure of the user draws.
 pub(super) enum Draw {
     /// A transaction of one thunk.
-    Thunk(Box<dyn Fn(&mut Stream) -> Drawn>),
+    Thunk(DrawThunk),
     /// A transaction in stages.
     Stages(DrawStages),
 }
@@ -84,35 +92,70 @@ pub(super) struct KitScripts {
     pub(super) kinds: Rc<Kinds>,
     pub(super) seen: Rc<RefCell<Seen>>,
     pub(super) setting: Setting,
+    /// The only transactions that are still to begin; `None` if clients draw freely.
+    pub(super) timetable: Option<Vec<Departure>>,
+}
+
+impl KitScripts {
+    /// Chooses workloads by their weights, until one has a transaction for the client.
+    fn draw(&self, client: usize, now_us: u64, random: &mut Stream) -> Option<Box<dyn Script>> {
+        let mut weights: Vec<u64> = self.sources.iter().map(|source| source.weight).collect();
+        (0..weights.len()).find_map(|_| {
+            let source = random.weighted(&weights);
+            weights[source] = 0;
+            self.depart(source, (client, now_us), random)
+        })
+    }
+
+    /// Asks one workload for a transaction, and notes how to draw it again.
+    fn depart(&self, source: usize, (client, time_us): (usize, u64), random: &mut Stream) -> Option<Box<dyn Script>> {
+        let departure = Departure {
+            client,
+            time_us,
+            source,
+            random: random.clone(),
+        };
+        let script = self.script(&self.sources[source].draw, client, random)?;
+        self.seen.borrow_mut().departures.push(departure);
+        Some(script)
+    }
+
+    fn script(&self, draw: &Draw, client: usize, random: &mut Stream) -> Option<Box<dyn Script>> {
+        let (kinds, seen) = (Rc::clone(&self.kinds), Rc::clone(&self.seen));
+        let stages = match draw {
+            Draw::Thunk(draw) => {
+                let drawn = draw(random, &Memory::new(&self.seen.borrow(), client))?;
+                if !drawn.finds_keys {
+                    return Some(Box::new(Submission { drawn, kinds, seen }));
+                }
+                let (id, staging) = (new_id(random), self.setting.staging.clone());
+                let (registry, called) = (&self.setting.registry, (drawn.thunk, drawn.arguments));
+                StagedScript::alone(drawn.name, registry, id, staging, called)
+            }
+            Draw::Stages(draw) => draw(random, &self.setting),
+        };
+        Some(Box::new(InStages { stages, kinds, seen }))
+    }
 }
 
 impl Scripts for KitScripts {
-    fn transaction(&mut self, random: &mut Stream) -> Box<dyn Script> {
-        let all: u64 = self.sources.iter().map(|source| source.weight).sum();
-        let mut left = random.below(all);
-        let chosen = self.sources.iter().find(|source| {
-            let is_it = left < source.weight;
-            left = left.saturating_sub(source.weight);
-            is_it
-        });
-        let chosen = chosen.expect("a draw below the sum of the weights falls into one of them");
-        let (kinds, seen) = (Rc::clone(&self.kinds), Rc::clone(&self.seen));
-        match &chosen.draw {
-            Draw::Thunk(draw) => {
-                let drawn = draw(random);
-                if drawn.finds_keys {
-                    let (id, staging) = (new_id(random), self.setting.staging.clone());
-                    let (registry, called) = (&self.setting.registry, (drawn.thunk, drawn.arguments));
-                    let stages = StagedScript::alone(drawn.name, registry, id, staging, called);
-                    return Box::new(InStages { stages, kinds, seen });
-                }
-                Box::new(Submission { drawn, kinds, seen })
+    fn transaction(&mut self, _: &mut Stream) -> Box<dyn Script> {
+        unreachable!("a transaction of a kit is drawn for one client, at its turn");
+    }
+
+    fn turn(&mut self, client: usize, now_us: u64, random: &mut Stream) -> Turn {
+        let rest = Turn::RestUntil(now_us + REST_US);
+        let Some(timetable) = &mut self.timetable else {
+            return self.draw(client, now_us, random).map_or(rest, Turn::Begin);
+        };
+        match timetable.iter().position(|departure| departure.client == client) {
+            None => rest,
+            Some(next) if timetable[next].time_us > now_us => Turn::RestUntil(timetable[next].time_us),
+            Some(next) => {
+                let mut due = timetable.remove(next);
+                let script = self.depart(due.source, (client, now_us), &mut due.random);
+                script.map_or(Turn::RestUntil(now_us + 1), Turn::Begin)
             }
-            Draw::Stages(draw) => Box::new(InStages {
-                stages: draw(random, &self.setting),
-                kinds,
-                seen,
-            }),
         }
     }
 

@@ -21,16 +21,18 @@ use super::replay::{Outcomes, Replay};
 use super::scripts::{FINAL_READ, KitScripts, Setting};
 use super::seen::{Seen, Sight, entries_of, everything};
 use super::state::State;
+use super::timetable::Departure;
 use super::told::Told;
-use super::trace;
+use super::{story, trace};
 use crate::client::{Fleet, Latencies};
-use crate::page::faults_of;
+use crate::page::{Story, faults_of};
 use crate::run::judge::{fail_if_any, judge_by};
 use crate::run::{faults, settings};
 use crate::scenario::{Problem, Scenario};
 use crate::world::World;
 
 /// The result of one run.
+#[derive(Default)]
 pub(super) struct SeedRun {
     pub(super) trace_hash: u64,
     pub(super) virtual_us: u64,
@@ -47,9 +49,18 @@ pub(super) struct SeedRun {
     pub(super) verdicts: Vec<(String, Verdict)>,
     /// What happened, as text for people.
     pub(super) trace: String,
+    /// What the page of a failure shows; empty if no check failed.
+    pub(super) story: Story,
+    /// The transactions that clients began.
+    pub(super) departures: Vec<Departure>,
 }
 
 impl SeedRun {
+    /// Adds a check that has failed.
+    pub(super) fn fail(&mut self, check: &'static str, why: String) {
+        self.verdicts.push((check.to_owned(), fail_if_any(check, vec![why], 0)));
+    }
+
     /// Returns each check that failed, and why.
     pub(super) fn failures(&self) -> Vec<(String, String)> {
         let failed = |(name, verdict): &(String, Verdict)| {
@@ -71,8 +82,14 @@ impl SeedRun {
 }
 
 impl Kit {
-    /// Runs a scenario whose faults are all listed in it, and judges the run.
-    pub(super) fn simulate(&self, scenario: &Scenario, seed: u64) -> Result<SeedRun, Vec<Problem>> {
+    /// Runs a scenario whose faults are all listed in it, and judges the run. With a timetable,
+    /// clients begin only the transactions in it.
+    pub(super) fn simulate(
+        &self,
+        scenario: &Scenario,
+        seed: u64,
+        timetable: Option<&[Departure]>,
+    ) -> Result<SeedRun, Vec<Problem>> {
         let topology = scenario.check()?;
         let registry = Arc::new(self.kinds.registry());
         let seen = Rc::new(RefCell::new(Seen::default()));
@@ -80,6 +97,7 @@ impl Kit {
             sources: Rc::clone(&self.sources),
             kinds: Rc::new(self.kinds.clone()),
             seen: Rc::clone(&seen),
+            timetable: timetable.map(<[_]>::to_vec),
             setting: Setting {
                 registry: Arc::clone(&registry),
                 staging: self.staging.clone(),
@@ -115,18 +133,10 @@ impl Kit {
             replicas: &run.replicas,
         };
         let (outcomes, by_invariant) = self.judge(&replay);
-        let undecided = (outcomes.unplaced > 0).then(|| Verdict::Unknown {
-            why: "all replicas came by snapshots to what some transactions did, so their places are not known"
-                .to_owned(),
-            size: outcomes.unplaced,
-        });
-        let explained = fail_if_any("unexplained", outcomes.unexplained.clone(), 0);
-        verdicts.push(("replay".to_owned(), undecided.unwrap_or(explained)));
-        verdicts.push((
-            "exactly-once".to_owned(),
-            fail_if_any("misplaced", outcomes.misplaced.clone(), 0),
-        ));
+        verdicts.extend(of_replay(&outcomes));
         verdicts.extend(by_invariant);
+        let planned = faults_of(scenario, f64::INFINITY);
+        let has_failed = verdicts.iter().any(|(_, verdict)| verdict.is_fail());
         Ok(SeedRun {
             trace_hash: run.trace_hash,
             virtual_us,
@@ -136,13 +146,12 @@ impl Kit {
             latencies: recorder.regions.iter().map(|region| &region.commit).collect(),
             costs: outcomes.costs.clone(),
             faults: faults(scenario, &run),
-            trace: trace::write(
-                &replay,
-                &outcomes,
-                &recorder,
-                &run.last_events,
-                &faults_of(scenario, f64::INFINITY),
-            ),
+            trace: trace::write(&replay, &outcomes, &recorder, &run.last_events, &planned),
+            story: match has_failed {
+                true => story::tell(&replay, &outcomes, planned),
+                false => Story::default(),
+            },
+            departures: seen.departures.clone(),
             verdicts,
         })
     }
@@ -178,6 +187,20 @@ impl Kit {
         }
         (outcomes, verdicts)
     }
+}
+
+/// The verdicts of the checks `replay` and `exactly-once`.
+fn of_replay(outcomes: &Outcomes) -> [(String, Verdict); 2] {
+    let explained = match outcomes.unplaced {
+        0 => fail_if_any("unexplained", outcomes.unexplained.clone(), 0),
+        size => Verdict::Unknown {
+            why: "all replicas came by snapshots to what some transactions did, so their places are not known"
+                .to_owned(),
+            size,
+        },
+    };
+    let placed = fail_if_any("misplaced", outcomes.misplaced.clone(), 0);
+    [("replay".to_owned(), explained), ("exactly-once".to_owned(), placed)]
 }
 
 /// A violation with its evidence, if it has any.

@@ -12,6 +12,7 @@ use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::ThunkId;
 
 use super::state::Entries;
+use super::timetable::Departure;
 use crate::client::Reply;
 use crate::port::{Action, Answer, RequestBody};
 
@@ -20,7 +21,11 @@ use crate::port::{Action, Answer, RequestBody};
 pub(super) struct Seen {
     /// Every transaction that was sent, by its id.
     pub(super) submitted: BTreeMap<TransactionId, Submitted>,
-    /// The answers to them, as far as their clients got any.
+    /// The transactions of thunks that each client sent, oldest first.
+    pub(super) by_client: BTreeMap<usize, Vec<TransactionId>>,
+    /// The transactions that clients began, in the order of time. A staged one is there once.
+    pub(super) departures: Vec<Departure>,
+    /// The answers to transactions, as far as their clients got any.
     pub(super) replies: BTreeMap<TransactionId, Reply>,
     /// The snapshots that clients have read.
     pub(super) sights: Vec<Sight>,
@@ -58,7 +63,10 @@ impl Seen {
                 RequestBody::Resolve { id, target } => (*id, Submitted::Resolve { target: *target }),
                 RequestBody::Status { .. } | RequestBody::Read { .. } | RequestBody::Find { .. } => continue,
             };
-            self.submitted.insert(id, submitted);
+            let is_thunk = matches!(submitted, Submitted::Thunk { .. });
+            if self.submitted.insert(id, submitted).is_none() && is_thunk {
+                self.by_client.entry(request.client).or_default().push(id);
+            }
         }
     }
 }

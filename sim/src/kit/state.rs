@@ -1,5 +1,6 @@
 //! The content of a database at one moment, as invariants see it.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -127,5 +128,32 @@ impl View for Replayed {
             Direction::Forward => portion.of(entries.map(owned)),
             Direction::Backward => portion.of(entries.rev().map(owned)),
         }
+    }
+}
+
+/// Keys that were read, each with what was found there.
+pub(super) type Reads = BTreeMap<Key, Option<Value>>;
+
+/// A view that notes what a thunk reads.
+pub(super) struct Watched<'a> {
+    pub(super) view: &'a Replayed,
+    pub(super) reads: &'a RefCell<Reads>,
+}
+
+impl View for Watched<'_> {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        let found = self.view.get(key);
+        let value = found.as_ref().map(|found| found.value.clone());
+        self.reads.borrow_mut().insert(key.clone(), value);
+        found
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        let entries = self.view.scan(range, portion, direction);
+        let read = entries
+            .iter()
+            .map(|(key, found)| (key.clone(), Some(found.value.clone())));
+        self.reads.borrow_mut().extend(read);
+        entries
     }
 }

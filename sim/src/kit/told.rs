@@ -54,16 +54,16 @@ impl<'a> Told<'a> {
     /// a transaction of its own, and a stale run has no effect. Runs in which the stages refused
     /// are transactions of [`Refuse`](plimsoll::thunk::Refuse).
     pub fn of<T: Thunk>(&self) -> Vec<Call<T, T::Output>> {
-        let thunk = ThunkId::of::<T>();
-        let calls = self.seen.submitted.iter();
-        let calls = calls.filter_map(|(id, submitted)| match submitted {
-            Submitted::Thunk { thunk: own, arguments } => {
-                let (own, arguments) = behind_guards(own, arguments);
-                (own == thunk).then_some((*id, arguments))
-            }
-            Submitted::Resolve { .. } => None,
-        });
-        let typed = |(id, arguments)| Call {
+        self.seen.submitted.keys().filter_map(|id| self.call(*id)).collect()
+    }
+
+    /// Returns the transaction with this id, if it is of thunk `T`.
+    pub(super) fn call<T: Thunk>(&self, id: TransactionId) -> Option<Call<T, T::Output>> {
+        let Submitted::Thunk { thunk, arguments } = self.seen.submitted.get(&id)? else {
+            return None;
+        };
+        let (thunk, arguments) = behind_guards(thunk, arguments);
+        (thunk == ThunkId::of::<T>()).then(|| Call {
             id,
             submitted: codec::decode_value(&arguments).expect("a client encoded it as this type"),
             end: match self.seen.replies.get(&id) {
@@ -77,7 +77,6 @@ impl<'a> Told<'a> {
                     CallEnd::Unknown
                 }
             },
-        };
-        calls.map(typed).collect()
+        })
     }
 }

@@ -2,7 +2,6 @@
 
 use std::fmt::Write;
 
-use plimsoll::key::Value;
 use plimsoll_workload::history::{Entry, Phase};
 
 use super::replay::{Changed, Outcomes, Replay, moment};
@@ -48,12 +47,9 @@ pub(super) fn write(
         let outcome = outcome.as_deref().unwrap_or("it told of the other");
         let _ = writeln!(text, "{}  [{id}] -> {outcome}", replay.told(*at, *id));
         for Changed { key, before, after } in outcomes.changes.get(id).into_iter().flatten() {
-            let _ = writeln!(
-                text,
-                "    {key}: {} -> {}",
-                shown(before.as_ref()),
-                shown(after.as_ref())
-            );
+            let tables = &replay.kinds.tables;
+            let [before, after] = [before, after].map(|value| tables.value(key, value.as_ref()));
+            let _ = writeln!(text, "    {}: {before} -> {after}", tables.key(key));
         }
         if let Some(broken) = outcomes.breaks.get(id) {
             let _ = writeln!(text, ">>> from here on this does not hold: {}", broken.join(", "));
@@ -80,8 +76,4 @@ fn told(replay: &Replay<'_>, entry: &Entry) -> String {
             (None, None) => entry.function.to_string(),
         },
     }
-}
-
-fn shown(value: Option<&Value>) -> String {
-    value.map_or_else(|| "nothing".to_owned(), |value| format!("{value:?}"))
 }

@@ -10,6 +10,7 @@ mod diagram;
 mod faults;
 mod holders;
 mod series;
+mod story;
 mod sweep;
 
 use std::fmt::Write;
@@ -18,6 +19,7 @@ use chart::{Chart, Line, Scale, Span};
 use curves::Curves;
 pub(crate) use faults::{Fault, faults_of};
 use series::Series;
+pub(crate) use story::{Heading, Step, Story, Touched, of_story};
 pub use sweep::of_sweep;
 
 use crate::recording::Recording;

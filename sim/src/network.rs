@@ -69,6 +69,8 @@ struct Link {
     cuts: Vec<(usize, Window)>,
     /// When the link is slow, and how many times as long a frame takes then.
     slows: Vec<(Window, f64)>,
+    /// When the link is poor, with the probability of a loss and the microseconds that it adds.
+    poor: Vec<(Window, f64, u64)>,
     /// When the last byte of all frames so far leaves.
     free_at_ns: u64,
     /// When the last frame arrives that was not held back.
@@ -82,13 +84,13 @@ struct Link {
     lateness: Stream,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Window {
     from_us: u64,
     until_us: u64,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Faults {
     window: Window,
     loss: f64,
@@ -164,25 +166,32 @@ impl Network {
             counts.slow += 1;
             one_way_us = (one_way_us as f64 * factor) as u64;
         }
+        let mut faults = self.faults.window.contains(at_us).then_some(self.faults);
+        for (_, loss, delay_us) in link.poor.iter().filter(|(window, ..)| window.contains(at_us)) {
+            let faults = faults.get_or_insert_default();
+            faults.loss += loss * (1.0 - faults.loss);
+            one_way_us += delay_us;
+            counts.slow += u64::from(*delay_us > 0);
+        }
         let in_time_us = link.free_at_ns.div_ceil(1_000) + one_way_us;
         if let Some((number, _)) = link.cuts.iter().find(|(_, cut)| cut.contains(at_us)) {
             counts.cut += 1;
             self.cut_frames[*number] += 1;
             return Arrival::default();
         }
-        if !self.faults.window.contains(at_us) {
+        let Some(faults) = faults else {
             return link.in_order(in_time_us, counts);
-        }
+        };
         if self.transport == Transport::Stream {
-            return link.in_stream(in_time_us, &self.faults, counts);
+            return link.in_stream(in_time_us, &faults, counts);
         }
-        if link.loss.chance(self.faults.loss) {
+        if link.loss.chance(faults.loss) {
             counts.lost += 1;
             return Arrival::default();
         }
-        let mut arrival = if link.reordering.chance(self.faults.reorder) {
+        let mut arrival = if link.reordering.chance(faults.reorder) {
             counts.held_back += 1;
-            let held_us = in_time_us + 1 + link.reordering.below(self.faults.reorder_extra_us.max(1));
+            let held_us = in_time_us + 1 + link.reordering.below(faults.reorder_extra_us.max(1));
             link.last_held_us = link.last_held_us.max(held_us);
             Arrival {
                 first_us: Some(held_us),
@@ -191,14 +200,14 @@ impl Network {
         } else {
             link.in_order(in_time_us, counts)
         };
-        if link.duplication.chance(self.faults.duplicate) {
+        if link.duplication.chance(faults.duplicate) {
             counts.duplicated += 1;
             let late_us = link.duplication.below(2 * link.one_way_us + 1);
             arrival.second_us = arrival.first_us.map(|first_us| first_us + late_us);
         }
-        if link.lateness.chance(self.faults.late) {
+        if link.lateness.chance(faults.late) {
             counts.late += 1;
-            let late_us = link.lateness.below(self.faults.late_us_max.max(1));
+            let late_us = link.lateness.below(faults.late_us_max.max(1));
             arrival.late_us = arrival.first_us.map(|first_us| first_us + late_us);
         }
         arrival
@@ -226,9 +235,12 @@ impl Network {
 impl Link {
     fn new(scenario: &Scenario, topology: &Topology, from: usize, to: usize, seed: Seed) -> Self {
         let is_at = |place: &Place, node: usize| topology.nodes_at(place).contains(&node);
-        let cuts = scenario.faults.cut.iter().enumerate().filter(|(_, cut)| {
-            is_at(&cut.from, from) && is_at(&cut.to, to) || cut.both && is_at(&cut.to, from) && is_at(&cut.from, to)
-        });
+        let joins =
+            |one, other, both| is_at(one, from) && is_at(other, to) || both && is_at(other, from) && is_at(one, to);
+        let cuts = scenario.faults.cut.iter().enumerate();
+        let cuts = cuts.filter(|(_, cut)| joins(&cut.from, &cut.to, cut.both));
+        let poor = scenario.faults.link.iter();
+        let poor = poor.filter(|link| joins(&link.from, &link.to, link.both));
         let of_links = scenario.faults.slow.iter().filter(|slow| slow.part == SlowPart::Link);
         let slows = of_links.filter(|slow| is_at(&slow.place, from) || is_at(&slow.place, to));
         let stream = |concern: &str| seed.stream(&format!("network.{concern}.{from}.{to}"));
@@ -239,6 +251,9 @@ impl Link {
                 .collect(),
             slows: slows
                 .map(|slow| (Window::new(slow.from_s, Some(slow.until_s)), slow.factor))
+                .collect(),
+            poor: poor
+                .map(|link| (Window::new(link.from_s, link.until_s), link.loss, us(link.delay_ms)))
                 .collect(),
             free_at_ns: 0,
             last_us: 0,
@@ -413,6 +428,22 @@ bandwidth_mbit_per_s = 0
         assert!(arrives(1_500_000, 1, 0), "the other direction is open");
         assert!(!arrives(1_999_999, 0, 1) && arrives(2_000_000, 0, 1));
         assert_eq!(network.counts().cut, 2);
+    }
+
+    #[test]
+    fn a_poor_link_loses_and_delays_in_its_direction_and_its_time_only() {
+        let link = "faults.link=[{from=1,to=2,until_s=4,loss=0.5,delay_ms=7}]";
+        let mut network = network(&[link, "faults.loss=0.5", "faults.until_s=2"]);
+        let arrivals = send(&mut network, 6_000);
+        for (part, expected) in arrivals.chunks(2_000).zip([1_400..1_600, 900..1_100, 0..1]) {
+            let lost = part.iter().filter(|arrival| arrival.first_us.is_none()).count();
+            assert!(expected.contains(&lost), "{lost}");
+        }
+        for (frame, arrival) in (0..4_000).zip(&arrivals) {
+            assert!(arrival.first_us.is_none_or(|at_us| at_us == frame * 1_000 + 42_250));
+        }
+        assert_eq!(arrivals[5_000].first_us, Some(5_035_250));
+        assert_eq!(network.send(3_000_000, 1, 0, 100).first_us, Some(3_035_250));
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //! world.
 //!
 //! Clients see virtual time and answers, and nothing of the cluster. The world carries their
-//! requests to a node and the answers back, each with the delay within the region. It never loses
-//! either.
+//! requests to a node and the answers back, each with the delay within the region, and with that
+//! between regions if the client has [a region](Clients::region_of). It never loses either.
 
 use plimsoll::executor::Status;
 use plimsoll::id::TransactionId;
@@ -132,6 +132,11 @@ pub trait Clients {
 
     /// The answer to a call of `client` has come.
     fn on_response(&mut self, now_us: u64, client: usize, response: ClientResponse, actions: &mut Vec<Action>);
+
+    /// The region from which the requests of a client travel; `None` if it is beside every node.
+    fn region_of(&self, _client: usize) -> Option<usize> {
+        None
+    }
 
     /// Whether no call is open and nothing more will be sent.
     fn is_idle(&self) -> bool;

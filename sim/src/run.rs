@@ -22,7 +22,7 @@ use plimsoll_workload::random::Seed;
 use plimsoll_workload::{Arrivals, counter_of, counter_range, registry};
 
 use crate::bound::commit_ms;
-use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, scripts};
+use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, Spread, scripts};
 use crate::clock::START_UNIX_MS;
 use crate::report::{Busy, Report, RunFacts};
 use crate::scenario::{CutConfig, Planted, Problem, Scenario};
@@ -196,6 +196,7 @@ pub(crate) fn settings(scenario: &Scenario, topology: &Topology, seed: Seed) -> 
             .clone()
             .filter(|region| workload.quiet_regions.contains(&topology.regions()[*region]))
             .collect(),
+        spread: Spread::of(scenario, topology),
         pace: match workload.arrivals {
             Arrivals::Closed { think_ms } => Pace::Closed {
                 think_us: micros(think_ms),
@@ -232,12 +233,16 @@ fn micros(millis: f64) -> u64 {
 }
 
 /// Each region with the least commit latency that the delays allow its nodes: the value of its
-/// slowest node.
+/// slowest node. A region without a node has that of the nearest one with nodes, and the way there.
 fn bounds(topology: &Topology) -> Vec<(String, f64)> {
     let regions = topology.regions().iter().enumerate();
     let bound = |region| {
-        let nodes = topology.nodes_in(region);
-        nodes.map(|node| commit_ms(topology, node)).fold(0.0, f64::max)
+        let mut nearest = topology.nearest_regions(region).into_iter();
+        let asked = nearest
+            .find(|asked| topology.nodes_in(*asked).next().is_some())
+            .unwrap_or(region);
+        let commits_ms = topology.nodes_in(asked).map(|node| commit_ms(topology, node));
+        commits_ms.fold(0.0, f64::max) + topology.distance_ms(region, asked)
     };
     regions.map(|(region, name)| (name.clone(), bound(region))).collect()
 }

@@ -185,7 +185,16 @@ impl<'a> Shrinker<'a> {
     /// Tries fewer clients, slower clients and a shorter load.
     fn lighten(&mut self) {
         let lighter: [fn(&mut Scenario); 4] = [
-            |scenario| scenario.workload.clients_per_region = scenario.workload.clients_per_region.div_ceil(2),
+            |scenario| {
+                let workload = &mut scenario.workload;
+                for clients in workload
+                    .clients_in
+                    .values_mut()
+                    .chain([&mut workload.clients_per_region])
+                {
+                    *clients = clients.div_ceil(2);
+                }
+            },
             |scenario| {
                 if let Arrivals::Closed { think_ms } = &mut scenario.workload.arrivals {
                     *think_ms = (*think_ms * 2.0).min(2_000.0);
@@ -212,6 +221,7 @@ impl<'a> Shrinker<'a> {
 /// How many faults there are in all lists.
 fn listed(faults: &FaultsConfig) -> usize {
     faults.cut.len()
+        + faults.link.len()
         + faults.crash.len()
         + faults.lose_disk.len()
         + faults.copy_disk.len()
@@ -232,6 +242,7 @@ fn leave_out(faults: &mut FaultsConfig, begin: usize, end: usize) {
         !(begin..end).contains(&(number - 1))
     };
     faults.cut.retain(|_| stays());
+    faults.link.retain(|_| stays());
     faults.crash.retain(|_| stays());
     faults.lose_disk.retain(|_| stays());
     faults.copy_disk.retain(|_| stays());
@@ -254,7 +265,7 @@ mod tests {
         let settings = [
             "world.load_s=6",
             "world.warm_up_s=0.5",
-            "world.drain_s=5",
+            "world.drain_s=10",
             "faults.planted=\"other-order\"",
             "faults.crash=[{place=5,at_s=2,restart_after_s=1},{place=4,at_s=4}]",
             "faults.pause=[{place=3,at_s=3,for_s=1}]",

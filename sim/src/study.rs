@@ -3,11 +3,15 @@
 //! Every combination is run with the same seeds. So combinations differ by their settings alone,
 //! and the seeds show how much is chance.
 
+mod against;
+
 use std::fmt::Write;
 use std::ops::Range;
 use std::str::FromStr;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+
+pub use against::{Change, Earlier, Shift};
 
 use crate::jobs::side_by_side;
 use crate::report::{Busy, Judgement, Report};
@@ -32,6 +36,9 @@ pub struct Study {
     pub seeds: u64,
     /// The combinations. The last column changes first.
     pub rows: Vec<Row>,
+    /// How they differ from an [earlier](Earlier::changes) study; empty without one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<Change>,
 }
 
 /// What one combination came to.
@@ -54,7 +61,7 @@ pub struct Row {
 }
 
 /// The mean over the seeds.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
 pub struct Estimate {
     /// The mean.
     pub mean: f64,
@@ -118,16 +125,19 @@ pub fn study(
             let name = names_scenario.then_some(combination.name);
             Row::new(name.into_iter().chain(combination.values).collect(), reports)
         });
-    let keys = variables.iter().map(|variable| variable.key.clone());
     Ok(Study {
         rows: rows.collect(),
-        columns: names_scenario
-            .then(|| "scenario".to_owned())
-            .into_iter()
-            .chain(keys)
-            .collect(),
+        columns: columns(scenarios, variables),
         seeds: count as u64,
+        changes: Vec::new(),
     })
+}
+
+/// The [columns](Study::columns) that a study of these will have.
+pub fn columns(scenarios: &[String], variables: &[Variable]) -> Vec<String> {
+    let scenario = (scenarios.len() > 1).then(|| "scenario".to_owned());
+    let keys = variables.iter().map(|variable| variable.key.clone());
+    scenario.into_iter().chain(keys).collect()
 }
 
 /// Every combination of the values. The last variable changes first.
@@ -278,22 +288,31 @@ impl Study {
     pub fn table(&self) -> String {
         let heads: Vec<String> = self.heads().into_iter().map(str::to_owned).collect();
         let lines: Vec<Vec<String>> = std::iter::once(heads).chain(self.cells()).collect();
-        let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max();
-        let widths: Vec<usize> = (0..lines[0].len()).filter_map(width).collect();
-        let mut text = String::new();
-        for line in &lines {
-            let padded = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-            let _ = writeln!(text, "{}", padded.collect::<Vec<_>>().join("  ").trim_end());
-        }
+        let mut text = aligned(&lines);
         let _ = match self.seeds {
             1 => writeln!(text, "(one seed; give more to see how much is chance)"),
             seeds => writeln!(text, "(means of {seeds} seeds, with a confidence of 95 %)"),
         };
+        if !self.changes.is_empty() {
+            let _ = write!(text, "\nagainst the earlier study:\n{}", aligned(&self.change_lines()));
+        }
         for doubt in self.doubts() {
             let _ = writeln!(text, "{doubt}");
         }
         text
     }
+}
+
+/// Writes lines of cells so that their columns are aligned.
+fn aligned(lines: &[Vec<String>]) -> String {
+    let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max();
+    let widths: Vec<usize> = (0..lines[0].len()).filter_map(width).collect();
+    let mut text = String::new();
+    for line in lines {
+        let padded = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+        let _ = writeln!(text, "{}", padded.collect::<Vec<_>>().join("  ").trim_end());
+    }
+    text
 }
 
 #[cfg(test)]

@@ -87,6 +87,22 @@ impl Topology {
         self.rtt_ms[self.nodes[from] * self.regions.len() + self.nodes[to]]
     }
 
+    /// The round trip between two regions in milliseconds; 0 from a region to itself.
+    pub fn distance_ms(&self, from: usize, to: usize) -> f64 {
+        if from == to {
+            return 0.0;
+        }
+        self.rtt_ms[from * self.regions.len() + to]
+    }
+
+    /// All regions by their distance from one of them, which comes first.
+    pub fn nearest_regions(&self, from: usize) -> Vec<usize> {
+        let mut regions: Vec<usize> = (0..self.regions.len()).collect();
+        regions.rotate_left(from);
+        regions.sort_by(|one, other| self.distance_ms(from, *one).total_cmp(&self.distance_ms(from, *other)));
+        regions
+    }
+
     /// The delay from one node to another in milliseconds: half a round trip; 0 from a node to
     /// itself.
     pub fn one_way_ms(&self, from: usize, to: usize) -> f64 {

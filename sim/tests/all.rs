@@ -5,6 +5,7 @@ mod churn;
 mod classic;
 mod clocks;
 mod command_line;
+mod deployments;
 mod fail_over;
 mod found;
 mod kit;

@@ -139,11 +139,11 @@ fn the_same_seed_gives_the_same_trace_and_history_in_every_process() {
 fn a_failed_check_exits_with_1_and_says_how_to_replay_it() {
     let folder = Folder::new("failed");
     let scenario = folder.scenario(SCENARIO);
-    // Without a drain, nothing that is under way at the end of the load can be answered.
-    let ended = simulator(&["run", &scenario, "--seed", "9", "--set", "world.drain_s=0"]);
+    // Nodes that hear nothing of each other answer nothing.
+    let ended = simulator(&["run", &scenario, "--seed", "9", "--set", "faults.loss=1"]);
     assert_eq!(ended.status, 1, "{}", ended.error);
     assert!(ended.error.contains("settled failed: not-settled: "), "{}", ended.error);
-    let replay = format!("plimsoll-sim run {scenario} --seed 9 --set world.drain_s=0");
+    let replay = format!("plimsoll-sim run {scenario} --seed 9 --set faults.loss=1");
     assert_eq!(ended.error.lines().last().map(str::trim), Some(&replay[..]));
     let words: Vec<&str> = replay.split(' ').skip(1).collect();
     let again = simulator(&words);
@@ -162,6 +162,70 @@ fn a_run_that_cannot_be_judged_exits_with_2_and_says_why() {
         "{}",
         ended.error
     );
+}
+
+#[test]
+fn delays_are_read_from_a_file_beside_the_scenario_and_those_of_the_scenario_come_first() {
+    let folder = Folder::new("delays");
+    let text = SCENARIO.replace("west.east = 60\nmiddle.east = 40", "");
+    let scenario = folder.scenario(&text.replace("load_s", "delays_file = \"own.csv\"\nload_s"));
+    let (matrix, json) = (
+        "from,west,middle,south\r\nmiddle,500,,1\r\n",
+        folder.file("report.json"),
+    );
+    fs::write(folder.file("own.csv"), matrix).unwrap();
+    let says = [
+        "test.toml:6: world.delays_file",
+        "own.csv has no round trip between west and east",
+    ];
+    assert_unusable(&["run", &scenario], &says);
+    fs::write(folder.file("own.csv"), format!("{matrix}east, 100, 80, 1")).unwrap();
+    assert_eq!(simulator(&["run", &scenario, "--json", &json]).status, 0);
+    let report: serde_json::Value = serde_json::from_str(&fs::read_to_string(json).unwrap()).unwrap();
+    assert_eq!(report["regions"]["west"]["bound_ms"], 50.0);
+    assert_eq!(report["regions"]["east"]["bound_ms"], 80.0);
+}
+
+#[test]
+fn a_study_says_what_has_changed_since_an_earlier_one() {
+    let folder = Folder::new("against");
+    let (scenario, json, page) = (
+        folder.scenario(SCENARIO),
+        folder.file("before.json"),
+        folder.file("now.html"),
+    );
+    let study = |more: &[&str]| {
+        let ended = simulator(
+            &[
+                &[
+                    "study",
+                    &scenario,
+                    "--seeds",
+                    "1..5",
+                    "--set",
+                    "world.warm_up_s=0.4",
+                    "--vary",
+                ],
+                more,
+            ]
+            .concat(),
+        );
+        assert_eq!(ended.status, 0, "{}", ended.error);
+        ended.out
+    };
+    study(&["workload.keys=5", "--json", &json]);
+    let same = study(&["workload.keys=6,5", "--against", &json]);
+    assert_eq!(
+        ["unknown", "within chance"].map(|word| same.matches(word).count()),
+        [3, 3],
+        "{same}"
+    );
+    let far = "world.network.client_delay_ms=50";
+    let worse = study(&["workload.keys=5", "--against", &json, "--set", far, "--html", &page]);
+    assert_eq!(worse.matches("WORSE").count(), 3, "{worse}");
+    assert_eq!(fs::read_to_string(page).unwrap().matches("WORSE").count(), 3);
+    assert_unusable(&["study", &scenario, "--against", &json], &["vary the same keys"]);
+    assert_unusable(&["study", &scenario, "--against", &scenario], &["study --json"]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ fn failing(scenario: &str, settings: &[&str]) -> Vec<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("scenarios")
         .join(format!("{scenario}.toml"));
-    let short = ["world.load_s=6", "world.warm_up_s=0", "world.drain_s=5"];
+    let short = ["world.load_s=6", "world.warm_up_s=0", "world.drain_s=10"];
     let settings: Vec<String> = short.iter().chain(settings).map(ToString::to_string).collect();
     let scenario = Scenario::load(&path, &settings).unwrap_or_else(|error| panic!("{error}"));
     let finished = run("planted", &scenario, 1, &mut |_| {}).unwrap_or_else(|problems| panic!("{problems:?}"));

@@ -103,6 +103,7 @@ fn upgrade(seed: u64, scenario: &Scenario, installs: &[(f64, usize, ListCode)], 
         roaming_clients: 0,
         quiet_regions: Vec::new(),
         id_age_us_max: 0,
+        spread: Default::default(),
         pace: Pace::Closed { think_us: 20_000 },
         mix: Mix {
             strict_reads: 0.1,

@@ -1,6 +1,12 @@
 //! The description of a workload: the `[workload]` block of a scenario.
 
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
+
+/// The sizes that the value of a register may have, in bytes.
+pub const REGISTER_BYTES: RangeInclusive<usize> = 8..=65_536;
 
 /// What the clients do during the load phase.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
@@ -12,6 +18,8 @@ pub struct WorkloadConfig {
     pub keys: u64,
     /// How many clients each region has, at least 1. Each uses a node of its own region.
     pub clients_per_region: usize,
+    /// Regions that have another number of clients, which may be 0.
+    pub clients_in: BTreeMap<String, usize>,
     /// How many further clients go from node to node, through all regions: each call goes to the
     /// next node. So they see both sides of every change. Their calls count among those of the
     /// first region.
@@ -65,6 +73,36 @@ pub struct WorkloadConfig {
     pub operations_max: usize,
     /// After how many stale runs a transaction of `cycle` reserves what it reads; 0 for never.
     pub reserve_after: u32,
+    /// The size of each value that is written to a register, within [`REGISTER_BYTES`]; `None` for
+    /// the least.
+    pub value_bytes: Option<usize>,
+    /// Further workloads of the same clients, see [`WorkloadConfig::parts`].
+    pub also: Vec<FurtherWorkload>,
+}
+
+/// A workload beside the first one. What it does not say is as in the first one.
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct FurtherWorkload {
+    /// Which transactions are run.
+    pub kind: WorkloadKind,
+    /// Its share of all calls, between 0 and 1.
+    pub share: f64,
+    /// How many keys it has.
+    pub keys: Option<u64>,
+    /// How they are chosen.
+    pub distribution: Option<Distribution>,
+}
+
+/// What a workload stores. Workloads with different data have no key in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Data {
+    /// Numbers that are added to.
+    Counters,
+    /// Lists that are appended to.
+    Lists,
+    /// Values that are replaced.
+    Registers,
 }
 
 /// Which transactions are run.
@@ -142,12 +180,49 @@ pub enum Distribution {
     },
 }
 
+impl WorkloadKind {
+    /// What it stores.
+    pub fn data(self) -> Data {
+        match self {
+            Self::Transfer | Self::Counter | Self::Cycle => Data::Counters,
+            Self::ListAppend => Data::Lists,
+            Self::Retwis | Self::YcsbT | Self::Put2 => Data::Registers,
+        }
+    }
+}
+
+impl WorkloadConfig {
+    /// Each workload by itself with its share of the calls, this one first. [`build`](crate::build)
+    /// and [`judged_as`](crate::judged_as) take one of them.
+    pub fn parts(&self) -> Vec<(f64, Self)> {
+        let first = Self {
+            also: Vec::new(),
+            ..self.clone()
+        };
+        let part = |further: &FurtherWorkload| Self {
+            kind: further.kind,
+            keys: further.keys.unwrap_or(first.keys),
+            distribution: further.distribution.unwrap_or(first.distribution),
+            ..first.clone()
+        };
+        let rest = 1.0 - self.also.iter().map(|further| further.share).sum::<f64>();
+        let further = self.also.iter().map(|further| (further.share, part(further)));
+        std::iter::once((rest, first.clone())).chain(further).collect()
+    }
+
+    /// Whether a region has no clients of its own.
+    pub fn is_quiet(&self, region: &str) -> bool {
+        self.quiet_regions.iter().any(|quiet| quiet == region) || self.clients_in.get(region) == Some(&0)
+    }
+}
+
 impl Default for WorkloadConfig {
     fn default() -> Self {
         Self {
             kind: WorkloadKind::Transfer,
             keys: 1_000,
             clients_per_region: 1,
+            clients_in: BTreeMap::new(),
             roaming_clients: 0,
             quiet_regions: Vec::new(),
             arrivals: Arrivals::Closed { think_ms: 0.0 },
@@ -168,6 +243,8 @@ impl Default for WorkloadConfig {
             initial_balance: 1_000,
             operations_max: 4,
             reserve_after: 3,
+            value_bytes: None,
+            also: Vec::new(),
         }
     }
 }

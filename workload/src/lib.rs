@@ -31,7 +31,9 @@ use std::collections::BTreeMap;
 
 pub use call::{AnswerError, Call, Seen, Work};
 pub use choice::{Choice, ChoiceError};
-pub use config::{Arrivals, CounterMode, Distribution, WorkloadConfig, WorkloadKind};
+pub use config::{
+    Arrivals, CounterMode, Data, Distribution, FurtherWorkload, REGISTER_BYTES, WorkloadConfig, WorkloadKind,
+};
 use random::Stream;
 pub use stored::{counter_of, counter_range};
 pub use thunks::{SetCounters, registry};
@@ -68,9 +70,9 @@ pub fn build(config: &WorkloadConfig) -> Result<Box<dyn Workload>, ChoiceError> 
     Ok(match config.kind {
         WorkloadKind::Transfer => Box::new(counters::Transfers::new(choice, config.initial_balance as i64)?),
         WorkloadKind::Counter => Box::new(counters::Increments::new(choice, config.counter)),
-        WorkloadKind::Retwis => Box::new(registers::Retwis::new(choice)),
-        WorkloadKind::YcsbT => Box::new(registers::YcsbT::new(choice)),
-        WorkloadKind::Put2 => Box::new(registers::PutTwo::new(choice)?),
+        WorkloadKind::Retwis => Box::new(registers::Retwis::new(choice, config.value_bytes)),
+        WorkloadKind::YcsbT => Box::new(registers::YcsbT::new(choice, config.value_bytes)),
+        WorkloadKind::Put2 => Box::new(registers::PutTwo::new(choice, config.value_bytes)?),
         WorkloadKind::ListAppend => Box::new(lists::ListAppend::new(choice, config.operations_max)?),
         WorkloadKind::Cycle => panic!("the transactions of a cycle are staged: no single request carries one out"),
     })

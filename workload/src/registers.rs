@@ -4,10 +4,13 @@
 use crate::history::MicroOperation;
 use crate::random::Stream;
 use crate::thunks::{RegisterStep, RegisterTransaction, transaction};
-use crate::{Call, Choice, ChoiceError, READ_KEYS_MAX, Workload};
+use crate::{Call, Choice, ChoiceError, READ_KEYS_MAX, Workload, stored};
 
 /// Read-modify-writes in one transaction of [`YcsbT`].
 const YCSB_T_KEYS: usize = 4;
+
+/// How many bytes of values one final read asks for at most, so that they fit into one answer.
+const FINAL_READ_BYTES: usize = 1 << 20;
 
 /// The largest number of reads of a timeline.
 const TIMELINE_READS_MAX: u64 = 10;
@@ -39,13 +42,29 @@ pub(crate) struct PutTwo {
 }
 
 /// Makes values that were never written before.
-#[derive(Default)]
-struct Values(u64);
+struct Values {
+    last: u64,
+    /// The size of each; `None` for the number alone.
+    bytes: Option<usize>,
+}
 
 impl Values {
+    fn new(bytes: Option<usize>) -> Self {
+        Self { last: 0, bytes }
+    }
+
     fn write(&mut self, key: u64) -> RegisterStep {
-        self.0 += 1;
-        RegisterStep::Write { key, value: self.0 }
+        self.last += 1;
+        self.write_again(key)
+    }
+
+    /// Writes the last value to another key.
+    fn write_again(&self, key: u64) -> RegisterStep {
+        let value = self.last;
+        match self.bytes.map(|bytes| stored::encode_long_register(value, bytes)) {
+            None => RegisterStep::Write { key, value },
+            Some(stored) => RegisterStep::WriteLong { key, value, stored },
+        }
     }
 
     /// A read and a write of each key.
@@ -58,10 +77,10 @@ impl Values {
 }
 
 impl Retwis {
-    pub(crate) fn new(choice: Choice) -> Self {
+    pub(crate) fn new(choice: Choice, value_bytes: Option<usize>) -> Self {
         Self {
             choice,
-            values: Values::default(),
+            values: Values::new(value_bytes),
         }
     }
 }
@@ -107,10 +126,10 @@ impl Workload for Retwis {
 }
 
 impl YcsbT {
-    pub(crate) fn new(choice: Choice) -> Self {
+    pub(crate) fn new(choice: Choice, value_bytes: Option<usize>) -> Self {
         Self {
             choice,
-            values: Values::default(),
+            values: Values::new(value_bytes),
         }
     }
 }
@@ -132,7 +151,7 @@ impl Workload for YcsbT {
 
 impl PutTwo {
     /// Returns an error if a key has no partner.
-    pub(crate) fn new(choice: Choice) -> Result<Self, ChoiceError> {
+    pub(crate) fn new(choice: Choice, value_bytes: Option<usize>) -> Result<Self, ChoiceError> {
         if !choice.size().is_multiple_of(2) {
             return Err(ChoiceError {
                 what: "the number of keys",
@@ -140,7 +159,7 @@ impl PutTwo {
                 accepted: "an even number: they are written in pairs",
             });
         }
-        let values = Values::default();
+        let values = Values::new(value_bytes);
         Ok(Self { choice, values })
     }
 
@@ -154,10 +173,7 @@ impl Workload for PutTwo {
     fn transaction(&mut self, random: &mut Stream) -> Call {
         let [first, second] = self.pair(random);
         let write = self.values.write(first);
-        let RegisterStep::Write { value, .. } = write else {
-            unreachable!("a write was asked for");
-        };
-        let other = RegisterStep::Write { key: second, value };
+        let other = self.values.write_again(second);
         transaction_of("put-two", vec![write, other])
     }
 
@@ -168,14 +184,17 @@ impl Workload for PutTwo {
     fn final_reads(&mut self) -> Vec<Call> {
         const { assert!(READ_KEYS_MAX.is_multiple_of(2), "both of a pair are read at once") };
         let keys: Vec<u64> = (0..self.choice.size()).collect();
-        keys.chunks(READ_KEYS_MAX).map(read_of).collect()
+        let pairs = FINAL_READ_BYTES / (2 * self.values.bytes.unwrap_or(1));
+        keys.chunks(READ_KEYS_MAX.min(2 * pairs)).map(read_of).collect()
     }
 }
 
 fn transaction_of(function: &'static str, steps: Vec<RegisterStep>) -> Call {
     let told = steps.iter().map(|step| match *step {
         RegisterStep::Read { key } => MicroOperation::ReadRegister { key, value: None },
-        RegisterStep::Write { key, value } => MicroOperation::Write { key, value },
+        RegisterStep::Write { key, value } | RegisterStep::WriteLong { key, value, .. } => {
+            MicroOperation::Write { key, value }
+        }
     });
     let told = told.collect();
     transaction(function, told, &RegisterTransaction { steps }, 0)

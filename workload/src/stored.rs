@@ -54,8 +54,16 @@ pub(crate) fn encode_register(register: u64) -> Value {
     Value::new(register.to_le_bytes())
 }
 
+/// Repeats the number until the value has this many bytes. So damage is visible in all of them.
+pub(crate) fn encode_long_register(register: u64, bytes: usize) -> Value {
+    Value::new(&register.to_le_bytes().repeat(bytes.div_ceil(NUMBER_BYTES))[..bytes])
+}
+
 pub(crate) fn decode_register(value: &Value) -> Result<u64, AnswerError> {
-    number(value, "a register").map(u64::from_le_bytes)
+    match value.as_bytes().split_first_chunk() {
+        Some((first, rest)) if value.as_bytes().starts_with(rest) => Ok(u64::from_le_bytes(*first)),
+        _ => Err(malformed("a register", value)),
+    }
 }
 
 /// The form that the operator for additions to a stored number uses.

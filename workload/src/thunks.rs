@@ -56,6 +56,8 @@ pub(crate) enum RegisterStep {
     Read { key: u64 },
     /// Write a value to it.
     Write { key: u64, value: u64 },
+    /// Write a value in a longer form. The transaction carries all its bytes, as that of a user does.
+    WriteLong { key: u64, value: u64, stored: Value },
 }
 
 /// Reads and writes of registers, in order.
@@ -72,7 +74,9 @@ impl Thunk for RegisterTransaction {
     fn footprint(&self) -> Footprint {
         self.steps.iter().fold(Footprint::new(), |footprint, step| match step {
             RegisterStep::Read { key } => footprint.read(stored::register_key(*key)),
-            RegisterStep::Write { key, .. } => footprint.write(stored::register_key(*key)),
+            RegisterStep::Write { key, .. } | RegisterStep::WriteLong { key, .. } => {
+                footprint.write(stored::register_key(*key))
+            }
         })
     }
 
@@ -87,6 +91,9 @@ impl Thunk for RegisterTransaction {
                 }
                 RegisterStep::Write { key, value } => {
                     evaluation.put(&stored::register_key(*key), stored::encode_register(*value))?;
+                }
+                RegisterStep::WriteLong { key, stored: long, .. } => {
+                    evaluation.put(&stored::register_key(*key), long.clone())?;
                 }
             }
         }

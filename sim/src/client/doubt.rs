@@ -221,6 +221,10 @@ impl Fleet {
     /// nodes of its region, then all others.
     pub(super) fn node_after(&self, client: usize, turns: usize) -> usize {
         let slot = &self.slots[client];
+        if let Some(mut nodes) = self.settings.nearest_nodes(slot.region, slot.home) {
+            let turn = (slot.turn + turns) % nodes.clone().count();
+            return nodes.nth(turn).expect("there is a node to talk to");
+        }
         let own = &self.settings.nodes[slot.region];
         let home = slot.home % own.len();
         let others = self.settings.nodes.iter().flatten().filter(|node| !own.contains(node));

@@ -10,6 +10,7 @@
 //! answer before the deadline), its process is never used again. The client then goes on as a new
 //! process.
 
+mod blend;
 mod calls;
 mod cycle;
 mod doubt;
@@ -22,6 +23,7 @@ mod script;
 #[cfg(test)]
 mod script_tests;
 mod slot;
+mod spread;
 mod staged;
 #[cfg(test)]
 mod tests;
@@ -37,6 +39,7 @@ use doubt::Ended;
 pub use recorder::{CallKind, Counts, End, Latencies, Recorder, RegionMeasures};
 pub use script::{Ask, Ending, Event, Next, Reply, Script, Scripts, Turn};
 use slot::{Role, Slot, State};
+pub use spread::Spread;
 pub(crate) use staged::{Noted, StagedScript};
 
 /// How often the steward checks whether the load is over, in microseconds.
@@ -54,6 +57,13 @@ const START_SPREAD_US: u64 = 10_000;
 ///
 /// A parameter of the distribution is outside its range, or there are too few keys.
 pub fn scripts(config: &WorkloadConfig) -> Result<Box<dyn Scripts>, ChoiceError> {
+    if !config.also.is_empty() {
+        let mut blend = blend::Blend::default();
+        for (share, part) in config.parts() {
+            blend.add(share, scripts(&part)?);
+        }
+        return Ok(Box::new(blend));
+    }
     Ok(match config.kind {
         WorkloadKind::Cycle => Box::new(cycle::Cycle::new(config)?),
         _ => Box::new(build(config)?),
@@ -66,7 +76,7 @@ pub struct FleetSettings {
     /// The seed of all draws of the clients.
     pub seed: Seed,
     /// The nodes of each region, by their places. Clients send to nodes of their own region, and to
-    /// the others while those fail. A region without a node has no clients.
+    /// the others while those fail. A region without a node has clients only if distances count.
     pub nodes: Vec<Vec<usize>>,
     /// How many clients a region has.
     pub clients_per_region: usize,
@@ -74,6 +84,8 @@ pub struct FleetSettings {
     pub roaming_clients: usize,
     /// The places of regions that have no clients of their own.
     pub quiet_regions: Vec<usize>,
+    /// How the regions differ.
+    pub spread: Spread,
     /// When the clients call.
     pub pace: Pace,
     /// Which calls they make.
@@ -245,7 +257,9 @@ impl Fleet {
             unanswered: waiting.len(),
             waiting,
         };
-        for region in self.inhabited_regions() {
+        let mut regions = self.inhabited_regions();
+        regions.retain(|region| !self.settings.spread.dead.contains(region));
+        for region in regions {
             let reader = self.add(Role::FinalReader, region);
             self.read_final(now_us, reader, actions);
         }
@@ -279,7 +293,8 @@ impl Fleet {
         let Pace::Open { rate_per_s } = self.settings.pace else {
             unreachable!("only an open loop has arrivals");
         };
-        self.slots[client].random.exponential() * 1e6 / (rate_per_s * self.settings.clients_per_region as f64)
+        let clients = self.settings.clients_in(self.slots[client].region);
+        self.slots[client].random.exponential() * 1e6 / (rate_per_s * clients as f64)
     }
 
     /// Makes the next of the waiting final reads.
@@ -308,13 +323,13 @@ impl Clients for Fleet {
     fn start(&mut self, actions: &mut Vec<Action>) {
         assert!(self.slots.is_empty(), "the clients have started before");
         self.add(Role::Steward, 0);
-        for region in self.inhabited_regions() {
-            if self.settings.quiet_regions.contains(&region) {
+        for region in 0..self.settings.nodes.len() {
+            if self.settings.clients_in(region) == 0 {
                 continue;
             }
             match self.settings.pace {
                 Pace::Closed { .. } => {
-                    for _ in 0..self.settings.clients_per_region {
+                    for _ in 0..self.settings.clients_in(region) {
                         self.add(Role::Closed, region);
                     }
                 }
@@ -363,6 +378,11 @@ impl Clients for Fleet {
 
     fn on_response(&mut self, now_us: u64, client: usize, response: ClientResponse, actions: &mut Vec<Action>) {
         self.receive(now_us, client, response, actions);
+    }
+
+    fn region_of(&self, client: usize) -> Option<usize> {
+        let slot = self.slots.get(client)?;
+        (!self.settings.spread.nearest.is_empty()).then_some(slot.region)
     }
 
     fn is_idle(&self) -> bool {

@@ -19,6 +19,7 @@ pub(super) fn settings() -> FleetSettings {
         clients_per_region: 3,
         roaming_clients: 0,
         quiet_regions: Vec::new(),
+        spread: Default::default(),
         pace: Pace::Closed { think_us: 1_000 },
         mix: Mix::default(),
         doubts: Doubts::default(),

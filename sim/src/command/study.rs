@@ -1,7 +1,9 @@
 //! `study`: scenarios with every combination of some settings.
 
+use std::path::PathBuf;
+
 use indicatif::ProgressBar;
-use plimsoll_sim::study::{Variable, study};
+use plimsoll_sim::study::{Earlier, Variable, columns, study};
 use plimsoll_sim::{bundled, page};
 
 use super::sweep::{seeds, style_of_runs};
@@ -19,6 +21,9 @@ pub(crate) struct StudyArguments {
     /// The seeds with which each combination is run: from A up to, and without, B.
     #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "1..6")]
     seeds: (u64, u64),
+    /// Compare the results with this JSON of an earlier study, for example of another build.
+    #[arg(long, value_name = "FILE")]
+    against: Option<PathBuf>,
     #[command(flatten)]
     runs: ManyRuns,
     /// Set a key of all scenarios, whatever the file says; may be given several times.
@@ -28,6 +33,11 @@ pub(crate) struct StudyArguments {
 
 /// Makes a study and prints the result. Returns the exit status.
 pub(crate) fn run_study(arguments: &StudyArguments) -> u8 {
+    let columns = columns(&arguments.scenarios, &arguments.variables);
+    let earlier = arguments.against.as_ref().map(|path| Earlier::load(path, &columns));
+    let Ok(earlier) = earlier.transpose().inspect_err(|message| eprintln!("{message}")) else {
+        return UNUSABLE;
+    };
     let (first, end) = arguments.seeds;
     let values = arguments.variables.iter().map(|variable| variable.values.len());
     let runs = (end - first) * arguments.scenarios.len() as u64 * values.product::<usize>() as u64;
@@ -45,13 +55,14 @@ pub(crate) fn run_study(arguments: &StudyArguments) -> u8 {
         &|| bar.inc(1),
     );
     bar.finish_and_clear();
-    let study = match result {
+    let mut study = match result {
         Ok(study) => study,
         Err(error) => {
             eprintln!("{error}");
             return UNUSABLE;
         }
     };
+    study.changes = earlier.map_or_else(Vec::new, |earlier| earlier.changes(&study));
     let page = || page::of_study(&study, &again(arguments));
     let written = print(&study.table()).and(arguments.runs.write(&study, page));
     conclude(study.judgement(), written)
@@ -69,6 +80,8 @@ fn again(arguments: &StudyArguments) -> String {
         .settings
         .iter()
         .map(|setting| format!("--set {}", quoted(setting)));
-    let words: Vec<String> = scenarios.chain(varied).chain(set).collect();
+    let against = arguments.against.iter();
+    let against = against.map(|path| format!("--against {}", quoted(&path.to_string_lossy())));
+    let words: Vec<String> = scenarios.chain(varied).chain(set).chain(against).collect();
     format!("plimsoll-sim study {} --seeds {first}..{end}", words.join(" "))
 }

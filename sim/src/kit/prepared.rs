@@ -168,6 +168,10 @@ impl Clients for Prepared {
         });
     }
 
+    fn region_of(&self, client: usize) -> Option<usize> {
+        self.fleet.region_of(client)
+    }
+
     fn is_idle(&self) -> bool {
         self.refused.is_some() || self.fleet.is_idle()
     }

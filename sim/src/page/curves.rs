@@ -76,6 +76,7 @@ mod tests {
         Study {
             columns: ["scenario", "clients"].map(str::to_owned).to_vec(),
             seeds: 1,
+            changes: Vec::new(),
             rows: rows.iter().map(row).collect(),
         }
     }

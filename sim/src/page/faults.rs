@@ -50,6 +50,14 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
         let way = if cut.both { "and" } else { "to" };
         add(cut.from_s, cut.until_s, format!("cut: {} {way} {}", cut.from, cut.to));
     }
+    for link in &config.link {
+        let (way, percent) = (if link.both { "and" } else { "to" }, link.loss * 100.0);
+        let what = format!(
+            "{} {way} {}: {percent:.1} % lost, {} ms longer",
+            link.from, link.to, link.delay_ms
+        );
+        add(link.from_s, link.until_s, what);
+    }
     for crash in &config.crash {
         let verb = if crash.resign { "resigns and stops" } else { "crashes" };
         let restart_s = crash.restart_after_s.map(|after_s| crash.at_s + after_s);

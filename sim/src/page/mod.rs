@@ -107,6 +107,13 @@ pub fn of_study(study: &Study, replay: &str) -> String {
         "</table>\n<p>Means of {} seeds; ± is a confidence of 95 %.</p>",
         study.seeds
     );
+    if !study.changes.is_empty() {
+        page.push_str("<h2>Against the earlier study</h2>\n<table class=\"numbers\">\n");
+        for (number, cells) in study.change_lines().iter().enumerate() {
+            row(&mut page, if number == 0 { "th" } else { "td" }, cells);
+        }
+        page.push_str("</table>\n");
+    }
     end(page, replay)
 }
 

@@ -18,6 +18,7 @@ fn recorder() -> Recorder {
         roaming_clients: 0,
         quiet_regions: Vec::new(),
         id_age_us_max: 0,
+        spread: Default::default(),
         pace: Pace::Closed { think_us: 0 },
         mix: Mix {
             strict_reads: 0.2,

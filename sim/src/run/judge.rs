@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll_workload::check::{Checks, FinalCounters, Observed, Verdict, Violation};
+use plimsoll_workload::check::{Checks, FinalCounters, Observed, Verdict, Violation, list_append, registers};
 use plimsoll_workload::history::{Entry, Phase};
-use plimsoll_workload::{WorkloadKind, judged_as};
+use plimsoll_workload::{Data, WorkloadConfig, WorkloadKind, judged_as};
 
 use crate::client::Recorder;
 use crate::scenario::{CutConfig, GapConfig, Scenario, ThroughputConfig};
@@ -36,7 +36,7 @@ pub(super) fn judge(
     finals: Vec<FinalCounters>,
 ) -> BTreeMap<&'static str, Verdict> {
     let finals = comparable(scenario, run, finals);
-    let checks = Checks::new(judged_as(&scenario.workload));
+    let checks = checks_of(&scenario.workload);
     judge_by(checks, scenario, run, recorder, final_reads_unanswered, &finals)
 }
 
@@ -83,14 +83,29 @@ pub(crate) fn judge_by(
     verdicts
 }
 
+/// The checkers of all workloads of a run. Each looks at its own kind of data only.
+fn checks_of(workload: &WorkloadConfig) -> Checks {
+    let mut parts = workload.parts();
+    // The witness judges all data, and must know the values with which counters begin.
+    parts.sort_by_key(|(_, part)| part.kind.data() != Data::Counters);
+    let first = Checks::new(judged_as(&parts[0].1));
+    parts[1..]
+        .iter()
+        .fold(first, |checks, (_, part)| match part.kind.data() {
+            Data::Lists => checks.with("list-append", |observed| list_append(observed.history)),
+            Data::Registers => checks.with("registers", |observed| registers(observed.history)),
+            Data::Counters => unreachable!("a valid scenario has one workload of counters at most"),
+        })
+}
+
 /// The counters that can be compared with the answers to clients: those of replicas that reached
 /// the end. An account that was never written has the value with which all begin.
 fn comparable(scenario: &Scenario, run: &Run, mut finals: Vec<FinalCounters>) -> Vec<FinalCounters> {
     if !matches!(run.ending, Ending::Settled { .. }) {
         return Vec::new();
     }
-    let workload = &scenario.workload;
-    if workload.kind == WorkloadKind::Transfer {
+    let parts = scenario.workload.parts();
+    if let Some((_, workload)) = parts.iter().find(|(_, part)| part.kind == WorkloadKind::Transfer) {
         for replica in &mut finals {
             for account in 0..workload.keys {
                 replica.values.entry(account).or_insert(workload.initial_balance as i64);
@@ -191,7 +206,7 @@ fn kept(expected: &ThroughputConfig, scenario: &Scenario, recorder: &Recorder) -
 /// Checks whether no region's clients waited too long.
 fn waited(expected: &GapConfig, scenario: &Scenario, recorder: &Recorder) -> Verdict {
     let regions = scenario.world.regions.iter().enumerate();
-    let busy = regions.filter(|(_, name)| !scenario.workload.quiet_regions.contains(name));
+    let busy = regions.filter(|(_, name)| !scenario.workload.is_quiet(name));
     let gaps = busy.filter_map(|(region, name)| {
         let max_ms = match expected.harmed.contains(name) {
             true => expected.harmed_max_ms?,

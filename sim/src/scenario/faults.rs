@@ -24,6 +24,8 @@ pub struct FaultsConfig {
     pub until_s: Option<f64>,
     /// Links that are cut.
     pub cut: Vec<CutConfig>,
+    /// Links that lose or delay frames.
+    pub link: Vec<LinkConfig>,
     /// The probability that a frame arrives once more much later, 0 to 1. Such a frame may come
     /// from an epoch that ended long ago.
     pub late: f64,
@@ -74,6 +76,7 @@ impl FaultsConfig {
         let chances = [self.loss, self.duplicate, self.reorder, self.late];
         chances.iter().filter(|chance| **chance > 0.0).count()
             + self.cut.len()
+            + self.link.len()
             + self.crash.len()
             + self.lose_disk.len()
             + self.copy_disk.len()
@@ -327,4 +330,29 @@ pub struct CutConfig {
     /// When the cut ends, in seconds since the start; `None` for never.
     #[serde(default)]
     pub until_s: Option<f64>,
+}
+
+/// All links from one place to another lose or delay frames for a while, in addition to other
+/// faults.
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct LinkConfig {
+    /// The place that sends the frames.
+    pub from: Place,
+    /// The place to which they are sent.
+    pub to: Place,
+    /// Whether the other direction has the fault as well.
+    #[serde(default)]
+    pub both: bool,
+    /// When it begins, in seconds since the start.
+    #[serde(default)]
+    pub from_s: f64,
+    /// When it ends, in seconds since the start; `None` for never.
+    pub until_s: Option<f64>,
+    /// The probability that a frame is lost, 0 to 1.
+    #[serde(default)]
+    pub loss: f64,
+    /// How much longer each frame takes, in milliseconds.
+    #[serde(default)]
+    pub delay_ms: f64,
 }

@@ -8,6 +8,7 @@
 
 mod expect;
 mod faults;
+mod matrix;
 mod problem;
 mod source;
 mod swarm;
@@ -22,7 +23,7 @@ use serde::{Deserialize, Serialize};
 pub use expect::{ExpectConfig, GapConfig, ThroughputConfig};
 pub use faults::{
     ChangeConfig, ClockStepConfig, CopyDiskConfig, CrashConfig, CutConfig, DiskFault, DiskFaultConfig, FaultsConfig,
-    LoseDiskConfig, PauseConfig, Place, Planted, PoisonConfig, SlowConfig, SlowPart, StrangerConfig,
+    LinkConfig, LoseDiskConfig, PauseConfig, Place, Planted, PoisonConfig, SlowConfig, SlowPart, StrangerConfig,
 };
 pub use problem::{Problem, ScenarioError};
 pub use swarm::{FaultClass, SwarmConfig, SwarmMode, SwarmWorld};
@@ -89,8 +90,9 @@ impl Scenario {
             file: file.to_owned(),
             problems,
         };
-        let scenario = deserialize(text, settings).map_err(|problem| fail(vec![problem]))?;
-        scenario.check().map_err(|mut problems| {
+        let mut scenario = deserialize(text, settings).map_err(|problem| fail(vec![problem]))?;
+        let included = include_delays(&mut scenario, file, settings);
+        included.and_then(|()| scenario.check()).map_err(|mut problems| {
             for problem in &mut problems {
                 if is_set(settings, &problem.key) {
                     problem.message.push_str(" (given by a setting)");
@@ -132,6 +134,14 @@ impl Scenario {
     pub fn check(&self) -> Result<Topology, Vec<Problem>> {
         validate::validate(self)
     }
+}
+
+/// Reads the file of delays. It lies beside the scenario's `file`, unless a setting names it.
+fn include_delays(scenario: &mut Scenario, file: &str, settings: &[String]) -> Result<(), Vec<Problem>> {
+    let (key, line) = ("world.delays_file".to_owned(), None);
+    let folder = Path::new(file).parent().filter(|_| !is_set(settings, &key));
+    let included = matrix::include(&mut scenario.world, folder.unwrap_or(Path::new("")));
+    included.map_err(|message| vec![Problem { line, key, message }])
 }
 
 /// Without settings the text is parsed directly, so that an error has its line.

@@ -154,11 +154,6 @@ fn nodes_may_be_placed_one_by_one() {
     let text = format!("{SOUND}[[world.node]]\nregion = \"eu-west-1\"\n[[world.node]]\nregion = \"us-east-1\"\n");
     let topology = Scenario::parse("test.toml", &text, &[]).unwrap().check().unwrap();
     assert_eq!((topology.region_of(0), topology.region_of(1)), (1, 0));
-    assert_says(
-        &text.replace("us-east-1\"\n", "eu-west-1\"\n"),
-        &[],
-        &["world.node: us-east-1 has no node"],
-    );
     assert_says(&text, &["world.nodes_per_region=2"], &["keep one of the two"]);
 }
 

@@ -1,5 +1,7 @@
 //! Checks whether a scenario can be run. Finds all problems at once, and says where the nodes are.
 
+mod deployment;
+
 use plimsoll::limits::MEMBERS_MAX;
 use plimsoll::protocol::{Bug, Placement};
 use plimsoll_workload::{Arrivals, Distribution, WorkloadKind};
@@ -19,6 +21,7 @@ pub(super) fn validate(scenario: &Scenario) -> Result<Topology, Vec<Problem>> {
     let mut problems = Problems::default();
     check_world(&scenario.world, &mut problems);
     check_workload(scenario, &mut problems);
+    deployment::check(scenario, &mut problems);
     check_faults(scenario, &mut problems);
     check_expectations(scenario, &mut problems);
     if let Some(swarm) = &scenario.swarm {
@@ -137,7 +140,7 @@ fn check_workload(scenario: &Scenario, problems: &mut Problems) {
         let key = format!("workload.quiet_regions.{number}");
         places.check(key, &Place::Region(region.clone()), problems);
     }
-    let is_quiet = |region: &String| workload.quiet_regions.contains(region);
+    let is_quiet = |region: &String| workload.is_quiet(region);
     let regions = &scenario.world.regions;
     if workload.roaming_clients == 0 && !regions.is_empty() && regions.iter().all(is_quiet) {
         problems.add("workload.quiet_regions", "one region must have clients");
@@ -230,7 +233,7 @@ fn check_workload(scenario: &Scenario, problems: &mut Problems) {
         );
     }
     if problems.0.is_empty()
-        && let Err(error) = scripts(workload)
+        && let Err(error) = scripts(&workload.parts()[0].1)
     {
         problems.add("workload.distribution", error.to_string());
     }
@@ -257,7 +260,7 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
             "a frame that comes again at once is not late: set faults.late_ms_max",
         );
     }
-    let places = Places::new(&scenario.world);
+    let places = Places::of_nodes(&scenario.world);
     for (number, cut) in faults.cut.iter().enumerate() {
         let key = format!("faults.cut.{number}");
         check_window(&key, cut.from_s, cut.until_s, problems);
@@ -427,6 +430,8 @@ fn check_crash(key: &str, crash: &CrashConfig, places: &Places<'_>, problems: &m
 struct Places<'a> {
     regions: &'a [String],
     nodes: usize,
+    /// Regions that cannot be named, because they have no node.
+    barred: Vec<&'a String>,
 }
 
 impl<'a> Places<'a> {
@@ -434,6 +439,20 @@ impl<'a> Places<'a> {
         Self {
             regions: &world.regions,
             nodes: world.node_count() as usize,
+            barred: Vec::new(),
+        }
+    }
+
+    /// Only the places that have nodes.
+    fn of_nodes(world: &'a WorldConfig) -> Self {
+        let barred = world
+            .regions
+            .iter()
+            .filter(|region| world.lacks_nodes(region))
+            .collect();
+        Self {
+            barred,
+            ..Self::new(world)
         }
     }
 
@@ -442,6 +461,12 @@ impl<'a> Places<'a> {
             Place::Region(region) if !self.regions.contains(region) => {
                 let known = self.regions.iter().map(String::as_str);
                 problems.add(key, unknown_region(region, "world.regions", known));
+            }
+            Place::Region(region) if self.barred.contains(&region) => {
+                problems.add(
+                    key,
+                    format!("{region} has no node, and faults happen to nodes: name another place"),
+                );
             }
             Place::Node(number) if *number == 0 || *number as usize > self.nodes => {
                 problems.add(
@@ -516,7 +541,7 @@ fn place_nodes(world: &WorldConfig, problems: &mut Problems) -> Vec<usize> {
         if each == 0 {
             problems.add(
                 "world.nodes_per_region",
-                "each region has at least 1 node: its clients talk to it",
+                "there must be at least 1 node: for regions without one, list the nodes in world.node",
             );
         }
         nodes
@@ -538,14 +563,6 @@ fn place_nodes(world: &WorldConfig, problems: &mut Problems) -> Vec<usize> {
                         unknown_region(&node.region, "world.regions", known),
                     );
                 }
-            }
-        }
-        for (region, name) in world.regions.iter().enumerate() {
-            if !nodes.contains(&region) {
-                problems.add(
-                    "world.node",
-                    format!("{name} has no node for its clients: add one, or take the region out of world.regions"),
-                );
             }
         }
     }

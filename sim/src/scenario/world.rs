@@ -2,6 +2,7 @@
 //! processors and disks.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use plimsoll::protocol::config::Profile;
@@ -16,11 +17,13 @@ pub struct WorldConfig {
     pub regions: Vec<String>,
     /// How many nodes each region has. The default is 1, if `node` is not given either.
     pub nodes_per_region: Option<usize>,
-    /// The nodes one by one, instead of `nodes_per_region`.
+    /// The nodes one by one, instead of `nodes_per_region`. A region may have none.
     #[serde(default)]
     pub node: Vec<NodePlace>,
     /// The table of measured delays.
     pub delays: Option<DelayTable>,
+    /// A file of round trips, which override the table. Reading the scenario moves them to `rtt_ms`.
+    pub delays_file: Option<PathBuf>,
     /// Round trips in milliseconds, from one region to another. They override the table. A pair
     /// that is given in only one direction has the same delay in the other.
     #[serde(default)]
@@ -76,6 +79,17 @@ impl InvariantsConfig {
 }
 
 impl WorldConfig {
+    /// Whether a region has clients only.
+    pub fn lacks_nodes(&self, region: &str) -> bool {
+        !self.node.is_empty() && self.node.iter().all(|node| node.region != region)
+    }
+
+    /// Whether clients pay the delays between regions: the scenario says so, or a region has no
+    /// node.
+    pub fn has_client_distances(&self) -> bool {
+        self.network.client_distances || self.regions.iter().any(|region| self.lacks_nodes(region))
+    }
+
     /// How many nodes there are.
     pub fn node_count(&self) -> u32 {
         match self.node.len() {
@@ -124,6 +138,9 @@ pub struct NetworkConfig {
     pub bandwidth_mbit_per_s: f64,
     /// The one-way delay between a client and a node of its region, in milliseconds.
     pub client_delay_ms: f64,
+    /// Whether a client pays the round trip to a node of another region, and tries the nearest
+    /// first. It always does in a world with a region that has no node.
+    pub client_distances: bool,
     /// How frames travel from node to node.
     pub transport: Transport,
 }
@@ -148,6 +165,7 @@ impl Default for NetworkConfig {
             jitter_ms: 0.0,
             bandwidth_mbit_per_s: 1_000.0,
             client_delay_ms: 0.1,
+            client_distances: false,
             transport: Transport::default(),
         }
     }

@@ -4,7 +4,7 @@
 //!
 //! - it is down, or has started again only a short time ago;
 //! - it is paused;
-//! - one of its links is cut;
+//! - one of its links is cut or poor;
 //! - a part of it is slow;
 //! - its disk fails or is full;
 //! - a bit of its disk was flipped, from that moment on;
@@ -231,6 +231,10 @@ impl Ledger {
             // It is enough to count one end: without it all others reach each other.
             let until_s = cut.until_s.map_or(f64::INFINITY, |until_s| until_s + CATCHING_UP_S);
             add(&cut.from, cut.from_s, until_s, false);
+        }
+        for link in &faults.link {
+            let until_s = link.until_s.map_or(f64::INFINITY, |until_s| until_s + CATCHING_UP_S);
+            add(&link.from, link.from_s, until_s, false);
         }
         for (number, step) in faults.clock_step.iter().enumerate() {
             let back = faults.clock_step[number + 1..]

@@ -524,7 +524,11 @@ impl<C: Clients> World<C> {
         for action in self.actions.drain(..) {
             self.outside.record(|tape| tape.on_action(now_us, &action));
             match action {
-                Action::Send { node, request } => self.outside.request(now_us, node, request),
+                Action::Send { node, request } => {
+                    let region = self.clients.region_of(request.client);
+                    let way_us = region.map_or(0, |region| self.outside.travel(request.call, region, node));
+                    self.outside.request(now_us + way_us, node, request);
+                }
                 Action::WakeAt { client, time_us } => {
                     let client = u32::try_from(client).expect("fewer than 2^32 clients");
                     self.outside

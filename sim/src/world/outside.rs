@@ -71,6 +71,8 @@ pub(super) struct Outside {
     /// Whether a machine goes on when its process has ended.
     hosts_live: bool,
     client_delay_us: u64,
+    /// How much longer the answer takes, for each call from another region.
+    ways_back_us: BTreeMap<u64, u64>,
     /// Buffers of packets that have arrived, to be reused.
     buffers: Vec<Vec<u8>>,
 }
@@ -138,6 +140,7 @@ impl Outside {
             twins: BTreeMap::new(),
             hosts_live: scenario.faults.hosts_live,
             client_delay_us: us(scenario.world.network.client_delay_ms),
+            ways_back_us: BTreeMap::new(),
             buffers: Vec::new(),
         };
         outside.begin_epoch(genesis);
@@ -296,9 +299,19 @@ impl Outside {
             .push(at_us + self.client_delay_us, Event::Request { node, slot });
     }
 
+    /// Returns how long a call travels from a region to that of a node. Its answer will take as long.
+    pub(super) fn travel(&mut self, call: u64, region: usize, node: usize) -> u64 {
+        let way_us = us(self.topology.distance_ms(region, self.topology.region_of(node)) / 2.0);
+        if way_us > 0 {
+            self.ways_back_us.insert(call, way_us);
+        }
+        way_us
+    }
+
     /// Sends an answer to a client.
     pub(super) fn respond(&mut self, at_us: u64, client: usize, response: ClientResponse) {
         self.record(|tape| tape.on_answer(at_us, response.call));
+        let at_us = at_us + self.ways_back_us.remove(&response.call).unwrap_or(0);
         let slot = self.responses.insert((client, response));
         self.queue.push(at_us + self.client_delay_us, Event::Response { slot });
     }

@@ -21,6 +21,8 @@ regions = [\"us-east-1\", \"eu-west-1\", \"ap-northeast-1\"]
 delays = \"aws\"
 load_s = 5
 drain_s = 10
+[workload]
+deadline_ms = 1000
 ";
 
 fn builtins() -> Arc<Registry> {

@@ -7,6 +7,7 @@ pub mod client;
 pub mod clock;
 pub mod cost;
 pub mod delays;
+pub mod export;
 mod jobs;
 pub mod kit;
 pub mod network;

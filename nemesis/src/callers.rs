@@ -1,7 +1,7 @@
 //! Clients that ask their own node, one transaction after the other, and note when each answer
 //! came.
 //!
-//! Each client has a handle of its own, whose first node is that of its seat and which knows the
+//! Each client has a handle, whose first node is that of its seat and which knows the
 //! others. What it sees is not judged: [`load`](crate::load) is for that.
 
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::trouble::Trouble;
 
 /// How long a client waits for an answer.
-const DEADLINE: Duration = Duration::from_secs(10);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(10);
 
 /// How long a client waits after a call that failed.
 const FAILED_PAUSE: Duration = Duration::from_millis(50);
@@ -48,18 +48,25 @@ impl Callers {
     ///
     /// A client has no handle on the cluster.
     pub(crate) async fn start(cluster: &Cluster, each: usize, think: Duration) -> Result<Self, Trouble> {
+        let mut handles = Vec::new();
+        for seat in (0..cluster.seats() * each).map(|number| number % cluster.seats()) {
+            handles.push((seat, cluster.handle("client", seat, DEADLINE).await?));
+        }
+        Self::over(handles, think)
+    }
+
+    /// Starts a client for each handle, which comes with its seat.
+    pub(crate) fn over(handles: Vec<(usize, Plimsoll)>, think: Duration) -> Result<Self, Trouble> {
         let mut callers = Self {
             is_over: Arc::default(),
             clients: JoinSet::new(),
-            seats: cluster.seats(),
+            seats: handles.iter().map(|(seat, _)| seat + 1).max().unwrap_or(0),
         };
         let config = WorkloadConfig {
             kind: WorkloadKind::Transfer,
             ..WorkloadConfig::default()
         };
-        for number in 0..callers.seats * each {
-            let seat = number % callers.seats;
-            let database = cluster.handle("client", seat, DEADLINE).await?;
+        for (number, (seat, database)) in handles.into_iter().enumerate() {
             let workload =
                 plimsoll_workload::build(&config).map_err(|error| Trouble::harness("the workload", error))?;
             let random = Seed(0).stream(&format!("nemesis.callers.{number}"));

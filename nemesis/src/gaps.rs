@@ -24,7 +24,7 @@ use crate::process::Process;
 use crate::trouble::Trouble;
 
 /// How long a node may need until it is sound, and until it issues timestamps again.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What is not counted of the clients' work: handles that have just been opened, and a transport
 /// that does not know its links yet.
@@ -248,7 +248,7 @@ async fn trial_of(
 
 /// Does the harm, and comes back when it is over. One that was stopped still is, and one that was
 /// killed does not run.
-async fn harm(kind: Kind, process: &mut Process, over: Instant) -> Result<(), Trouble> {
+pub(crate) async fn harm(kind: Kind, process: &mut Process, over: Instant) -> Result<(), Trouble> {
     let ms = Duration::from_millis;
     match kind {
         Kind::None | Kind::SlowDisk => {}

@@ -18,7 +18,8 @@
 //! | `clocks` | one wrong clock after the other, and what the others keep of their throughput |
 //! | `losses` | what a commit takes while the links lose something |
 //! | `gaps`, `limp` | what a node that dies or limps costs the clients of the others, and its own |
-//! | `callers` | the clients of these two, which note how long each call took |
+//! | `trial`, `usage`, `probes` | measurements from which the simulator takes its costs |
+//! | `callers` | the clients of these three, which note how long each call took |
 //! | `run`, `report`, `journal` | all of it together, and what is told of it |
 
 mod budget;
@@ -38,17 +39,22 @@ mod load;
 mod losses;
 mod observer;
 mod plan;
+mod probes;
 mod process;
 mod proxy;
 mod report;
 mod run;
 mod storm;
+mod trial;
 mod trouble;
+mod usage;
 
 pub use clocks::{ClockSettings, Kept, Trial, clocks};
 pub use fault::Class;
 pub use gaps::{Cost, GapSettings, Kind, gaps, summary};
 pub use judge::{Bounds, Judgement, Tally};
 pub use losses::{LossSettings, Waited, losses};
+pub use probes::probes;
 pub use run::{Report, Settings, run};
+pub use trial::trial;
 pub use trouble::Trouble;

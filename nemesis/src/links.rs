@@ -49,6 +49,8 @@ struct State {
     /// The only machine that clients reach; absent: all.
     admitting: Option<Host>,
     random: Stream,
+    /// Whether datagrams go past the proxies.
+    is_direct: bool,
 }
 
 /// A condition that holds until this is dropped.
@@ -72,7 +74,20 @@ impl Links {
             next: 0,
             admitting: None,
             random: seed.stream("nemesis.links"),
+            is_direct: false,
         })))
+    }
+
+    /// Links without proxies. They cost nothing, and no condition holds for them.
+    pub(crate) fn direct() -> Arc<Self> {
+        let links = Self::new(Seed(0));
+        links.state().is_direct = true;
+        links
+    }
+
+    /// Whether datagrams go past the proxies.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.state().is_direct
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

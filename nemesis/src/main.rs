@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use plimsoll_nemesis::{
-    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, gaps, losses, run,
-    summary,
+    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, gaps, losses, probes,
+    run, summary, trial,
 };
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
@@ -75,6 +75,18 @@ enum Command {
     /// Kill, stop or slow down one node after the other, and see how long clients wait.
     #[command(after_help = GAP_EXAMPLES)]
     Gaps(GapArguments),
+    /// Measure this machine or a trial for `plimsoll-sim calibrate`, and print JSON.
+    Measure(MeasureArguments),
+}
+
+#[derive(Args)]
+struct MeasureArguments {
+    /// The trial, as in a file of measurements. Default: the scheduler and the disk alone.
+    #[arg(value_name = "JSON")]
+    trial: Option<String>,
+    /// The binary of the product. Default: `plimsoll` beside this program.
+    #[arg(long, value_name = "FILE", env = "PLIMSOLL_BINARY")]
+    program: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -197,6 +209,7 @@ async fn main() -> ExitCode {
             Command::Clocks(arguments) => run_clocks(&arguments).await,
             Command::Losses(arguments) => run_losses(arguments).await,
             Command::Gaps(arguments) => run_gaps(arguments).await,
+            Command::Measure(arguments) => run_measure(&arguments).await,
         }
     };
     let result = tokio::select! {
@@ -344,6 +357,25 @@ async fn run_gaps(arguments: GapArguments) -> Result<bool, String> {
         }
         Err(trouble) => judged(trouble, folder),
     }
+}
+
+/// Measures, and prints the result. Returns `true`, as it judges nothing.
+///
+/// # Errors
+///
+/// Why nothing was measured.
+async fn run_measure(arguments: &MeasureArguments) -> Result<bool, String> {
+    let (folder, program) = (folder()?, product(arguments.program.as_deref())?);
+    let measured = match &arguments.trial {
+        None => probes(folder.path()).map(serde_json::to_value),
+        Some(json) => {
+            let asked = serde_json::from_str(json).map_err(|error| format!("this is no trial: {error}"))?;
+            trial(&asked, &program, folder.path()).await.map(serde_json::to_value)
+        }
+    };
+    let json = measured.map_err(|trouble| trouble.to_string())?;
+    println!("{}", json.map_err(|error| error.to_string())?);
+    Ok(true)
 }
 
 /// The round trips between three nodes, from milliseconds.

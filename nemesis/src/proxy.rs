@@ -99,7 +99,10 @@ impl Network {
 
     /// Where everything else reaches the node of a machine.
     pub(crate) fn front(&self, host: Host) -> SocketAddr {
-        address(self.prefix, host, FRONT_PORT)
+        match self.links.is_direct() {
+            true => self.node(host),
+            false => address(self.prefix, host, FRONT_PORT),
+        }
     }
 
     /// The state of the links.
@@ -117,6 +120,9 @@ impl Network {
             (1..=HOSTS_MAX).contains(&host),
             "a machine has a number from 1 to {HOSTS_MAX}: {host}"
         );
+        if self.links.is_direct() {
+            return Ok(());
+        }
         let front = Front {
             host,
             prefix: self.prefix,

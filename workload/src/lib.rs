@@ -25,6 +25,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 mod thunks;
+pub mod trial;
 mod versions;
 
 use std::collections::BTreeMap;

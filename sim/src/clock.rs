@@ -2,7 +2,7 @@
 //!
 //! A clock begins somewhere within the bound, and runs a little fast or slow. At the bound its
 //! drift changes direction, as with a clock that is kept by a time service. The monotonic clock of
-//! every node is virtual time itself.
+//! every node is virtual time itself, shifted where its ticks have a phase of their own.
 
 use plimsoll::time::{Monotonic, Now, WallTime};
 use plimsoll_workload::random::Stream;
@@ -23,6 +23,8 @@ pub struct Clock {
     drift_ns_per_s: i64,
     /// By how much the clock was set forward since the start.
     set_ns: i64,
+    /// How far the monotonic clock is ahead of virtual time.
+    shift_us: u64,
 }
 
 impl Clock {
@@ -34,6 +36,7 @@ impl Clock {
             offset_ns: within(config.offset_ms_max * 1e6),
             drift_ns_per_s: within(config.drift_ppm_max * 1e3),
             set_ns: 0,
+            shift_us: 0,
         }
     }
 
@@ -42,13 +45,26 @@ impl Clock {
         self.set_ns += by_ns;
     }
 
+    /// Sets the monotonic clock forward, and so shifts the ticks of the node.
+    pub fn shift(&mut self, by_us: u64) {
+        self.shift_us += by_us;
+    }
+
+    /// The virtual time at which the monotonic clock shows `reading`; `u64::MAX` for never.
+    pub fn moment_us(&self, reading: Monotonic) -> u64 {
+        match reading == Monotonic::NEVER {
+            true => u64::MAX,
+            false => reading.0.saturating_sub(self.shift_us),
+        }
+    }
+
     /// What the node's two clocks show at a moment of virtual time.
     pub fn now(&self, time_us: u64) -> Now {
         let true_ns = i128::from(START_UNIX_MS) * 1_000_000 + i128::from(time_us) * 1_000;
         let shown_ns = true_ns + i128::from(self.offset_ns_at(time_us));
         Now {
             wall: WallTime((shown_ns / 1_000) as u64),
-            monotonic: Monotonic(time_us),
+            monotonic: Monotonic(time_us + self.shift_us),
         }
     }
 
@@ -82,6 +98,7 @@ mod tests {
     #[test]
     fn a_clock_drifts_to_its_bound_and_turns_round() {
         let clock = Clock {
+            shift_us: 0,
             offset_ns_max: 1_000_000,
             offset_ns: 900_000,
             drift_ns_per_s: 50_000,

@@ -89,7 +89,8 @@ impl Cpu {
         self.busy_ns / NS_PER_US
     }
 
-    fn free_at_us(&self) -> u64 {
+    /// When its last work ends.
+    pub(crate) fn free_at_us(&self) -> u64 {
         self.free_at_ns.div_ceil(NS_PER_US)
     }
 }
@@ -149,8 +150,22 @@ impl Disk {
 
     /// How long it takes to write and sync this many bytes, in microseconds.
     pub fn time_us(&self, bytes: usize) -> u64 {
-        let cost_ns = self.slowness.of(self.sync_ns + bytes_ns(bytes, self.kib_ns));
-        cost_ns.div_ceil(NS_PER_US)
+        self.slowed_us(self.sync_ns + bytes_ns(bytes, self.kib_ns))
+    }
+
+    /// How long something takes here that takes `cost_ns` on a sound disk, in microseconds.
+    pub(crate) fn slowed_us(&self, cost_ns: u64) -> u64 {
+        self.slowness.of(cost_ns).div_ceil(NS_PER_US)
+    }
+
+    /// Begins a sync whose writes and cost the caller knows. Returns its time in microseconds.
+    pub(crate) fn sync(&mut self, mark: SyncMark, bytes: usize, cost_ns: u64) -> u64 {
+        let lasts_us = self.slowed_us(cost_ns);
+        self.syncing = Some(mark);
+        self.syncs += 1;
+        self.bytes += bytes as u64;
+        self.busy_us += lasts_us;
+        lasts_us
     }
 
     /// The running sync ends now. Returns the mark up to which everything is durable, and the end
@@ -199,11 +214,8 @@ impl Disk {
             bytes += write.bytes;
             self.syncing = Some(write.mark);
         }
-        self.syncs += 1;
-        self.bytes += bytes as u64;
-        let lasts_us = self.time_us(bytes);
-        self.busy_us += lasts_us;
-        Some(begin_us + lasts_us)
+        let cost_ns = self.sync_ns + bytes_ns(bytes, self.kib_ns);
+        Some(begin_us + self.sync(self.syncing?, bytes, cost_ns))
     }
 }
 

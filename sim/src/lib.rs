@@ -3,6 +3,8 @@
 
 pub mod bound;
 pub mod bundled;
+pub mod calibrate;
+pub mod calibration;
 pub mod client;
 pub mod clock;
 pub mod cost;
@@ -19,6 +21,7 @@ pub mod recording;
 pub mod report;
 pub mod run;
 pub mod scenario;
+mod scheduler;
 pub mod shrink;
 pub mod study;
 pub mod swarm;

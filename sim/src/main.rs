@@ -5,6 +5,7 @@ mod command;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use command::calibrate::{CalibrateArguments, calibrate};
 use command::logs::{LogsArguments, write_logs};
 use command::place::{PlaceArguments, place};
 use command::run::{RunArguments, run_scenario};
@@ -59,6 +60,8 @@ enum Command {
     /// Find out in which regions replicas serve given clients soonest, and what the death of a
     /// region costs.
     Place(PlaceArguments),
+    /// Measure what work costs on this machine, and compare predictions with real processes.
+    Calibrate(CalibrateArguments),
     /// List the bundled scenarios.
     List,
 }
@@ -75,6 +78,7 @@ fn main() -> ExitCode {
     };
     ExitCode::from(match arguments.command {
         Command::List => list(),
+        Command::Calibrate(arguments) => calibrate(&arguments),
         Command::Run(arguments) => run_scenario(&arguments),
         Command::Watch(arguments) => watch(&arguments),
         Command::Sweep(arguments) => run_sweep(&arguments),

@@ -12,6 +12,9 @@ use crate::cost::us;
 use crate::scenario::{Place, Scenario, SlowPart, Transport};
 use crate::topology::Topology;
 
+/// The most bytes of frames in one packet of QUIC.
+pub(crate) const DATAGRAM_BYTES_MAX: usize = 1_400;
+
 /// All links of a world.
 #[derive(Clone, Debug)]
 pub struct Network {
@@ -73,6 +76,8 @@ struct Link {
     poor: Vec<(Window, f64, u64)>,
     /// When the last byte of all frames so far leaves.
     free_at_ns: u64,
+    /// The bytes of all frames so far.
+    bytes: u64,
     /// When the last frame arrives that was not held back.
     last_us: u64,
     /// When the last frame arrives that was held back.
@@ -153,6 +158,7 @@ impl Network {
         let counts = &mut self.counts;
         counts.frames += 1;
         counts.bytes += bytes as u64;
+        link.bytes += bytes as u64;
         link.free_at_ns = link.free_at_ns.max(at_us * 1_000) + (bytes as f64 * self.byte_ns) as u64;
         // Jitter is also drawn for lost frames. So one more fault does not change the delays of all
         // other frames.
@@ -182,7 +188,7 @@ impl Network {
         let Some(faults) = faults else {
             return link.in_order(in_time_us, counts);
         };
-        if self.transport == Transport::Stream {
+        if self.transport == Transport::Stream || self.transport == Transport::Quic && bytes > DATAGRAM_BYTES_MAX {
             return link.in_stream(in_time_us, &faults, counts);
         }
         if link.loss.chance(faults.loss) {
@@ -226,6 +232,15 @@ impl Network {
         &self.cut_frames
     }
 
+    /// For each node, how long the busiest link from it has carried bytes, in microseconds.
+    pub fn busy_us(&self) -> Vec<u64> {
+        let most = |links: &[Link]| links.iter().map(|link| link.bytes).max().unwrap_or(0);
+        let nodes = self.links.chunks(self.node_count);
+        nodes
+            .map(|links| (most(links) as f64 * self.byte_ns / 1e3) as u64)
+            .collect()
+    }
+
     /// What has happened so far.
     pub fn counts(&self) -> NetworkCounts {
         self.counts
@@ -256,6 +271,7 @@ impl Link {
                 .map(|link| (Window::new(link.from_s, link.until_s), link.loss, us(link.delay_ms)))
                 .collect(),
             free_at_ns: 0,
+            bytes: 0,
             last_us: 0,
             last_held_us: 0,
             jitter: stream("delay"),

@@ -5,6 +5,7 @@
 //! module and the main program read the wall clock, to report the speed of the simulation. Nothing
 //! in the simulation depends on that.
 
+mod busy;
 pub(crate) mod judge;
 
 use std::collections::BTreeMap;
@@ -24,7 +25,7 @@ use plimsoll_workload::{Arrivals, counter_of, counter_range, registry};
 use crate::bound::commit_ms;
 use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, Spread, scripts};
 use crate::clock::START_UNIX_MS;
-use crate::report::{Busy, Report, RunFacts};
+use crate::report::{Report, RunFacts};
 use crate::scenario::{CutConfig, Planted, Problem, Scenario};
 use crate::swarm;
 use crate::topology::Topology;
@@ -103,7 +104,7 @@ pub fn run(
         virtual_us,
         wall_seconds,
         events: outcome.events,
-        busiest: busiest(&outcome.nodes, scenario.world.load_s),
+        busiest: busy::busiest(&outcome, &scenario.world),
         regions: bounds(&topology),
         faults: faults(scenario, &outcome),
     };
@@ -245,24 +246,6 @@ fn bounds(topology: &Topology) -> Vec<(String, f64)> {
         commits_ms.fold(0.0, f64::max) + topology.distance_ms(region, asked)
     };
     regions.map(|(region, name)| (name.clone(), bound(region))).collect()
-}
-
-/// For each part of a machine the node where it was busiest, by the share of the load's time.
-fn busiest(nodes: &[NodeSummary], load_s: f64) -> Vec<Busy> {
-    let busiest = |part, busy_us: fn(&NodeSummary) -> u64| {
-        let node = nodes.iter().max_by_key(|node| busy_us(node))?;
-        Some(Busy {
-            part,
-            node: node.node.to_string(),
-            share: (busy_us(node) as f64 / (load_s * 1e6)).min(1.0),
-        })
-    };
-    let parts = [
-        busiest("protocol", |node| node.protocol_busy_us),
-        busiest("evaluation", |node| node.executor_busy_us),
-        busiest("disk", |node| node.disk_busy_us),
-    ];
-    parts.into_iter().flatten().collect()
 }
 
 /// The faults that really happened, by kind.

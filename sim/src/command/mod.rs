@@ -1,5 +1,6 @@
 //! The subcommands of the program.
 
+pub(crate) mod calibrate;
 pub(crate) mod logs;
 pub(crate) mod place;
 pub(crate) mod run;

@@ -104,7 +104,7 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
         let part = match slow.part {
             SlowPart::Link => "links",
             SlowPart::Disk => "disk",
-            SlowPart::Cpu => "processor",
+            SlowPart::Cpu | SlowPart::Quota => "processor",
             SlowPart::Thunk => "single transactions",
         };
         let what = format!("{}: {part} {:.1} times as slow", slow.place, slow.factor);

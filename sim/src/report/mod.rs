@@ -41,7 +41,7 @@ pub struct Report {
     /// Like the `commit_ms` of the regions, over all of them.
     #[serde(skip)]
     pub commit_ms: Percentiles,
-    /// The busiest protocol processor, evaluating processor and disk of all nodes.
+    /// The busiest processors, disk and link of all nodes.
     pub busiest: Vec<Busy>,
     /// The regions in the order of the scenario.
     #[serde(serialize_with = "as_map")]
@@ -63,9 +63,10 @@ pub struct Report {
 /// How busy a part of a node was.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Busy {
-    /// `"protocol"`, `"evaluation"` or `"disk"`.
+    /// `"protocol"`, `"evaluation"`, `"disk"` or `"link"`. Calibrated machines also have `"cores"`
+    /// and `"network"`.
     pub part: &'static str,
-    /// The node.
+    /// The node, or `"all"` for cores that all share.
     pub node: String,
     /// The share of the load's time in which it worked, at most 1.
     pub share: f64,

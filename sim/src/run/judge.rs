@@ -298,6 +298,8 @@ mod tests {
 
     fn run(ending: Ending, breaches: Vec<Breach>) -> Run {
         Run {
+            links_busy_us: Vec::new(),
+            threads: Vec::new(),
             trace_hash: 0,
             events: 0,
             event_counts: Vec::new(),

@@ -245,6 +245,9 @@ pub enum SlowPart {
     Disk,
     /// Their processors.
     Cpu,
+    /// Their processes have only one part in `factor` of one core, renewed every 20 ms. Without a
+    /// calibrated machine this is the same as `Cpu`.
+    Quota,
     /// Single transactions: in one of four batches, the first transaction takes this many times as
     /// long to evaluate.
     Thunk,

@@ -8,6 +8,7 @@
 
 mod expect;
 mod faults;
+mod machine;
 mod matrix;
 mod problem;
 mod source;
@@ -25,6 +26,7 @@ pub use faults::{
     ChangeConfig, ClockStepConfig, CopyDiskConfig, CrashConfig, CutConfig, DiskFault, DiskFaultConfig, FaultsConfig,
     LinkConfig, LoseDiskConfig, PauseConfig, Place, Planted, PoisonConfig, SlowConfig, SlowPart, StrangerConfig,
 };
+pub use machine::{ClientKind, Layout, MachineConfig, NamedCalibration};
 pub use problem::{Problem, ScenarioError};
 pub use swarm::{FaultClass, SwarmConfig, SwarmMode, SwarmWorld};
 pub use world::{

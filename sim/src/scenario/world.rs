@@ -9,6 +9,8 @@ use plimsoll::protocol::config::Profile;
 use plimsoll::protocol::invariants::Thoroughness;
 use serde::{Deserialize, Serialize};
 
+use super::machine::{ClientKind, MachineConfig};
+
 /// Where the nodes are, and their properties.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -48,6 +50,11 @@ pub struct WorldConfig {
     /// What writing costs.
     #[serde(default)]
     pub disk: DiskConfig,
+    /// Measured costs, in place of `cpu` and `disk`.
+    pub machine: Option<MachineConfig>,
+    /// How the requests of clients reach the nodes.
+    #[serde(default)]
+    pub client: ClientKind,
     /// The nodes' own time constants.
     #[serde(default)]
     pub profile: ProfileConfig,
@@ -155,6 +162,9 @@ pub enum Transport {
     /// An ordered stream on each link. A lost frame is sent again once the loss is noticed, and all
     /// frames behind it wait. No frame arrives twice.
     Stream,
+    /// As between real nodes. A frame that fits into a packet is a datagram, and arrives with the
+    /// next one if it is lost. Larger frames go in the stream.
+    Quic,
 }
 
 impl Default for NetworkConfig {

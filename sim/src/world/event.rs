@@ -31,6 +31,20 @@ pub(super) enum Event {
     Gone { node: u16, gone: u16 },
     /// A look at every node's watermark.
     Sample,
+    /// A thread of a calibrated machine is due. The trace has only what comes of this and of the
+    /// events below.
+    Thread { thread: u16 },
+    /// A timer of such a thread ends.
+    Timer { node: u16, incarnation: u32, timer: Timer },
+    /// The handles of clients look at their requests.
+    Look,
+}
+
+/// The threads that have a timer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Timer {
+    Protocol,
+    Log,
 }
 
 /// The kinds of events, as they are counted and traced.

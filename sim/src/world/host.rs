@@ -6,7 +6,7 @@
 //! the driver still steps through the input at once, but with the clock of the moment at which the
 //! processor gets to it. That is correct, because nothing else can change the node before. Effects
 //! leave in order, as their cost is worked off. A batch and the reads share the executor's
-//! processor.
+//! processor. On a calibrated machine, `threads` decides when each of these things is done.
 
 mod clients;
 mod faults;
@@ -14,6 +14,7 @@ mod glance;
 mod log;
 mod poison;
 mod stores;
+mod threads;
 mod thunks;
 mod worker;
 
@@ -38,13 +39,16 @@ use worker::{Desk, Task};
 use super::caller::Caller;
 use super::event::{Event, content_of};
 use super::faults::Trigger;
+use super::machines::Job;
 use super::outcome::{Breach, NodeSummary, Rule};
 use super::outside::{Outside, Packet};
 use super::storage::{POLICY, Storage, Stores};
 use super::stranger::{STRANGER, forged};
+use crate::calibration::Effort;
 use crate::clock::Clock;
 use crate::cost::{Cpu, Disk, bytes_ns};
 use plimsoll_workload::check::{EvaluatedTransaction, FinalEntry, ReplicaTrace, WatermarkSample};
+use plimsoll_workload::trial::Thread;
 
 /// A machine that runs at most one node.
 pub(super) struct Host {
@@ -224,6 +228,14 @@ impl Host {
         self.running.as_ref().map(|running| running.driver.node().evaluated())
     }
 
+    /// The nodes that its node calls silent; none if it cannot say so.
+    pub(super) fn silent(&self, time_us: u64) -> Vec<NodeId> {
+        let running = self.running.as_ref().filter(|_| self.is_up(time_us));
+        // A node that waits for a core has not seen what has come since its last step.
+        let now = self.clock.now(self.protocol.free_at_us().min(time_us)).monotonic;
+        running.map_or_else(Vec::new, |running| running.driver.node().silent(now))
+    }
+
     /// The state of its node, in words.
     pub(super) fn standing(&self, time_us: u64) -> String {
         let Some(running) = &self.running else {
@@ -249,7 +261,8 @@ impl Host {
         if let (Some(bug), Some(running)) = (outside.bug, &mut self.running) {
             running.driver.plant(bug);
         }
-        self.step(time_us, 0, Input::Load(registry), outside);
+        self.start_threads(outside);
+        self.step_now(time_us, 0, Input::Load(registry), outside);
     }
 
     /// A frame has arrived and was decoded.
@@ -265,7 +278,12 @@ impl Host {
             planted.tell(self.place, running.driver.node().watermark(), &mut messages);
         }
         let from = packet.from;
-        self.step(time_us, cost_ns, Input::Frame { from, messages }, outside);
+        let input = Input::Frame { from, messages };
+        match &mut outside.machines {
+            Some(machines) if machines.is_flooded(self.machine) => outside.messages.unreceived += 1,
+            Some(machines) => machines.receive(self.machine, Effort::frame(packet.bytes.len()), input),
+            None => self.step_now(time_us, cost_ns, input, outside),
+        }
     }
 
     /// Tells the node that its transport reaches all others.
@@ -293,7 +311,7 @@ impl Host {
             return false;
         }
         running.wake_us = u64::MAX;
-        let wake_us = running.driver.wake_at().0;
+        let wake_us = self.clock.moment_us(running.driver.wake_at());
         if wake_us > time_us {
             self.wake_at(wake_us, outside);
             return false;
@@ -304,6 +322,15 @@ impl Host {
 
     /// The disk has finished a sync. Returns the mark of the sync.
     pub(super) fn on_synced(&mut self, time_us: u64, outside: &mut Outside) -> u64 {
+        let Some(machines) = &mut outside.machines else {
+            return self.end_sync(time_us, outside);
+        };
+        machines.post(self.machine, Thread::Log, Effort::default(), Job::Synced);
+        self.disk.syncing().unwrap_or_default().0
+    }
+
+    /// The node learns that its sync is over. Returns the mark of the sync.
+    fn end_sync(&mut self, time_us: u64, outside: &mut Outside) -> u64 {
         let is_last = |trigger: &mut Trigger| match trigger {
             Trigger::AtSync(syncs) => {
                 *syncs -= 1;
@@ -317,6 +344,9 @@ impl Host {
         if !self.write_log(time_us, outside) {
             return 0;
         }
+        if let Some(tape) = &mut outside.tape {
+            tape.on_synced(time_us, self.machine, &outside.durability);
+        }
         let (mark, next_us) = self.disk.on_synced(time_us);
         self.expect_sync(next_us, outside);
         self.step(time_us, 0, Input::Persisted(mark), outside);
@@ -324,8 +354,16 @@ impl Host {
         mark.0
     }
 
-    /// Steps the driver with an input that arrives at `time_us`, and carries out the effects.
+    /// Gives the node an input, which waits for a thread if the machine is calibrated.
     fn step(&mut self, time_us: u64, cost_ns: u64, input: Input<Caller>, outside: &mut Outside) {
+        match outside.machines.is_some() && self.is_running() {
+            true => self.post_input(input, outside),
+            false => self.step_now(time_us, cost_ns, input, outside),
+        }
+    }
+
+    /// Steps the driver with an input that arrives at `time_us`, and carries out the effects.
+    fn step_now(&mut self, time_us: u64, cost_ns: u64, input: Input<Caller>, outside: &mut Outside) {
         let begin_us = self.protocol.begin(time_us);
         let Some(running) = &mut self.running else {
             return;
@@ -337,7 +375,10 @@ impl Host {
         running.driver.write_out(&mut effects);
         let node = running.driver.node();
         let bounds = (node.watermark(), node.evaluated());
-        let (wake_us, epoch) = (running.driver.wake_at().0, node.membership().epoch.number());
+        let (wake_us, epoch) = (
+            self.clock.moment_us(running.driver.wake_at()),
+            node.membership().epoch.number(),
+        );
         if epoch as usize > outside.epochs.len() + 1 && !self.has_lost_disk {
             outside.epochs.push((begin_us, node.epoch_start()));
             outside.begin_epoch(node.membership());
@@ -418,7 +459,12 @@ impl Host {
         let packet = outside.encode(self.id, messages);
         let cost_ns = outside.prices.frame + bytes_ns(packet.bytes.len(), outside.prices.kib);
         let at_us = self.protocol.work(cost_ns);
-        outside.send(at_us, self.place, to, packet);
+        let effort = Effort::frame(packet.bytes.len());
+        match outside.networked() {
+            Some(machines) if machines.is_flooded(self.machine) => outside.messages.unreceived += 1,
+            Some(machines) => machines.post(self.machine, Thread::Network, effort, Job::Send(to, packet)),
+            None => outside.send(at_us, self.place, to, packet),
+        }
     }
 
     /// Makes sure that the node is woken at `wake_us` or before. A later wake stays in the queue,

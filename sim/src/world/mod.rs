@@ -16,10 +16,13 @@ mod durability;
 mod event;
 mod faults;
 mod host;
+mod library;
+mod machines;
 mod observed;
 mod outcome;
 mod outside;
 mod planted;
+mod requests;
 mod storage;
 mod stranger;
 pub(crate) mod tape;
@@ -42,6 +45,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub use crash::Crash;
 pub use event::{EventKind, TraceEntry};
 pub(crate) use host::Glance;
+pub use machines::ThreadSummary;
 pub(crate) use observed::Observed;
 pub use outcome::{
     Breach, DISK_SAMPLE_US, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Rule, Run, SAMPLE_US,
@@ -230,12 +234,13 @@ impl<C: Clients> World<C> {
         }
         self.clients.start(&mut self.actions);
         self.act(0);
+        self.on_look(0);
     }
 
     /// Takes the events up to and at `until_us`. Returns whether the run goes on after them.
     fn advance(&mut self, until_us: u64, on_progress: &mut dyn FnMut(Progress)) -> bool {
         let mut events_at_this_moment = 0;
-        while let Some((time_us, event)) = self.outside.queue.pop_until(until_us) {
+        while let Some((time_us, event)) = self.next_event(until_us) {
             if self.phase == Phase::Load && time_us >= self.load_us {
                 self.clients.stop();
                 self.phase = Phase::Finish;
@@ -295,9 +300,6 @@ impl<C: Clients> World<C> {
                 if host.is_current(incarnation) {
                     let mark = host.on_synced(time_us, &mut self.outside);
                     self.note(time_us, EventKind::Synced, node.into(), mark);
-                    if let Some(tape) = &mut self.outside.tape {
-                        tape.on_synced(time_us, node.into(), &self.outside.durability);
-                    }
                 }
             }
             Event::Freed { node, incarnation } => {
@@ -337,12 +339,16 @@ impl<C: Clients> World<C> {
                 let (client, response) = self.outside.responses.take(slot);
                 let content = content_of_response(&response);
                 self.note(time_us, EventKind::Response, client as u32, content);
-                self.answers += 1;
                 self.outside.record(|tape| tape.on_response(time_us, &response));
-                self.clients.on_response(time_us, client, response, &mut self.actions);
-                self.act(time_us);
-                self.look_for_the_end();
+                self.on_response(time_us, client, response);
             }
+            Event::Look => self.on_look(time_us),
+            Event::Thread { thread } => self.on_thread(time_us, thread),
+            Event::Timer {
+                node,
+                incarnation,
+                timer,
+            } => self.hosts[usize::from(node)].on_timer(time_us, incarnation, timer, &mut self.outside),
             Event::Fault { number } => {
                 self.note(time_us, EventKind::Fault, number, 0);
                 self.on_fault(time_us, self.plan[number as usize].1.clone());
@@ -443,17 +449,17 @@ impl<C: Clients> World<C> {
             Fault::Disk { node, fault } => self.hosts[node].befall(fault),
             Fault::Room { node } => self.hosts[node].make_room(),
             Fault::Pause { node, for_us } => {
-                if self.hosts[node].pause(time_us + for_us) {
+                if self.hosts[node].pause(time_us + for_us, outside) {
                     count(outside, "pause");
                 }
             }
             Fault::Slow { node, part, factor } => {
-                self.hosts[node].slow(part, factor);
+                self.hosts[node].slow(part, factor, outside);
                 if factor > 1.0 {
                     let name = match part {
                         SlowPart::Disk => "slow-disk",
                         SlowPart::Thunk => "slow-thunk",
-                        SlowPart::Cpu | SlowPart::Link => "slow-cpu",
+                        SlowPart::Cpu | SlowPart::Quota | SlowPart::Link => "slow-cpu",
                     };
                     count(outside, name);
                 }
@@ -521,14 +527,10 @@ impl<C: Clients> World<C> {
 
     /// Carries out the actions of the clients.
     fn act(&mut self, now_us: u64) {
-        for action in self.actions.drain(..) {
-            self.outside.record(|tape| tape.on_action(now_us, &action));
+        let mut actions = std::mem::take(&mut self.actions);
+        for action in actions.drain(..) {
             match action {
-                Action::Send { node, request } => {
-                    let region = self.clients.region_of(request.client);
-                    let way_us = region.map_or(0, |region| self.outside.travel(request.call, region, node));
-                    self.outside.request(now_us + way_us, node, request);
-                }
+                Action::Send { node, request } => self.ask(now_us, node, request),
                 Action::WakeAt { client, time_us } => {
                     let client = u32::try_from(client).expect("fewer than 2^32 clients");
                     self.outside
@@ -537,6 +539,7 @@ impl<C: Clients> World<C> {
                 }
             }
         }
+        self.actions = actions;
     }
 
     /// The machines of the last epoch's members. The run does not wait for nodes that have left,
@@ -592,6 +595,8 @@ impl<C: Clients> World<C> {
             events: self.trace.total(),
             event_counts: self.trace.counts().to_vec(),
             network: self.outside.network.counts(),
+            links_busy_us: self.outside.network.busy_us(),
+            threads: self.outside.machines.map(|all| all.summaries()).unwrap_or_default(),
             cut_frames: self.outside.network.cut_frames().to_vec(),
             faults: self.outside.faults,
             epochs: self.outside.epochs,

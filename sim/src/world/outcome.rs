@@ -10,6 +10,7 @@ use plimsoll_workload::check::{ReplicaTrace, WatermarkSample};
 
 use super::crash::Crash;
 use super::event::{EventKind, TraceEntry};
+use super::machines::ThreadSummary;
 use crate::network::NetworkCounts;
 
 /// Everything that a run returns, except what its clients saw.
@@ -38,6 +39,10 @@ pub struct Run {
     pub messages: MessageCounts,
     /// What each node did, by its place.
     pub nodes: Vec<NodeSummary>,
+    /// What each thread did; empty without calibrated machines.
+    pub threads: Vec<ThreadSummary>,
+    /// For each node, how long the busiest link from it carried bytes, in microseconds.
+    pub links_busy_us: Vec<u64>,
     /// The watermark of each node, every [`SAMPLE_US`], in the order of time.
     pub watermarks: Vec<WatermarkSample>,
     /// What was on each node's disk, every [`DISK_SAMPLE_US`], in the order of time.
@@ -139,7 +144,7 @@ pub struct MessageCounts {
     pub succession: u64,
     /// Frames that could not be decoded when they arrived.
     pub undecodable: u64,
-    /// Frames that arrived at a node that was not running.
+    /// Frames that arrived at a node that was not running, or that a flooded node dropped.
     pub unreceived: u64,
 }
 

@@ -16,14 +16,16 @@ use super::crash::Crash;
 use super::durability::Durability;
 use super::event::Event;
 use super::faults::FaultCounts;
+use super::library::Library;
+use super::machines::Machines;
 use super::outcome::MessageCounts;
 use super::stranger::STRANGER;
 use super::tape::Tape;
 use crate::cost::{ns, us};
-use crate::network::Network;
+use crate::network::{DATAGRAM_BYTES_MAX, Network};
 use crate::port::{ClientRequest, ClientResponse};
 use crate::queue::{Queue, Slab};
-use crate::scenario::{Planted, Scenario};
+use crate::scenario::{Layout, Planted, Scenario, Transport};
 use crate::topology::Topology;
 
 #[cfg(test)]
@@ -36,6 +38,12 @@ pub(super) struct Outside {
     pub(super) queue: Queue<Event>,
     pub(super) network: Network,
     pub(super) prices: Prices,
+    /// Calibrated machines, whose costs count in place of the prices.
+    pub(super) machines: Option<Machines>,
+    /// The handles of the clients, if they use the library.
+    pub(super) library: Option<Library>,
+    /// Over QUIC: the last frame of each link, if it was lost. It goes with the next one again.
+    echoes: Option<BTreeMap<(usize, usize), Packet>>,
     pub(super) messages: MessageCounts,
     pub(super) packets: Slab<Packet>,
     pub(super) requests: Slab<ClientRequest>,
@@ -109,6 +117,9 @@ impl Outside {
         let mut cluster = seed.stream("cluster");
         let mut outside = Self {
             network: Network::new(scenario, &topology, seed),
+            machines: Machines::new(scenario, seed),
+            library: Library::new(scenario, &topology),
+            echoes: (scenario.world.network.transport == Transport::Quic).then(BTreeMap::new),
             durability: Durability::default(),
             watcher: Watcher::new(genesis, scenario.world.invariants.resolve()),
             tape: None,
@@ -152,6 +163,11 @@ impl Outside {
         if let Some(tape) = &mut self.tape {
             write(tape);
         }
+    }
+
+    /// The calibrated machines, if their nodes have threads for a network.
+    pub(super) fn networked(&mut self) -> Option<&mut Machines> {
+        self.machines.as_mut().filter(|all| all.layout != Layout::Embedded)
     }
 
     /// The genesis id of the cluster.
@@ -239,12 +255,21 @@ impl Outside {
             });
             self.queue.push(again_us, Event::Frame { node, slot });
         }
+        let echo = self.echoes.as_mut().and_then(|echoes| echoes.remove(&(from, to)));
+        let echo = echo.filter(|echo| echo.bytes.len() + packet.bytes.len() <= DATAGRAM_BYTES_MAX);
+        if let Some((echo, first_us)) = echo.zip(arrival.first_us) {
+            let slot = self.packets.insert(echo);
+            self.queue.push(first_us, Event::Frame { node, slot });
+        }
         match arrival.first_us {
             Some(first_us) => {
                 let slot = self.packets.insert(packet);
                 self.queue.push(first_us, Event::Frame { node, slot });
             }
-            None => self.recycle(packet),
+            None => match &mut self.echoes {
+                Some(echoes) => drop(echoes.insert((from, to), packet)),
+                None => self.recycle(packet),
+            },
         }
     }
 

@@ -18,7 +18,7 @@ use super::durability::Durability;
 use crate::clock::START_UNIX_MS;
 use crate::cost::us;
 use crate::network::Arrival;
-use crate::port::{Action, ClientResponse, RequestBody, ResponseBody};
+use crate::port::{ClientRequest, ClientResponse, RequestBody, ResponseBody};
 use crate::topology::Topology;
 
 /// What has happened within a window of time.
@@ -177,10 +177,7 @@ impl Tape {
         ids
     }
 
-    pub(super) fn on_action(&mut self, sent_us: u64, action: &Action) {
-        let Action::Send { node, request, .. } = action else {
-            return;
-        };
+    pub(super) fn on_call(&mut self, sent_us: u64, node: usize, request: &ClientRequest) {
         if sent_us >= self.window.end {
             return;
         }
@@ -193,7 +190,7 @@ impl Tape {
             self.nodes.iter_mut().for_each(|known| known.lacks.extend(id));
         }
         let call = Call {
-            node: *node,
+            node,
             id,
             sent_us,
             ..Call::default()

@@ -7,12 +7,15 @@ use plimsoll::id::TransactionId;
 use plimsoll::protocol::{ChangeError, Refusal, Reply};
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Abort, Outcome, Settlement, Transaction};
+use plimsoll_workload::trial::Thread;
 
 use super::super::caller::Caller;
 use super::super::faults::Trigger;
+use super::super::machines::Job;
 use super::super::outcome::Rule;
 use super::super::outside::Outside;
 use super::{Host, Running};
+use crate::calibration::Effort;
 use crate::port::{ClientRequest, ClientResponse, RequestBody, ResponseBody};
 
 impl Running {
@@ -122,7 +125,16 @@ impl Host {
                     self.check_durable(id, outside);
                 }
                 let body = self.body_of(answer, outside);
-                outside.respond(at_us, client, ClientResponse { call, body });
+                let response = ClientResponse { call, body };
+                match outside.networked() {
+                    Some(all) => all.post(
+                        self.machine,
+                        Thread::Network,
+                        Effort::items(1),
+                        Job::Respond(client, response),
+                    ),
+                    None => outside.respond(at_us, client, response),
+                }
             }
             Caller::Answered | Caller::Simulator => {}
             Caller::Change => {

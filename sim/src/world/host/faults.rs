@@ -47,6 +47,9 @@ impl Host {
         self.paused_until_us = 0;
         self.protocol.crash(time_us);
         self.executor.crash(time_us);
+        if let Some(machines) = &mut outside.machines {
+            machines.kill(self.machine);
+        }
         let crash = self.crash_of(&running, time_us, outside);
         outside.crashes.push(crash);
         if !self.has_lost_disk {
@@ -191,7 +194,10 @@ impl Host {
     }
 
     /// Pauses the process until then. Returns whether there is one.
-    pub(in crate::world) fn pause(&mut self, until_us: u64) -> bool {
+    pub(in crate::world) fn pause(&mut self, until_us: u64, outside: &mut Outside) -> bool {
+        if let Some(machines) = &mut outside.machines {
+            machines.pause(self.machine, until_us);
+        }
         self.protocol.pause(until_us);
         self.executor.pause(until_us);
         self.paused_until_us = self.paused_until_us.max(until_us);
@@ -204,10 +210,15 @@ impl Host {
     }
 
     /// From now on a part of the machine takes this many times as long.
-    pub(in crate::world) fn slow(&mut self, part: SlowPart, factor: f64) {
+    pub(in crate::world) fn slow(&mut self, part: SlowPart, factor: f64, outside: &mut Outside) {
+        if let Some(machines) = &mut outside.machines
+            && machines.slow(self.machine, part, factor)
+        {
+            return;
+        }
         match part {
             SlowPart::Disk => self.disk.slow(factor),
-            SlowPart::Cpu => {
+            SlowPart::Cpu | SlowPart::Quota => {
                 self.protocol.slow(factor);
                 self.executor.slow(factor);
             }

@@ -55,7 +55,9 @@ fn next_write(writes: &mut VecDeque<Write>, upto: SyncMark) -> Option<Write> {
 impl Host {
     /// The driver hands something to the log.
     pub(super) fn write(&mut self, write: Write, outside: &mut Outside) {
-        if let Write::Entries { mark, entries } = &write {
+        if let (Write::Entries { mark, entries }, Some(machines)) = (&write, &mut outside.machines) {
+            self.post_write(*mark, weigh(entries), machines);
+        } else if let Write::Entries { mark, entries } = &write {
             let (records, bytes) = weigh(entries);
             let at_us = self.protocol.work(records * outside.prices.record);
             let synced_us = self.disk.write(at_us, *mark, bytes);
@@ -146,9 +148,13 @@ impl Host {
         let Some(running) = &mut self.running else {
             return;
         };
-        let done_us = self.protocol.work(0) + self.disk.time_us(flush.bytes() as usize);
+        let bytes = flush.bytes() as usize;
+        let done_us = self.protocol.work(0) + self.disk.time_us(bytes);
         let before = running.flush.replace(flush);
         assert!(before.is_none(), "one flush is written at a time");
+        if let Some(machines) = &mut outside.machines {
+            return self.post_flush(bytes, machines);
+        }
         let (node, incarnation) = (self.machine as u16, self.incarnation);
         outside.queue.push(done_us, Event::Flushed { node, incarnation });
     }

@@ -57,6 +57,9 @@ impl Desk {
 impl Host {
     /// The driver hands out a task.
     pub(super) fn work(&mut self, task: Task, outside: &mut Outside) {
+        if let Some(machines) = &mut outside.machines {
+            return self.post_task(task, machines);
+        }
         let issued_us = self.protocol.work(0);
         self.work_at(issued_us, task, outside);
     }

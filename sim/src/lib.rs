@@ -3,10 +3,13 @@
 
 pub mod bound;
 pub mod bundled;
+pub mod calibrate;
+pub mod calibration;
 pub mod client;
 pub mod clock;
 pub mod cost;
 pub mod delays;
+pub mod export;
 mod jobs;
 pub mod kit;
 pub mod network;
@@ -14,14 +17,17 @@ pub mod page;
 pub mod placement;
 pub mod port;
 pub mod queue;
+pub mod recording;
 pub mod report;
 pub mod run;
 pub mod scenario;
+mod scheduler;
 pub mod shrink;
 pub mod study;
 pub mod swarm;
 pub mod sweep;
 pub mod topology;
+pub mod watch;
 pub mod world;
 
 pub use kit::Kit;

@@ -5,9 +5,11 @@
 //! module and the main program read the wall clock, to report the speed of the simulation. Nothing
 //! in the simulation depends on that.
 
+mod busy;
 pub(crate) mod judge;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -21,13 +23,13 @@ use plimsoll_workload::random::Seed;
 use plimsoll_workload::{Arrivals, counter_of, counter_range, registry};
 
 use crate::bound::commit_ms;
-use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, scripts};
+use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, Spread, scripts};
 use crate::clock::START_UNIX_MS;
-use crate::report::{Busy, Report, RunFacts};
+use crate::report::{Report, RunFacts};
 use crate::scenario::{CutConfig, Planted, Problem, Scenario};
 use crate::swarm;
 use crate::topology::Topology;
-use crate::world::{Crash, DiskSample, NodeSummary, Progress, Run, TraceEntry, World};
+use crate::world::{Breach, Crash, DiskSample, NodeSummary, Progress, Run, TraceEntry, World};
 
 /// A finished run.
 #[derive(Clone, Debug)]
@@ -44,9 +46,11 @@ pub struct Finished {
     pub epochs_us: Vec<u64>,
     /// How far each node had come, sampled from time to time.
     pub watermarks: Vec<WatermarkSample>,
-    /// For each crash of a coordinator, the time until the next epoch had its first answer, in
-    /// virtual microseconds.
-    pub recoveries_us: Vec<u64>,
+    /// For each crash of a coordinator, the time from it until the next epoch had its first answer,
+    /// in virtual microseconds.
+    pub recoveries_us: Vec<Range<u64>>,
+    /// The first rule that a node broke, of those that the world itself checks.
+    pub first_breach: Option<Breach>,
     /// The crashes, in the order of time.
     pub crashes: Vec<Crash>,
     /// What was on each node's disk, sampled every minute.
@@ -100,7 +104,7 @@ pub fn run(
         virtual_us,
         wall_seconds,
         events: outcome.events,
-        busiest: busiest(&outcome.nodes, scenario.world.load_s),
+        busiest: busy::busiest(&outcome, &scenario.world),
         regions: bounds(&topology),
         faults: faults(scenario, &outcome),
     };
@@ -110,6 +114,7 @@ pub fn run(
         epochs_us: outcome.epochs.iter().map(|(begun_us, _)| *begun_us).collect(),
         recoveries_us: recoveries(&outcome, &recorder.history),
         watermarks: outcome.watermarks,
+        first_breach: outcome.breaches.into_iter().next(),
         crashes: outcome.crashes,
         nodes: outcome.nodes,
         disks: outcome.disks,
@@ -141,7 +146,7 @@ pub fn logs_at_epoch_end(
 
 /// Makes the cluster of a scenario with its clients, at the first moment. The scenario's faults
 /// must already be drawn.
-fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Result<World<Fleet>, Vec<Problem>> {
+pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Result<World<Fleet>, Vec<Problem>> {
     let scripts = scripts(&scenario.workload).map_err(|error| {
         vec![Problem {
             line: None,
@@ -192,6 +197,7 @@ pub(crate) fn settings(scenario: &Scenario, topology: &Topology, seed: Seed) -> 
             .clone()
             .filter(|region| workload.quiet_regions.contains(&topology.regions()[*region]))
             .collect(),
+        spread: Spread::of(scenario, topology),
         pace: match workload.arrivals {
             Arrivals::Closed { think_ms } => Pace::Closed {
                 think_us: micros(think_ms),
@@ -228,32 +234,18 @@ fn micros(millis: f64) -> u64 {
 }
 
 /// Each region with the least commit latency that the delays allow its nodes: the value of its
-/// slowest node.
+/// slowest node. A region without a node has that of the nearest one with nodes, and the way there.
 fn bounds(topology: &Topology) -> Vec<(String, f64)> {
     let regions = topology.regions().iter().enumerate();
     let bound = |region| {
-        let nodes = topology.nodes_in(region);
-        nodes.map(|node| commit_ms(topology, node)).fold(0.0, f64::max)
+        let mut nearest = topology.nearest_regions(region).into_iter();
+        let asked = nearest
+            .find(|asked| topology.nodes_in(*asked).next().is_some())
+            .unwrap_or(region);
+        let commits_ms = topology.nodes_in(asked).map(|node| commit_ms(topology, node));
+        commits_ms.fold(0.0, f64::max) + topology.distance_ms(region, asked)
     };
     regions.map(|(region, name)| (name.clone(), bound(region))).collect()
-}
-
-/// For each part of a machine the node where it was busiest, by the share of the load's time.
-fn busiest(nodes: &[NodeSummary], load_s: f64) -> Vec<Busy> {
-    let busiest = |part, busy_us: fn(&NodeSummary) -> u64| {
-        let node = nodes.iter().max_by_key(|node| busy_us(node))?;
-        Some(Busy {
-            part,
-            node: node.node.to_string(),
-            share: (busy_us(node) as f64 / (load_s * 1e6)).min(1.0),
-        })
-    };
-    let parts = [
-        busiest("protocol", |node| node.protocol_busy_us),
-        busiest("evaluation", |node| node.executor_busy_us),
-        busiest("disk", |node| node.disk_busy_us),
-    ];
-    parts.into_iter().flatten().collect()
 }
 
 /// The faults that really happened, by kind.
@@ -289,7 +281,7 @@ fn kind_of(cut: &CutConfig, scenario: &Scenario) -> &'static str {
 /// For each crash of a coordinator, the time until the next epoch had its first answer, in
 /// microseconds. The answer must be to a transaction that was submitted after the crash, and that
 /// has its place in that epoch or a later one. If there was no such answer, the crash is left out.
-fn recoveries(run: &Run, history: &History) -> Vec<u64> {
+fn recoveries(run: &Run, history: &History) -> Vec<Range<u64>> {
     let mut open = BTreeMap::new();
     let mut committed = Vec::new();
     for entry in &history.entries {
@@ -312,7 +304,7 @@ fn recoveries(run: &Run, history: &History) -> Vec<u64> {
         let after = committed
             .iter()
             .filter(|(submitted_us, hlc, _)| submitted_us > lost_us && hlc > start);
-        Some(after.map(|(_, _, answered_us)| answered_us).min()? - lost_us)
+        Some(*lost_us..after.map(|(_, _, answered_us)| *answered_us).min()?)
     };
     let lost = run.crashes.iter().filter(|crash| crash.is_coordinator);
     lost.filter_map(|crash| first_after(&crash.time_us)).collect()

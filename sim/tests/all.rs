@@ -1,14 +1,18 @@
 //! The tests of the simulator in one program, which is built in a fraction of the time that a
 //! program for each file takes. `cargo test -p plimsoll-sim --test all kit` runs those of `kit.rs`.
 
+mod calibrated;
 mod churn;
 mod classic;
 mod clocks;
 mod command_line;
+mod deployments;
 mod fail_over;
 mod found;
 mod kit;
+mod kit_seats;
 mod kit_staged;
+mod pages;
 mod planted;
 mod tpcc;
 mod upgrade;

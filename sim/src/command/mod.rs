@@ -1,10 +1,12 @@
 //! The subcommands of the program.
 
+pub(crate) mod calibrate;
 pub(crate) mod logs;
 pub(crate) mod place;
 pub(crate) mod run;
 pub(crate) mod study;
 pub(crate) mod sweep;
+pub(crate) mod watch;
 
 use std::fs;
 use std::io::{self, Write};

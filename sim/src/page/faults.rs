@@ -1,9 +1,11 @@
 //! The faults of a scenario, in words and in the order of time.
 
+use serde::Serialize;
+
 use crate::scenario::{DiskFault, Scenario, SlowPart};
 
 /// One fault.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Fault {
     /// Its beginning, in seconds since the start.
     pub(crate) from_s: f64,
@@ -47,6 +49,14 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
     for cut in &config.cut {
         let way = if cut.both { "and" } else { "to" };
         add(cut.from_s, cut.until_s, format!("cut: {} {way} {}", cut.from, cut.to));
+    }
+    for link in &config.link {
+        let (way, percent) = (if link.both { "and" } else { "to" }, link.loss * 100.0);
+        let what = format!(
+            "{} {way} {}: {percent:.1} % lost, {} ms longer",
+            link.from, link.to, link.delay_ms
+        );
+        add(link.from_s, link.until_s, what);
     }
     for crash in &config.crash {
         let verb = if crash.resign { "resigns and stops" } else { "crashes" };
@@ -94,7 +104,7 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
         let part = match slow.part {
             SlowPart::Link => "links",
             SlowPart::Disk => "disk",
-            SlowPart::Cpu => "processor",
+            SlowPart::Cpu | SlowPart::Quota => "processor",
             SlowPart::Thunk => "single transactions",
         };
         let what = format!("{}: {part} {:.1} times as slow", slow.place, slow.factor);

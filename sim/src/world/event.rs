@@ -31,6 +31,20 @@ pub(super) enum Event {
     Gone { node: u16, gone: u16 },
     /// A look at every node's watermark.
     Sample,
+    /// A thread of a calibrated machine is due. The trace has only what comes of this and of the
+    /// events below.
+    Thread { thread: u16 },
+    /// A timer of such a thread ends.
+    Timer { node: u16, incarnation: u32, timer: Timer },
+    /// The handles of clients look at their requests.
+    Look,
+}
+
+/// The threads that have a timer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Timer {
+    Protocol,
+    Log,
 }
 
 /// The kinds of events, as they are counted and traced.
@@ -141,6 +155,12 @@ impl Trace {
 
     pub(super) fn counts(&self) -> [(EventKind, u64); EventKind::ALL.len()] {
         EventKind::ALL.map(|kind| (kind, self.counts[kind as usize]))
+    }
+
+    /// The events after the first `count`, as far as they are kept.
+    pub(super) fn after(&self, count: u64) -> impl Iterator<Item = TraceEntry> {
+        let first = count.max(self.total - self.last.len() as u64);
+        (first..self.total).map(|number| self.last[number as usize % KEPT])
     }
 
     /// The last events, oldest first.

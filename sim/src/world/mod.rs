@@ -16,11 +16,16 @@ mod durability;
 mod event;
 mod faults;
 mod host;
+mod library;
+mod machines;
+mod observed;
 mod outcome;
 mod outside;
 mod planted;
+mod requests;
 mod storage;
 mod stranger;
+pub(crate) mod tape;
 
 #[cfg(test)]
 mod tests;
@@ -39,6 +44,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub use crash::Crash;
 pub use event::{EventKind, TraceEntry};
+pub(crate) use host::Glance;
+pub use machines::ThreadSummary;
+pub(crate) use observed::Observed;
 pub use outcome::{
     Breach, DISK_SAMPLE_US, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Rule, Run, SAMPLE_US,
 };
@@ -85,6 +93,8 @@ pub struct World<C> {
     members: usize,
     load_us: u64,
     limit_us: u64,
+    /// The moment of the last event.
+    last_us: u64,
     phase: Phase,
 }
 
@@ -158,6 +168,7 @@ impl<C: Clients> World<C> {
             members: membership.members.len(),
             load_us,
             limit_us: load_us + us(scenario.world.drain_s * 1e3),
+            last_us: 0,
             phase: Phase::Load,
         })
     }
@@ -204,6 +215,15 @@ impl<C: Clients> World<C> {
         on_progress: &mut dyn FnMut(Progress),
         on_end: &mut dyn FnMut(NodeId, &DiskState),
     ) -> (Run, C) {
+        self.begin();
+        self.advance(u64::MAX, on_progress);
+        let last_us = self.last_us;
+        on_progress(self.progress(last_us));
+        self.finish(last_us, on_end)
+    }
+
+    /// Starts the nodes and the clients.
+    fn begin(&mut self) {
         for host in &mut self.hosts {
             host.start(0, &mut self.outside);
         }
@@ -214,18 +234,22 @@ impl<C: Clients> World<C> {
         }
         self.clients.start(&mut self.actions);
         self.act(0);
-        let mut last_us = 0;
+        self.on_look(0);
+    }
+
+    /// Takes the events up to and at `until_us`. Returns whether the run goes on after them.
+    fn advance(&mut self, until_us: u64, on_progress: &mut dyn FnMut(Progress)) -> bool {
         let mut events_at_this_moment = 0;
-        while let Some((time_us, event)) = self.outside.queue.pop() {
+        while let Some((time_us, event)) = self.next_event(until_us) {
             if self.phase == Phase::Load && time_us >= self.load_us {
                 self.clients.stop();
                 self.phase = Phase::Finish;
                 self.look_for_the_end();
             }
             if matches!(self.phase, Phase::Settled(_)) || time_us >= self.limit_us {
-                break;
+                return false;
             }
-            events_at_this_moment = if time_us == last_us {
+            events_at_this_moment = if time_us == self.last_us {
                 events_at_this_moment + 1
             } else {
                 0
@@ -234,7 +258,7 @@ impl<C: Clients> World<C> {
                 events_at_this_moment < EVENTS_AT_ONE_MOMENT_MAX,
                 "virtual time stands still at {time_us} us: the last event was {event:?}"
             );
-            last_us = time_us;
+            self.last_us = time_us;
             // Log messages of the nodes carry the virtual time.
             let _at = tracing::error_span!("at", s = time_us as f64 / 1e6).entered();
             self.on_event(time_us, event);
@@ -250,8 +274,7 @@ impl<C: Clients> World<C> {
                 on_progress(self.progress(time_us));
             }
         }
-        on_progress(self.progress(last_us));
-        self.finish(last_us, on_end)
+        true
     }
 
     fn progress(&self, time_us: u64) -> Progress {
@@ -309,17 +332,23 @@ impl<C: Clients> World<C> {
             Event::Request { node, slot } => {
                 let request = self.outside.requests.take(slot);
                 self.note(time_us, EventKind::Request, node.into(), request.call);
+                self.outside.record(|tape| tape.on_request(time_us, request.call));
                 self.hosts[usize::from(node)].on_request(time_us, request, &mut self.outside);
             }
             Event::Response { slot } => {
                 let (client, response) = self.outside.responses.take(slot);
                 let content = content_of_response(&response);
                 self.note(time_us, EventKind::Response, client as u32, content);
-                self.answers += 1;
-                self.clients.on_response(time_us, client, response, &mut self.actions);
-                self.act(time_us);
-                self.look_for_the_end();
+                self.outside.record(|tape| tape.on_response(time_us, &response));
+                self.on_response(time_us, client, response);
             }
+            Event::Look => self.on_look(time_us),
+            Event::Thread { thread } => self.on_thread(time_us, thread),
+            Event::Timer {
+                node,
+                incarnation,
+                timer,
+            } => self.hosts[usize::from(node)].on_timer(time_us, incarnation, timer, &mut self.outside),
             Event::Fault { number } => {
                 self.note(time_us, EventKind::Fault, number, 0);
                 self.on_fault(time_us, self.plan[number as usize].1.clone());
@@ -420,17 +449,17 @@ impl<C: Clients> World<C> {
             Fault::Disk { node, fault } => self.hosts[node].befall(fault),
             Fault::Room { node } => self.hosts[node].make_room(),
             Fault::Pause { node, for_us } => {
-                if self.hosts[node].pause(time_us + for_us) {
+                if self.hosts[node].pause(time_us + for_us, outside) {
                     count(outside, "pause");
                 }
             }
             Fault::Slow { node, part, factor } => {
-                self.hosts[node].slow(part, factor);
+                self.hosts[node].slow(part, factor, outside);
                 if factor > 1.0 {
                     let name = match part {
                         SlowPart::Disk => "slow-disk",
                         SlowPart::Thunk => "slow-thunk",
-                        SlowPart::Cpu | SlowPart::Link => "slow-cpu",
+                        SlowPart::Cpu | SlowPart::Quota | SlowPart::Link => "slow-cpu",
                     };
                     count(outside, name);
                 }
@@ -498,9 +527,10 @@ impl<C: Clients> World<C> {
 
     /// Carries out the actions of the clients.
     fn act(&mut self, now_us: u64) {
-        for action in self.actions.drain(..) {
+        let mut actions = std::mem::take(&mut self.actions);
+        for action in actions.drain(..) {
             match action {
-                Action::Send { node, request } => self.outside.request(now_us, node, request),
+                Action::Send { node, request } => self.ask(now_us, node, request),
                 Action::WakeAt { client, time_us } => {
                     let client = u32::try_from(client).expect("fewer than 2^32 clients");
                     self.outside
@@ -509,6 +539,7 @@ impl<C: Clients> World<C> {
                 }
             }
         }
+        self.actions = actions;
     }
 
     /// The machines of the last epoch's members. The run does not wait for nodes that have left,
@@ -564,6 +595,8 @@ impl<C: Clients> World<C> {
             events: self.trace.total(),
             event_counts: self.trace.counts().to_vec(),
             network: self.outside.network.counts(),
+            links_busy_us: self.outside.network.busy_us(),
+            threads: self.outside.machines.map(|all| all.summaries()).unwrap_or_default(),
             cut_frames: self.outside.network.cut_frames().to_vec(),
             faults: self.outside.faults,
             epochs: self.outside.epochs,

@@ -16,13 +16,16 @@ use super::crash::Crash;
 use super::durability::Durability;
 use super::event::Event;
 use super::faults::FaultCounts;
+use super::library::Library;
+use super::machines::Machines;
 use super::outcome::MessageCounts;
 use super::stranger::STRANGER;
+use super::tape::Tape;
 use crate::cost::{ns, us};
-use crate::network::Network;
+use crate::network::{DATAGRAM_BYTES_MAX, Network};
 use crate::port::{ClientRequest, ClientResponse};
 use crate::queue::{Queue, Slab};
-use crate::scenario::{Planted, Scenario};
+use crate::scenario::{Layout, Planted, Scenario, Transport};
 use crate::topology::Topology;
 
 #[cfg(test)]
@@ -35,6 +38,12 @@ pub(super) struct Outside {
     pub(super) queue: Queue<Event>,
     pub(super) network: Network,
     pub(super) prices: Prices,
+    /// Calibrated machines, whose costs count in place of the prices.
+    pub(super) machines: Option<Machines>,
+    /// The handles of the clients, if they use the library.
+    pub(super) library: Option<Library>,
+    /// Over QUIC: the last frame of each link, if it was lost. It goes with the next one again.
+    echoes: Option<BTreeMap<(usize, usize), Packet>>,
     pub(super) messages: MessageCounts,
     pub(super) packets: Slab<Packet>,
     pub(super) requests: Slab<ClientRequest>,
@@ -43,6 +52,8 @@ pub(super) struct Outside {
     pub(super) durability: Durability,
     /// Observes the inside of every node.
     pub(super) watcher: Watcher,
+    /// Records what happens, if the run is observed.
+    pub(super) tape: Option<Box<Tape>>,
     pub(super) planted: Option<Planted>,
     /// A bug of the core that is planted in every node.
     pub(super) bug: Option<Bug>,
@@ -68,6 +79,8 @@ pub(super) struct Outside {
     /// Whether a machine goes on when its process has ended.
     hosts_live: bool,
     client_delay_us: u64,
+    /// How much longer the answer takes, for each call from another region.
+    ways_back_us: BTreeMap<u64, u64>,
     /// Buffers of packets that have arrived, to be reused.
     buffers: Vec<Vec<u8>>,
 }
@@ -104,8 +117,12 @@ impl Outside {
         let mut cluster = seed.stream("cluster");
         let mut outside = Self {
             network: Network::new(scenario, &topology, seed),
+            machines: Machines::new(scenario, seed),
+            library: Library::new(scenario, &topology),
+            echoes: (scenario.world.network.transport == Transport::Quic).then(BTreeMap::new),
             durability: Durability::default(),
             watcher: Watcher::new(genesis, scenario.world.invariants.resolve()),
+            tape: None,
             planted: scenario.faults.planted,
             bug: scenario.faults.core_bug(),
             #[cfg(test)]
@@ -134,10 +151,23 @@ impl Outside {
             twins: BTreeMap::new(),
             hosts_live: scenario.faults.hosts_live,
             client_delay_us: us(scenario.world.network.client_delay_ms),
+            ways_back_us: BTreeMap::new(),
             buffers: Vec::new(),
         };
         outside.begin_epoch(genesis);
         outside
+    }
+
+    /// Writes on the tape, if there is one.
+    pub(super) fn record(&mut self, write: impl FnOnce(&mut Tape)) {
+        if let Some(tape) = &mut self.tape {
+            write(tape);
+        }
+    }
+
+    /// The calibrated machines, if their nodes have threads for a network.
+    pub(super) fn networked(&mut self) -> Option<&mut Machines> {
+        self.machines.as_mut().filter(|all| all.layout != Layout::Embedded)
     }
 
     /// The genesis id of the cluster.
@@ -215,6 +245,7 @@ impl Outside {
     pub(super) fn send(&mut self, at_us: u64, from: usize, to: usize, packet: Packet) {
         let arrival = self.network.send(at_us, from, to, packet.bytes.len());
         let node = self.machine_of(to) as u16;
+        self.record(|tape| tape.on_send(at_us, (from, to), arrival, &packet.bytes));
         for again_us in [arrival.second_us, arrival.late_us].into_iter().flatten() {
             let mut bytes = self.buffers.pop().unwrap_or_default();
             bytes.extend_from_slice(&packet.bytes);
@@ -224,12 +255,21 @@ impl Outside {
             });
             self.queue.push(again_us, Event::Frame { node, slot });
         }
+        let echo = self.echoes.as_mut().and_then(|echoes| echoes.remove(&(from, to)));
+        let echo = echo.filter(|echo| echo.bytes.len() + packet.bytes.len() <= DATAGRAM_BYTES_MAX);
+        if let Some((echo, first_us)) = echo.zip(arrival.first_us) {
+            let slot = self.packets.insert(echo);
+            self.queue.push(first_us, Event::Frame { node, slot });
+        }
         match arrival.first_us {
             Some(first_us) => {
                 let slot = self.packets.insert(packet);
                 self.queue.push(first_us, Event::Frame { node, slot });
             }
-            None => self.recycle(packet),
+            None => match &mut self.echoes {
+                Some(echoes) => drop(echoes.insert((from, to), packet)),
+                None => self.recycle(packet),
+            },
         }
     }
 
@@ -284,8 +324,19 @@ impl Outside {
             .push(at_us + self.client_delay_us, Event::Request { node, slot });
     }
 
+    /// Returns how long a call travels from a region to that of a node. Its answer will take as long.
+    pub(super) fn travel(&mut self, call: u64, region: usize, node: usize) -> u64 {
+        let way_us = us(self.topology.distance_ms(region, self.topology.region_of(node)) / 2.0);
+        if way_us > 0 {
+            self.ways_back_us.insert(call, way_us);
+        }
+        way_us
+    }
+
     /// Sends an answer to a client.
     pub(super) fn respond(&mut self, at_us: u64, client: usize, response: ClientResponse) {
+        self.record(|tape| tape.on_answer(at_us, response.call));
+        let at_us = at_us + self.ways_back_us.remove(&response.call).unwrap_or(0);
         let slot = self.responses.insert((client, response));
         self.queue.push(at_us + self.client_delay_us, Event::Response { slot });
     }

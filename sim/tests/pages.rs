@@ -6,6 +6,9 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use plimsoll_sim::page::of_placement;
+use plimsoll_sim::placement::trial::try_out;
+use plimsoll_sim::placement::{Aim, Wish, propose};
 use serde_json::Value;
 
 fn simulator(arguments: &str) -> Command {
@@ -58,6 +61,33 @@ fn the_page_of_a_sweep_has_the_shrunk_failure_and_the_slowest_recovery() {
     ] {
         assert!(page.contains(part), "{part} in {page}");
     }
+}
+
+#[test]
+fn simulated_runs_confirm_the_computed_cost_of_each_death() {
+    let text = "clients = { office = 1 }\nregions = ['a', 'b', 'c']\npresent = { a = 1 }\n\
+                rtt_ms = { office = { a = 10, b = 30, c = 70 }, a = { b = 20, c = 60 }, b = { c = 50 } }";
+    let mut wish: Wish = toml::from_str(text).unwrap();
+    let proposals = propose(&wish, 3, Aim::Mean, 1).unwrap();
+    let trials = try_out(&wish, &proposals[0], 1).unwrap();
+    let cases = &trials[0].cases;
+    assert!(cases.iter().map(|case| case.least.mean_ms).eq([30.0, 80.0, 70.0, 30.0]));
+    for case in cases {
+        let above_ms = case.mean_ms() - case.least.mean_ms;
+        // A handle whose own node is dead may have gone on to c during the stall, which is 40 ms
+        // further than b. It stays there.
+        let is_at_c = case.name() == "a" && (40.0..45.0).contains(&above_ms);
+        assert!(
+            (0.0..5.0).contains(&above_ms) || is_at_c,
+            "{} dead: {above_ms}",
+            case.name()
+        );
+    }
+    assert!(cases[1].longest_ms > 2.0 * cases[0].longest_ms);
+    let page = of_placement(&proposals, &trials, "again");
+    assert!(page.contains("every check passed") && page.contains("Without a there is no majority"));
+    wish.present.insert("b".to_owned(), 0);
+    assert!(try_out(&wish, &proposals[0], 1).unwrap_err().starts_with("present:"));
 }
 
 struct Server(Child);

@@ -4,9 +4,12 @@ use std::fmt::Write;
 use std::fs;
 use std::path::PathBuf;
 
+use clap::ValueEnum;
+use plimsoll_sim::page;
+use plimsoll_sim::placement::trial::{Trial, try_out};
 use plimsoll_sim::placement::{Aim, Proposal, Wish, propose};
 
-use super::{NOT_WRITTEN, PASSED, UNUSABLE, print, write_json};
+use super::{ManyRuns, UNUSABLE, conclude, print, quoted};
 
 const FILE: &str = "\
 The file, in TOML:
@@ -14,7 +17,10 @@ The file, in TOML:
   clients = { us-east-1 = 60, eu-west-1 = 40 }       # regions with their shares of the transactions
   prices = { us-east-1 = 140, eu-west-1 = 155 }      # may be left out: a node in a month; other regions are not considered
   regions = [\"us-east-1\", \"eu-west-1\"]               # may be left out: where replicas may be
-  rtt_ms = { eu-west-1 = { office = 12 } }           # may be left out: round trips that go before the table";
+  rtt_ms = { eu-west-1 = { office = 12 } }           # may be left out: round trips that go before the table
+  present = { us-east-1 = 2, eu-west-1 = 1 }         # may be left out: the nodes of today, to compare with
+
+With --html the best proposal and the present nodes are also simulated: whole, and with each region dead.";
 
 #[derive(clap::Args)]
 #[command(after_help = FILE)]
@@ -31,9 +37,8 @@ pub(crate) struct PlaceArguments {
     /// How many proposals are shown.
     #[arg(long, value_name = "N", default_value_t = 3)]
     show: usize,
-    /// Write the proposals as JSON to this file.
-    #[arg(long, value_name = "FILE")]
-    json: Option<PathBuf>,
+    #[command(flatten)]
+    runs: ManyRuns,
 }
 
 /// Finds the best regions and prints them. Returns the exit status.
@@ -41,25 +46,67 @@ pub(crate) fn place(arguments: &PlaceArguments) -> u8 {
     let file = arguments.clients.display();
     let read = fs::read_to_string(&arguments.clients).map_err(|error| format!("cannot be read: {error}"));
     let wish = read.and_then(|text| toml::from_str::<Wish>(&text).map_err(|error| error.to_string()));
-    let found = wish.and_then(|wish| propose(&wish, arguments.replicas, arguments.by, arguments.show.max(1)));
-    let proposals = match found {
-        Ok(proposals) => proposals,
+    let (proposals, trials) = match wish.and_then(|wish| search(arguments, &wish)) {
+        Ok(found) => found,
         Err(error) => {
             eprintln!("{file}: {}", error.trim_end());
             return UNUSABLE;
         }
     };
-    let kept = arguments
-        .json
-        .as_ref()
-        .map_or(Ok(()), |path| write_json(path, &proposals));
-    match print(&table(&proposals)).and(kept) {
-        Ok(()) => PASSED,
-        Err(message) => {
-            eprintln!("{message}");
-            NOT_WRITTEN
-        }
+    let text = table(&proposals) + &trials.iter().map(table_of_trial).collect::<String>();
+    let page = || page::of_placement(&proposals, &trials, &again(arguments));
+    conclude(
+        Trial::judgement(&trials),
+        print(&text).and(arguments.runs.write(&proposals, page)),
+    )
+}
+
+fn search(arguments: &PlaceArguments, wish: &Wish) -> Result<(Vec<Proposal>, Vec<Trial>), String> {
+    let proposals = propose(wish, arguments.replicas, arguments.by, arguments.show.max(1))?;
+    let trials = match arguments.runs.html {
+        Some(_) => try_out(wish, &proposals[0], arguments.runs.jobs())?,
+        None => Vec::new(),
+    };
+    Ok((proposals, trials))
+}
+
+/// The command that makes the page again.
+fn again(
+    PlaceArguments {
+        clients,
+        replicas,
+        by,
+        show,
+        ..
+    }: &PlaceArguments,
+) -> String {
+    let aim = by.to_possible_value().expect("every aim has a name");
+    let (file, by) = (quoted(&clients.to_string_lossy()), aim.get_name());
+    format!("plimsoll-sim place --clients {file} --replicas {replicas} --by {by} --show {show} --html place.html")
+}
+
+fn table_of_trial(trial: &Trial) -> String {
+    let width = trial.nodes.keys().map(String::len).fold(4, usize::max);
+    let mut text = format!(
+        "\n{}\n   {:width$}  simulated, ms  computed  longest wait  checks\n",
+        trial.title(),
+        "dead"
+    );
+    for case in &trial.cases {
+        let _ = writeln!(
+            text,
+            "   {:width$}  {:>13.1}  {:>8.1}  {:>12.0}  {}",
+            case.name(),
+            case.mean_ms(),
+            case.least.mean_ms,
+            case.longest_ms,
+            case.judgement.name()
+        );
     }
+    for region in &trial.vital {
+        let _ = writeln!(text, "   {region:width$}  no majority");
+    }
+    text
 }
 
 fn table(proposals: &[Proposal]) -> String {

@@ -5,6 +5,8 @@
 //! sync add some milliseconds to these. It also chooses which members issue timestamps, because a
 //! commit must wait for each of them. A client asks the replica that answers it soonest.
 
+pub mod trial;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::quorum::majority;
@@ -37,6 +39,9 @@ pub struct Wish {
     /// The price of a node in a region, per month and in any currency.
     #[serde(default)]
     pub prices: BTreeMap<String, f64>,
+    /// How many nodes each region has at present. A [`trial`] compares the proposal with them.
+    #[serde(default)]
+    pub present: BTreeMap<String, usize>,
 }
 
 /// Regions with one replica in each.

@@ -362,7 +362,11 @@ mod tests {
 
     #[test]
     fn a_page_has_its_pictures_its_faults_and_its_checks_and_needs_nothing_else() {
-        let (finished, page) = page_of("crash", &["world.load_s=12"], 1);
+        let (finished, page) = page_of(
+            "list-append",
+            &["world.load_s=2", "world.warm_up_s=0", "faults.crash=[{place=1,at_s=1}]"],
+            1,
+        );
         assert_eq!(page.matches("<svg").count(), 6);
         assert!(!page.contains("NaN") && !page.contains("src="));
         assert!(page.contains("&lt;it&gt;, seed 1") && page.contains("again &amp; again"));
@@ -378,7 +382,7 @@ mod tests {
     #[test]
     fn a_check_that_fails_stands_first_with_its_evidence() {
         let settings = ["world.load_s=2", "world.warm_up_s=0", "faults.planted=\"early-reply\""];
-        let (finished, page) = page_of("three-regions-busy", &settings, 1);
+        let (finished, page) = page_of("list-append", &settings, 1);
         let first = finished.report.violations.first().expect("the bug is caught");
         let evidence = escaped(&first.violation.to_string());
         assert!(page.contains("a check failed") && page.contains(&evidence));

@@ -155,13 +155,12 @@ function standing(glance, number, now) {
 // the top, so that the water is seen to rise.
 const camera = { top: 0, goal: 0, depth: 1 };
 
-function aim(now, watermark, nodes) {
+function aim(high, low, nodes) {
   const usual = Math.max(12, 6 * Math.max(...nodes.map((node) => node.farthest_ms)));
-  const lag = Math.max(0, now - watermark);
-  camera.depth = Math.max(usual, lag * 1.8, camera.depth * 0.93);
-  const room = (top) => (top - now) / camera.depth;
-  if (room(camera.goal) < 0.08 || room(camera.goal) > 0.41) camera.goal = now + camera.depth * 0.4;
-  camera.top = now + camera.depth * clamp(room(camera.top + (camera.goal - camera.top) * 0.2), 0.05, 0.4);
+  camera.depth = Math.max(usual, (high - low) * 1.8, camera.depth * 0.93);
+  const room = (top) => (top - high) / camera.depth;
+  if (room(camera.goal) < 0.08 || room(camera.goal) > 0.41) camera.goal = high + camera.depth * 0.4;
+  camera.top = high + camera.depth * clamp(room(camera.top + (camera.goal - camera.top) * 0.2), 0.05, 0.4);
 }
 
 export function drawTank(canvas, { world }, viewer) {
@@ -169,7 +168,7 @@ export function drawTank(canvas, { world }, viewer) {
   if (viewer < 0) return;
   const { glance, waits_for } = world.nodes[viewer];
   const [now, left, floor] = [world.now_us / 1e3, 62, sheet.height - 36];
-  aim(now, glance.watermark_ms, world.nodes);
+  aim(Math.max(now, glance.watermark_ms), Math.min(now, glance.watermark_ms), world.nodes);
   const yOf = (ms) => clamp(((camera.top - ms) / camera.depth) * floor, 0, floor);
   const across = (y, ...style) => sheet.line([left, y], [sheet.width, y], ...style);
   for (const ms of ticks(camera.top - camera.depth, camera.top - camera.depth / 50, 8)) {
@@ -196,12 +195,13 @@ export function drawTank(canvas, { world }, viewer) {
   const records = world.records.filter(([node, ms]) => streams.has(node) && yOf(ms) > 0 && yOf(ms) < floor);
   for (const [node, ms] of records) {
     // Records of nearly the same time stand side by side.
-    const aside = Math.sin(ms * 100003) * width * 0.35;
+    const aside = Math.sin(ms * 1e7) * width * 0.35;
     sheet.dot([xOf(node) + aside, yOf(ms)], records.length > 150 ? 1.8 : 3.5, ms <= glance.watermark_ms ? "#c9f1ff" : GOLD);
   }
   across(yOf(now), INK, 1, [4, 4]);
   sheet.text("now", [left + 4, yOf(now) - 10], INK, "left");
-  sheet.text(behind(now - glance.watermark_ms), [left + 4, level + 13], "#fff", "left", "600 12px");
+  sheet.box(0, level - 9, left, 18, WATER);
+  sheet.text(`${(glance.watermark_ms / 1e3).toFixed(3)} s`, [left - 5, level + 1], PANEL, "right", "600 11px");
 }
 
 // The moment at the right edge of the time line, in microseconds.

@@ -136,6 +136,9 @@ function begin() {
   // At first the longest way of a frame takes about a second.
   const farthest_s = Math.max(...nodes.map((node) => node.farthest_ms)) / 1e3;
   byId("speed").value = Math.max(2, SPEEDS.findLastIndex((speed) => speed <= farthest_s));
+  // Nodes begin with promises a quarter of a second ahead. At the speed for one data centre, the
+  // watermark would seem to stand still for minutes.
+  if (speed() < 0.01 && state.world.now_us === 0) give({ seek: 300_000 });
   listen();
   show();
 }

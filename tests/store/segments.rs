@@ -499,6 +499,7 @@ fn the_next_segment_is_filled_in_pieces_also_after_a_crash_in_between() {
     for count in [26, 70] {
         let mut log = open_large(&disk);
         let opened = disk.used();
+        assert_eq!(opened, log.bytes(), "a piece is left from before");
         for _ in 0..count {
             let before = disk.used();
             write_64_kib(&mut log);
@@ -522,4 +523,19 @@ fn a_piece_without_room_is_a_shortage_and_gives_its_room_back() {
     disk.set_capacity(None);
     assert!(log.seek_room().expect("the disk is sound"));
     assert_eq!(disk.used(), 2 * used);
+}
+
+#[test]
+fn a_spare_without_room_for_a_large_entry_is_gone_and_the_log_goes_on_with_room() {
+    let disk = SimulatedDisk::new(1);
+    let mut log = open(&disk);
+    log.append((0, vec![7; 1_500]))
+        .and_then(|_| log.sync())
+        .expect("there is room");
+    assert_eq!(log.bytes(), 2 * SMALL.segment_bytes, "there is a spare");
+    disk.set_capacity(Some(disk.used()));
+    let refused = log.append((1, vec![7; 6_000])).and_then(|_| log.sync());
+    assert!(matches!(refused, Err(StoreError::Full { .. })), "{refused:?}");
+    disk.set_capacity(None);
+    assert_eq!(log.sync().expect("there is room again"), 2);
 }

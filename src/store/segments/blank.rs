@@ -1,8 +1,8 @@
 //! A file that becomes a spare segment, filled with zeros a piece at a time.
 //!
 //! Every commit waits while the log writes zeros, and a whole segment of them takes up to a tenth
-//! of a second. The file has no name of a segment until it is whole, so a log that is opened does
-//! not see it, and begins it again. Tests: `tests/store/segments.rs`.
+//! of a second. The file has no name of a segment until it is whole, and a log that is opened
+//! removes it. Tests: `tests/store/segments.rs`.
 
 use std::io;
 
@@ -23,6 +23,21 @@ pub(super) struct Blank {
 }
 
 impl Blank {
+    /// Removes the file that an earlier run may have begun for a segment of `bytes` bytes.
+    pub(super) fn remove_left(disk: &dyn Disk, bytes: u64) -> Result<(), StoreError> {
+        match (bytes >= PIECE_BYTES).then(|| disk.remove(NAME)) {
+            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
+                Err(StoreError::of_medium(disk, NAME, "remove", error))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// How many bytes the file has.
+    pub(super) fn bytes(&self) -> u64 {
+        self.filled
+    }
+
     /// Fills the file up to `bytes`, if a whole piece is missing.
     pub(super) fn grow(&mut self, disk: &dyn Disk, bytes: u64) -> Result<(), StoreError> {
         if bytes < self.filled + PIECE_BYTES {

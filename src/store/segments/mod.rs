@@ -149,6 +149,7 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
         if let Some(damage) = found.damage {
             return Err(damage);
         }
+        Blank::remove_left(&*disk, options.segment_bytes)?;
         let mut log = Self {
             storage,
             options,
@@ -208,7 +209,7 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
     /// Bytes of all files of the log, spares included.
     pub fn bytes(&self) -> u64 {
         let segments: u64 = self.segments.iter().map(Segment::bytes).sum();
-        segments + self.spares.len() as u64 * self.options.segment_bytes
+        segments + self.spares.len() as u64 * self.options.segment_bytes + self.blank.bytes()
     }
 
     fn check(&self) -> Result<(), StoreError> {
@@ -293,8 +294,9 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
                 Ok(())
             }
             Err(error) => {
-                // An unused spare is found again when the log is opened.
-                self.spares.extend(spare);
+                // The spare may have been renamed or removed before the error.
+                let is_there = |spare: &String| self.disk.names().map_or(true, |names| names.contains(spare));
+                self.spares.extend(spare.filter(is_there));
                 Err(error)
             }
         }

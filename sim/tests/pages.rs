@@ -111,9 +111,11 @@ fn watch_serves_its_own_page_and_refuses_those_of_other_sites() {
     let _unused = TcpStream::connect(address).unwrap();
     let crash = r#"{"click":{"node":[2,"crash"]}}"#;
     let foreign = format!("{address}\r\nOrigin: http://example.com");
+    let embedded = format!("{address}\r\nSec-Fetch-Site: cross-site");
     for (request, host, body, told) in [
         ("GET /", address, "", "<canvas"),
         ("GET /", "example.com", "", "403 Forbidden"),
+        ("GET /report", &embedded, "", "403 Forbidden"),
         ("GET /../Cargo.toml", address, "", "404 Not Found"),
         ("POST /order", address, "{", "400 Bad Request"),
         ("POST /order", address, r#"{"seek":1000000}"#, "\"now_us\":1000000"),

@@ -85,6 +85,7 @@ fn read(stream: impl Read) -> Option<Request> {
         method: parsed.method?.to_owned(),
         path: parsed.path?.to_owned(),
         is_local: matches!(host.split(':').next(), Some("127.0.0.1" | "localhost"))
+            && header("sec-fetch-site").is_none_or(|site| site == "none" || site == "same-origin")
             && header("origin").is_none_or(|origin| origin == format!("http://{host}")),
         body,
     })

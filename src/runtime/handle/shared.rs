@@ -155,19 +155,23 @@ impl Shared {
         self.beginning_at(self.turn())
     }
 
-    /// Reads a page on this thread, without a call, from the first replica of this process that can
-    /// read it. Returns `None` if none can: then ask a replica.
-    ///
-    /// Each thread always begins at the same replica, and the next thread at the next one. Threads
-    /// that read different replicas write no memory in common.
+    /// Reads a page on this thread, without a call. It uses the first replica of this process, in
+    /// the order of [turns](Shared::by_turns), that can read the page. Returns `None` if none can:
+    /// then ask a replica, whose turn has not moved on.
     pub(super) fn read_here(&self, mode: ReadMode, query: &Query) -> Option<Page> {
-        static THREADS: AtomicUsize = AtomicUsize::new(0);
-        thread_local!(static NUMBER: usize = THREADS.fetch_add(1, Ordering::Relaxed));
-        let first = NUMBER.with(|number| number.checked_rem(self.own.len()))?;
-        let (before, from) = self.own.split_at(first);
-        from.iter()
+        let (before, from) = match self.own.as_slice() {
+            [] => return None,
+            [only] => return only.calls.read_here(mode, query),
+            own => own.split_at(self.next.fetch_add(1, Ordering::Relaxed) % own.len()),
+        };
+        let found = from
+            .iter()
             .chain(before)
-            .find_map(|replica| replica.calls.read_here(mode, query))
+            .find_map(|replica| replica.calls.read_here(mode, query));
+        if found.is_none() {
+            self.next.fetch_sub(1, Ordering::Relaxed);
+        }
+        found
     }
 
     /// Returns the snapshot for a strict read that begins now. Returns `None` if a replica must be

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use crate::encoding::{Decode, Encode};
+use crate::groups::{Contribution, Given, GroupSet};
 
 use crate::id::Epoch;
 use crate::lattice::Digest;
@@ -86,4 +87,22 @@ pub enum ChunkTaken {
     },
     /// The piece is of no use. Everything that had come before it was discarded.
     Refused,
+}
+
+/// A contribution that a group has just made.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gift {
+    /// The record.
+    pub at: Timestamp,
+    /// The groups that wait for it.
+    pub receivers: GroupSet,
+    /// The contribution.
+    pub contribution: Arc<Contribution>,
+}
+
+impl Gift {
+    /// What a receiver is told.
+    pub fn given(&self) -> Given {
+        Given::Present(Arc::clone(&self.contribution))
+    }
 }

@@ -38,6 +38,33 @@ impl fmt::Display for NodeId {
     }
 }
 
+/// One group of replicas. The groups that own keys are counted from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub struct GroupId(u32);
+
+impl GroupId {
+    /// The root group, which decides who may issue timestamps.
+    pub const ROOT: Self = Self(0);
+    /// The first group that owns keys.
+    pub const FIRST: Self = Self(1);
+
+    /// The group with this number.
+    pub const fn new(number: u32) -> Self {
+        Self(number)
+    }
+
+    /// The number given to [`GroupId::new`].
+    pub const fn number(self) -> u32 {
+        self.0
+    }
+}
+
+impl fmt::Display for GroupId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "g{}", self.0)
+    }
+}
+
 /// A numbered period with fixed members and coordinators. The first is [`Epoch::FIRST`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Epoch(u64);

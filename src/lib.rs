@@ -95,6 +95,7 @@ pub mod lattice;
 #[doc(hidden)]
 pub mod quorum;
 // -- floor 2: transactions
+pub mod groups;
 #[doc(hidden)]
 pub mod handoff;
 pub mod table;

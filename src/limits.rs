@@ -362,3 +362,20 @@ pub const DECLARATIONS_MAX: usize = MEMBERS_MAX + COORDINATORS_MAX + GUESTS_MAX;
 
 /// Nodes outside the epoch that a node talks to at a time: learners and former members.
 pub const GUESTS_MAX: usize = 16;
+
+/// Groups that own keys. A transaction may touch all of them.
+pub const GROUPS_MAX: u32 = 64;
+
+/// Bytes that one group gives to others for one transaction: all that it has of the footprint, with
+/// [`ENTRY_BYTES`] for each entry. Beyond that the transaction aborts.
+pub const CONTRIBUTION_BYTES_MAX: usize = 4 << 20;
+
+/// Bytes of contributions that wait for their records at one replica. Further ones are dropped, and
+/// asked for later.
+pub const CONTRIBUTIONS_WAITING_BYTES_MAX: usize = 256 << 20;
+
+/// For how long contributions are kept for a member that is behind the majority of its group. One
+/// that is further behind gets a snapshot.
+pub const CONTRIBUTIONS_KEPT_FOR: Duration = Duration::from_secs(30);
+
+const _: () = assert!(APPEND_BYTES_MAX + CONTRIBUTION_BYTES_MAX < FRAME_BYTES_MAX);

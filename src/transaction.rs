@@ -70,7 +70,7 @@ pub struct Transaction {
 }
 
 /// A value and the transaction that wrote it.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Versioned {
     /// The place at which it was written.
     pub timestamp: Timestamp,
@@ -258,6 +258,16 @@ pub enum Abort {
         /// The key, or the first key of a range.
         key: Key,
     },
+    /// The transaction touches several groups, and its footprint holds too much in one of them: see
+    /// [`CONTRIBUTION_BYTES_MAX`](crate::limits::CONTRIBUTION_BYTES_MAX).
+    #[error(
+        "the keys and ranges that the transaction declares hold more than {limit} bytes in one of its groups: declare narrower ranges, or place \
+         all that it touches in one group"
+    )]
+    TooWide {
+        /// The bound in bytes.
+        limit: u64,
+    },
 }
 
 /// The call in a footprint that allows an access.
@@ -357,6 +367,7 @@ impl Abort {
             | Self::Cancelled { .. }
             | Self::IdTaken { .. }
             | Self::TooCostly { .. }
+            | Self::TooWide { .. }
             | Self::Skipped => {}
         }
         self
@@ -446,7 +457,7 @@ impl Content {
 }
 
 /// How the first transaction of an id ended, which is how the id ended.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Ended {
     /// Where it took effect or was aborted.
     pub effective: Timestamp,

@@ -175,7 +175,7 @@ fn assert_within_limits(frame: &Frame) {
                 }
             }
             Message::Forward(forward) => assert_transaction(&forward.transaction),
-            Message::Ask(_) | Message::Promised(_) => {}
+            Message::Ask(_) | Message::Promised(_) | Message::Host(_) => {}
             Message::Fetch(_) | Message::Prepare(_) | Message::Accepted(_) | Message::Outbid(_) => {}
         }
     }

@@ -17,7 +17,7 @@ use paths::{Named, named_paths};
 const FLOORS: &[&[&str]] = &[
     &["encoding", "id", "key", "time", "limits", "query", "role"],
     &["quorum", "lattice", "codec"],
-    &["transaction", "thunk", "table", "handoff"],
+    &["transaction", "thunk", "table", "groups", "handoff"],
     &["store"],
     &["protocol", "executor"],
     &["client", "replica"],
@@ -56,7 +56,16 @@ const IMPURE_NAMES: &[&str] = &[
 
 /// Modules of the protocol that are no machines: doors, words, what routes between the machines,
 /// and what watches them.
-const NO_MACHINES: &[&str] = &["mod", "node", "message", "config", "frame", "invariants", "testing"];
+const NO_MACHINES: &[&str] = &[
+    "mod",
+    "node",
+    "host",
+    "message",
+    "config",
+    "frame",
+    "invariants",
+    "testing",
+];
 
 /// Modules of the protocol that its machines may name.
 const WORDS_OF_THE_PROTOCOL: &[&str] = &[
@@ -73,6 +82,7 @@ const WORDS_OF_THE_PROTOCOL: &[&str] = &[
 /// What the driver drives: no shell around it names this.
 const DRIVEN: &[&[&str]] = &[
     &["protocol", "node", "Node"],
+    &["protocol", "host", "Host"],
     &["executor", "SerialExecutor"],
     &["replica", "ReplicaLog"],
     &["store", "MemoryVersions"],

@@ -92,7 +92,9 @@ impl History {
             | LogEntry::Covered { .. }
             | LogEntry::Run(_)
             | LogEntry::Written(_)
-            | LogEntry::Met(_) => {}
+            | LogEntry::Met(_)
+            | LogEntry::Promised { .. }
+            | LogEntry::Of(..) => {}
         }
     }
 

@@ -4,6 +4,7 @@
 //! is passed in with each step. Production passes in `()`, which costs nothing.
 
 use crate::id::NodeId;
+use crate::protocol::host::Seen;
 use crate::protocol::invariants::Watcher;
 use crate::protocol::node::Node;
 use crate::protocol::{Effect, Input};
@@ -15,6 +16,9 @@ pub trait Observer {
 
     /// The core has taken a step and wants these effects.
     fn on_step(&mut self, node: &Node, effects: &[Effect]);
+
+    /// In a cluster of groups, this is called in place of the other two.
+    fn on_groups(&mut self, _: Seen<'_>) {}
 }
 
 /// Observes nothing.
@@ -44,6 +48,12 @@ impl<O: Observer> Observer for Option<&mut O> {
     fn on_step(&mut self, node: &Node, effects: &[Effect]) {
         if let Some(observer) = self {
             observer.on_step(node, effects);
+        }
+    }
+
+    fn on_groups(&mut self, seen: Seen<'_>) {
+        if let Some(observer) = self {
+            observer.on_groups(seen);
         }
     }
 }

@@ -80,18 +80,18 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
             }
             Question::Changes { search, caller } => {
                 self.shared.want_news();
-                let course = self.watches.seek(&*self.shared.read(), search, caller);
+                let course = self.watches.seek(&*self.shared, search, caller);
                 done.extend(course.map(|course| self.pass_on(course)));
                 self.end_watching();
             }
             Question::Changed => {
                 self.shared.take_news();
-                let courses = self.watches.on_evaluated(|| self.shared.read());
+                let courses = self.watches.on_evaluated(&*self.shared);
                 done.extend(courses.into_iter().map(|course| self.pass_on(course)));
                 self.end_watching();
             }
             Question::Status { id, caller } => {
-                let status = self.shared.read().status(id)?;
+                let status = self.shared.status(id)?;
                 done.push(Done::Answer(caller, Answer::Status(status)));
             }
             Question::ServeChunk { to, epoch, request } => {

@@ -4,6 +4,8 @@
 //! until the shell has no more inputs, so one sync covers all of them. A flush waits for the log
 //! entries before it. If the log has no room, transactions are refused.
 
+mod groups;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -26,6 +28,7 @@ use super::worker::Worker;
 use crate::executor::{self, Search};
 use crate::id::{NodeId, RequestId};
 use crate::protocol::config::{Membership, NodeConfig};
+use crate::protocol::host::HostInput;
 use crate::protocol::message::Message;
 use crate::protocol::node::Node;
 use crate::protocol::{self, LogEntry, Query, ReadMode, Recovered, Refusal, Reply, SyncMark};
@@ -105,7 +108,9 @@ pub enum Effect<C> {
 /// Drives one replica.
 #[derive(Debug)]
 pub struct Driver<C> {
+    /// With groups, this is the node of the root group.
     node: Node,
+    groups: Option<Box<groups::Groups>>,
     registry: Arc<Registry>,
     policy: Policy,
     gate: Arc<Gate>,
@@ -183,6 +188,7 @@ impl<C: Caller> Driver<C> {
     fn of(node: Node, policy: Policy, gate: Arc<Gate>) -> Self {
         Self {
             node,
+            groups: None,
             registry: Arc::default(),
             policy,
             gate,
@@ -214,6 +220,9 @@ impl<C: Caller> Driver<C> {
     #[cfg(feature = "planted")]
     pub fn plant(&mut self, bug: crate::protocol::Bug) {
         self.node.plant(bug);
+        if let Some(groups) = &mut self.groups {
+            groups.host.plant(bug);
+        }
     }
 
     /// Watches over the worker of this replica, which reports the record that it is evaluating.
@@ -234,7 +243,10 @@ impl<C: Caller> Driver<C> {
 
     /// The time at which the next [`Input::Wake`] is due; [`Monotonic::NEVER`] if none is.
     pub fn wake_at(&self) -> Monotonic {
-        self.node.wake_at().min(self.watchdog.wake_at())
+        let of_core = self
+            .host()
+            .map_or_else(|| self.node.wake_at(), |host| host.wake_at(&self.node));
+        of_core.min(self.watchdog.wake_at())
     }
 
     /// The protocol core, for inspection.
@@ -269,7 +281,8 @@ impl<C: Caller> Driver<C> {
         self.step_core(observer, now, input, effects);
         // This happens before the effects are carried out. So a caller that is told of a commit
         // finds it in every snapshot that is read here.
-        self.publisher.publish(self.node.readable());
+        let readable = self.groups.as_ref().map(|groups| groups.readable);
+        self.publisher.publish(readable.unwrap_or_else(|| self.node.readable()));
         let answers = self.listeners.answers(&self.node, now.monotonic);
         effects.extend(
             answers
@@ -289,6 +302,9 @@ impl<C: Caller> Driver<C> {
                 .unzip();
             tracing::warn!(%node, ?id, ?thunk, ?lasts, "one transaction is evaluated for long, and those that may read what it writes wait");
         }
+        if let Input::Report(Report::Groups(news)) = input {
+            return self.step_host(observer, now, HostInput::News(news), effects);
+        }
         let Some(input) = self.take_in(now, input, effects) else {
             return;
         };
@@ -302,7 +318,10 @@ impl<C: Caller> Driver<C> {
         }
         if self.unpruned_bytes >= self.policy.prune_bytes {
             self.unpruned_bytes = 0;
-            let (floor, restated) = (self.node.log_floor(), self.node.restate());
+            let (floor, restated) = match self.host() {
+                Some(host) => host.restate(&self.node),
+                None => (self.node.log_floor(), self.node.restate()),
+            };
             // The restated entries must stand after everything that the node has logged before.
             self.write_out(effects);
             effects.push(Effect::Write(Write::Prune { floor, restated }));
@@ -316,6 +335,9 @@ impl<C: Caller> Driver<C> {
         input: protocol::Input,
         effects: &mut Vec<Effect<C>>,
     ) {
+        if self.groups.is_some() {
+            return self.step_host(observer, now, HostInput::Node(input), effects);
+        }
         let mut steps = std::mem::take(&mut self.steps);
         observer.on_input(self.node.id(), &input);
         self.node.step(now, input, &mut steps);
@@ -426,6 +448,7 @@ impl<C: Caller> Driver<C> {
                 self.watchdog.on_evaluated();
                 Some(protocol::Input::Evaluated(evaluated))
             }
+            Report::Groups(_) => unreachable!("the host has taken it"),
             Report::ChunkTaken(taken) => Some(protocol::Input::ChunkTaken(taken)),
             Report::Restored(bound) => Some(protocol::Input::Restored { bound }),
             Report::ChunkRead { to, epoch, bytes } => Some(protocol::Input::ChunkServed { to, epoch, bytes }),
@@ -447,6 +470,10 @@ impl<C: Caller> Driver<C> {
     }
 
     fn on_call(&mut self, now: Now, caller: C, call: Call, effects: &mut Vec<Effect<C>>) -> Option<protocol::Input> {
+        if let Some(Err(refusal)) = self.groups.as_mut().map(|groups| groups.admit(&call, now)) {
+            effects.push(Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))));
+            return None;
+        }
         if call.waits_for_evaluation() {
             self.gate.note(caller.share(), now.monotonic);
         }
@@ -560,7 +587,7 @@ impl<C: Caller> Driver<C> {
             protocol::Effect::Persist { mark, entries } => {
                 assert!(self.mark < mark, "the node names {mark:?} after {:?}", self.mark);
                 self.mark = mark;
-                self.unpruned_bytes += entries.iter().map(record_bytes).sum::<usize>();
+                self.unpruned_bytes += entries.iter().map(|entry| entry.bulk().1).sum::<usize>();
                 self.unwritten.extend(entries);
                 return;
             }
@@ -637,13 +664,5 @@ fn counted_bytes(settlement: &Settlement) -> usize {
     match &settlement.outcome {
         Outcome::Committed(output) if output.as_bytes().len() >= COUNTED_FROM => output.as_bytes().len(),
         Outcome::Committed(_) | Outcome::Aborted(_) => 0,
-    }
-}
-
-/// The bytes of the records in an entry.
-fn record_bytes(entry: &LogEntry) -> usize {
-    match entry {
-        LogEntry::Records { records, .. } => records.iter().map(|record| record.weight()).sum(),
-        _ => 0,
     }
 }

@@ -4,14 +4,21 @@
 //! thunk runs the lock is shared, so a thunk that runs for long does not stop reads. In a simulator
 //! both machines take turns, and no lock ever waits.
 
-use std::sync::{Arc, Mutex, TryLockError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock, TryLockError};
 
 use super::ledger::AnswerLedger;
 use super::pipeline::Pipeline;
 use super::published::Published;
 use super::sync::{AtomicU8, Ordering, RwLock, RwLockReadGuard, RwLockWriteGuard, spin_loop};
+use crate::executor::{Known, Status};
+use crate::groups::Layout;
+use crate::id::{GroupId, TransactionId};
+use crate::key::{Key, KeyRange};
 use crate::limits::ANSWERS_BYTES_MAX;
-use crate::store::TableSizes;
+use crate::replica::ReplicaState;
+use crate::store::{StoreError, TableSizes};
+use crate::time::Hlc;
 
 /// A state behind a lock, and whether a watch waits for it to change.
 #[derive(Debug)]
@@ -27,6 +34,15 @@ pub(super) struct Shared<S> {
     published: Arc<Published>,
     /// The batches that are handed out for evaluation.
     pipeline: Arc<Pipeline>,
+    /// Set if this is the state of a root group.
+    groups: OnceLock<Groups<S>>,
+}
+
+/// The states of the groups that a process holds.
+#[derive(Debug)]
+struct Groups<S> {
+    layout: Arc<Layout>,
+    states: BTreeMap<GroupId, Arc<Shared<S>>>,
 }
 
 /// No watch waits for a change.
@@ -55,7 +71,40 @@ impl<S> Shared<S> {
             table_sizes: Arc::default(),
             published: Published::new(),
             pipeline,
+            groups: OnceLock::new(),
         })
+    }
+
+    /// Makes this the state of a root group. The keys are in `states`.
+    pub(super) fn set_groups(&self, layout: Arc<Layout>, states: BTreeMap<GroupId, Arc<Self>>) {
+        assert!(
+            self.groups.set(Groups { layout, states }).is_ok(),
+            "the groups are set once"
+        );
+    }
+
+    pub(super) fn has_groups(&self) -> bool {
+        self.groups.get().is_some()
+    }
+
+    /// The state that has `key`. The process must hold all groups.
+    pub(super) fn owner(&self, key: &Key) -> &Self {
+        self.groups
+            .get()
+            .map_or(self, |groups| &groups.states[&groups.layout.map().owner(key)])
+    }
+
+    /// The same for a range; none without groups.
+    pub(super) fn owners(&self, range: &KeyRange) -> Option<Vec<&Self>> {
+        let Groups { layout, states } = self.groups.get()?;
+        Some(
+            layout
+                .map()
+                .owners(range)
+                .iter()
+                .map(|group| &*states[&group])
+                .collect(),
+        )
     }
 
     /// The batches that are handed out for evaluation.
@@ -133,6 +182,28 @@ impl<S> Shared<S> {
             .news
             .compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed);
         turned.is_ok()
+    }
+}
+
+impl<S: ReplicaState> Shared<S> {
+    /// What the process knows of a transaction.
+    pub(super) fn status(&self, id: TransactionId) -> Result<Status, StoreError> {
+        let Some(Groups { layout, states }) = self.groups.get() else {
+            return self.read().status(id);
+        };
+        // Nothing is known of a group that is elsewhere.
+        let evaluated = if states.len() < layout.map().all().len() {
+            Hlc::ZERO
+        } else {
+            Hlc::MAX
+        };
+        states.values().try_fold(
+            Status {
+                evaluated,
+                known: Known::NotYet,
+            },
+            |known, state| Ok(known.and(state.read().status(id)?)),
+        )
     }
 }
 

@@ -85,7 +85,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
     /// The snapshot at `at`. Everything up to `at` must be evaluated, except for records that
     /// cannot change what is read.
     pub(super) fn new(shared: &'a Shared<S>, at: Hlc) -> Self {
-        let is_ahead = at > shared.read().evaluated();
+        let is_ahead = !shared.has_groups() && at > shared.read().evaluated();
         Self {
             is_ahead,
             ..Self::seen_by(|shared| Ok(shared.read()), shared, at)
@@ -109,7 +109,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
     }
 
     fn value(&self, key: &Key) -> Result<Option<Versioned>, SnapshotError> {
-        let stored = || (self.look)(self.shared)?.get(self.at, key);
+        let stored = || (self.look)(self.shared.owner(key))?.get(self.at, key);
         match self.is_ahead {
             true => self.shared.pipeline().value(key, Timestamp::last_at(self.at), stored),
             false => stored(),
@@ -118,12 +118,29 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
 
     fn entries(&self, scan: &Scan, portion: Portion) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
         let (at, range, direction) = (self.at, &scan.range, scan.direction);
-        let stored = |range: &KeyRange| (self.look)(self.shared)?.scan(at, range, portion, direction);
+        let stored = |range: &KeyRange| self.stored(range, portion, direction);
         let pipeline = self.shared.pipeline();
         match self.is_ahead {
             true => pipeline.entries((range, portion, direction), Timestamp::last_at(at), stored),
             false => stored(range),
         }
+    }
+
+    /// The first portion of a range in the versions.
+    fn stored(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+    ) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
+        let Some(owners) = self.shared.owners(range) else {
+            return (self.look)(self.shared)?.scan(self.at, range, portion, direction);
+        };
+        let mut found = Vec::new();
+        for owner in owners {
+            found.extend((self.look)(owner)?.scan(self.at, &range.of_users(), portion, direction)?);
+        }
+        Ok(portion.of_unordered(found, direction))
     }
 
     /// Reads keys and ranges, as far as there is room in one slice. If the result ends where it
@@ -219,11 +236,11 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
     }
 
     /// The result of a read. After the first failure it is always empty.
-    fn found<T: Default>(&self, read: impl FnOnce(&S) -> Result<T, SnapshotError>) -> T {
+    fn found<T: Default>(&self, read: impl FnOnce() -> Result<T, SnapshotError>) -> T {
         if self.failure.get().is_some() {
             return T::default();
         }
-        read(&self.shared.read()).unwrap_or_else(|error| {
+        read().unwrap_or_else(|error| {
             self.failure.set(Some(error));
             T::default()
         })
@@ -232,10 +249,10 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
 
 impl<S: ReplicaState> View for Snapshot<'_, S> {
     fn get(&self, key: &Key) -> Option<Versioned> {
-        self.found(|state| state.get(self.at, key))
+        self.found(|| self.shared.owner(key).read().get(self.at, key))
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
-        self.found(|state| state.scan(self.at, range, portion, direction))
+        self.found(|| self.stored(range, portion, direction))
     }
 }

@@ -5,17 +5,53 @@
 //! soon as it is evaluated. A watch without changes is answered, and asks again, only about once a
 //! second.
 
-use std::ops::Deref;
-
 use super::call::Caller;
+use super::shared::Shared;
 use crate::executor::{Changes, ChangesQuery, Place, Search, SnapshotError, Sought};
 use crate::limits::{CHANGES_WALKS_MAX, WATCHES_WAITING_MAX};
 use crate::replica::ReplicaState;
-use crate::time::Hlc;
+use crate::time::{Hlc, Timestamp};
 
 /// After this much timestamp time a watch is told how far it has come, even if nothing in its range
 /// has changed. So its place does not become older than the versions that are kept.
 const TELL_AFTER_MS: u64 = 1_000;
+
+/// A state in which changes are searched.
+pub(super) trait Watched {
+    /// All changes at or below this bound are there.
+    fn bound(&self) -> Hlc;
+
+    /// Takes a search one step further.
+    fn search(&self, search: Search) -> Result<Sought, SnapshotError>;
+}
+
+impl<S: ReplicaState> Watched for Shared<S> {
+    fn bound(&self) -> Hlc {
+        match self.has_groups() {
+            true => self.published().bound().unwrap_or_default(),
+            false => self.read().evaluated(),
+        }
+    }
+
+    fn search(&self, search: Search) -> Result<Sought, SnapshotError> {
+        let Some(owners) = self.owners(&search.query().range) else {
+            return self.read().seek(search);
+        };
+        let end = |bound| Place::after(Timestamp::last_at(bound));
+        let bound = self.bound();
+        search.among(owners.into_iter(), |owner, search| {
+            let state = owner.read();
+            let mut sought = state.seek(search)?;
+            // A state does not learn of a bound that its group has reached without records.
+            if let Sought::Found(found) = &mut sought
+                && (end(state.evaluated())..end(bound)).contains(&found.upto)
+            {
+                found.upto = end(bound);
+            }
+            Ok(sought)
+        })
+    }
+}
 
 /// The next step of a watch.
 #[derive(Debug)]
@@ -54,21 +90,17 @@ impl<C> Default for Watches<C> {
 
 impl<C: Caller> Watches<C> {
     /// Continues a search by one step. Returns `None` if the watch now waits.
-    pub(super) fn seek(&mut self, state: &impl ReplicaState, search: Search, caller: C) -> Option<Course<C>> {
-        let since = state.evaluated();
+    pub(super) fn seek(&mut self, state: &impl Watched, search: Search, caller: C) -> Option<Course<C>> {
+        let since = state.bound();
         self.go_on(state, search, since, caller)
     }
 
-    /// Checks the waiting watches after something was evaluated. `state` gives access to the state,
-    /// which is released after each watch.
-    pub(super) fn on_evaluated<S: Deref<Target: ReplicaState + Sized>>(
-        &mut self,
-        state: impl Fn() -> S,
-    ) -> Vec<Course<C>> {
+    /// Checks the waiting watches after something was evaluated.
+    pub(super) fn on_evaluated(&mut self, state: &impl Watched) -> Vec<Course<C>> {
         let mut courses = Vec::new();
         for Waiting { query, since, caller } in std::mem::take(&mut self.waiting) {
             if !caller.is_gone() {
-                courses.extend(self.go_on(&*state(), Search::new(query), since, caller));
+                courses.extend(self.go_on(state, Search::new(query), since, caller));
             }
         }
         courses
@@ -79,9 +111,9 @@ impl<C: Caller> Watches<C> {
         !self.waiting.is_empty()
     }
 
-    fn go_on(&mut self, state: &impl ReplicaState, search: Search, since: Hlc, caller: C) -> Option<Course<C>> {
+    fn go_on(&mut self, state: &impl Watched, search: Search, since: Hlc, caller: C) -> Option<Course<C>> {
         let (query, was_under_way) = (search.query().clone(), search.is_under_way());
-        let sought = state.seek(search);
+        let sought = state.search(search);
         let is_under_way = matches!(sought, Ok(Sought::Searching(_)));
         let searches = self.searches + usize::from(is_under_way) - usize::from(was_under_way);
         if is_under_way && !was_under_way && searches > CHANGES_WALKS_MAX {
@@ -95,7 +127,7 @@ impl<C: Caller> Watches<C> {
             // finds.
             Ok(Sought::Searching(search)) => Some(Course::Later(caller, search)),
             Ok(Sought::Found(changes)) => {
-                let passed_ms = state.evaluated().unix_millis().saturating_sub(since.unix_millis());
+                let passed_ms = state.bound().unix_millis().saturating_sub(since.unix_millis());
                 let is_due = !changes.changes.is_empty() || passed_ms >= TELL_AFTER_MS;
                 if is_due || self.waiting.len() >= WATCHES_WAITING_MAX {
                     return Some(Course::Answer(caller, query.after, Ok(changes)));
@@ -195,13 +227,23 @@ mod tests {
 
         /// The callers that are answered after something was evaluated, each with its changes.
         fn answers(&mut self) -> Vec<(usize, Changes)> {
-            let courses = self.watches.on_evaluated(|| &self.state).into_iter();
+            let courses = self.watches.on_evaluated(&self.state).into_iter();
             courses
                 .map(|course| match course {
                     Course::Answer(client, _, changes) => (client.0, changes.unwrap()),
                     Course::Later(..) => panic!("little has changed"),
                 })
                 .collect()
+        }
+    }
+
+    impl Watched for MemoryState {
+        fn bound(&self) -> Hlc {
+            self.evaluated()
+        }
+
+        fn search(&self, search: Search) -> Result<Sought, SnapshotError> {
+            self.seek(search)
         }
     }
 

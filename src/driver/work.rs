@@ -5,8 +5,9 @@ use std::sync::Arc;
 use super::call::Answer;
 use crate::executor::Search;
 use crate::handoff::{Batch, ChunkTaken, Evaluated, SnapshotRequest};
-use crate::id::{Epoch, NodeId, TransactionId};
+use crate::id::{Epoch, GroupId, NodeId, TransactionId};
 use crate::limits::COSTLY_FROM;
+use crate::protocol::host::{News, Task};
 use crate::protocol::{Divergence, SyncMark};
 use crate::query::Query;
 use crate::store::versions::{Flush, Flushed};
@@ -37,6 +38,13 @@ pub enum Work {
     Dump(Divergence),
     /// A flush has ended: its versions were written, or writing failed.
     EndFlush(Flushed),
+    /// Work in the groups that own keys. All other work is the root group's.
+    Groups {
+        /// The tasks, in order.
+        tasks: Vec<(GroupId, Task)>,
+        /// As for a batch.
+        behind: SyncMark,
+    },
 }
 
 /// A question for a reader.
@@ -122,6 +130,8 @@ pub enum Report {
         /// The piece.
         bytes: Vec<u8>,
     },
+    /// What came of the work in groups.
+    Groups(Vec<(GroupId, News)>),
     /// Versions are ready to be written.
     Flush {
         /// The versions.

@@ -6,6 +6,9 @@
 //! while a thunk runs. The worker only begins a flush. The driver has it written once the log
 //! entries before it are durable, and evaluation continues meanwhile.
 
+mod groups;
+
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, PoisonError};
 
@@ -17,11 +20,11 @@ use super::shared::Shared;
 use super::work::{Done, Dump, Prices, Question, Report, Work};
 use crate::executor::{BatchRun, Computed, Turn};
 use crate::handoff::{Batch, Evaluated};
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 use crate::protocol::{Divergence, SyncMark};
 use crate::replica::{Notes, Recent, ReplicaState};
 use crate::store::versions::Flushed;
-use crate::store::{StoreError, Versions};
+use crate::store::{StoreError, TableSizes, Versions};
 use crate::time::Hlc;
 #[cfg(feature = "planted")]
 use crate::time::Timestamp;
@@ -41,6 +44,9 @@ pub struct Worker<S> {
     flush_begun: Hlc,
     /// The news of the last step, for [`Worker::follow_up`].
     news: News,
+    /// The groups here that own keys, and the group that is being flushed.
+    parts: BTreeMap<GroupId, groups::Part<S>>,
+    flushing: Option<GroupId>,
 }
 
 /// What has changed in a step.
@@ -71,13 +77,18 @@ impl<S: ReplicaState> Worker<S> {
             stands_before: None,
             flush_begun: Hlc::ZERO,
             news: News::None,
+            parts: BTreeMap::new(),
+            flushing: None,
         };
         worker.note_table_sizes();
         worker
     }
 
     fn note_table_sizes(&self) {
-        let sizes = self.shared.read().executor().versions().table_sizes();
+        let mut sizes = TableSizes::default();
+        for (_, state) in self.states() {
+            sizes.join(&state.executor().versions().table_sizes());
+        }
         // A thread that panicked with this lock has changed nothing by halves.
         *self.shared.table_sizes().lock().unwrap_or_else(PoisonError::into_inner) = sizes;
     }
@@ -147,10 +158,21 @@ impl<S: ReplicaState> Worker<S> {
             Work::DiscardChunks => self.shared.write().discard()?,
             Work::Load(registry) => {
                 self.shared.pipeline().load(Arc::clone(&registry));
+                self.load_in_groups(&registry, done)?;
                 self.shared.write().set_registry(registry);
             }
             Work::Dump(divergence) => done.push(Done::Dump(self.dump(&divergence))),
-            Work::EndFlush(flushed) => self.end_flush(flushed)?,
+            Work::EndFlush(flushed) => match self.flushing.take().and_then(|group| self.parts.get_mut(&group)) {
+                Some(part) => {
+                    part.worker.end_flush(flushed)?;
+                    self.note_table_sizes();
+                }
+                None => self.end_flush(flushed)?,
+            },
+            Work::Groups { tasks, behind } => {
+                self.work_in_groups(tasks, done)?;
+                self.news = News::Evaluated(behind);
+            }
         }
         Ok(())
     }
@@ -247,19 +269,27 @@ impl<S: ReplicaState> Worker<S> {
     pub fn follow_up<C>(&mut self, done: &mut Vec<Done<C>>) {
         let news = std::mem::replace(&mut self.news, News::None);
         if let News::Evaluated(behind) = news {
-            done.extend(self.flush_if_due(behind).map(Done::Report));
+            let report = match self.shared.has_groups() {
+                true => self.flush_a_group(behind),
+                false => self.flush_if_due((1, self.policy.flush_bytes), behind),
+            };
+            done.extend(report.map(Done::Report));
         }
         if news != News::None && self.shared.has_news() {
             done.push(Done::Ask(Question::Changed));
         }
     }
 
-    fn flush_if_due(&mut self, behind: SyncMark) -> Option<Report> {
+    /// Begins a flush. The pair says how many bytes are worth one, after a long time and before.
+    fn flush_if_due(&mut self, (late_bytes, bytes): (u64, u64), behind: SyncMark) -> Option<Report> {
         let mut state = self.shared.write();
+        if !state.executor().is_between_batches() {
+            return None;
+        }
         let upto = state.evaluated();
         let passed_ms = upto.unix_millis().saturating_sub(self.flush_begun.unix_millis());
         let is_late = u128::from(passed_ms) >= self.policy.flush_after.as_millis();
-        let flush = state.begin_flush(if is_late { 1 } else { self.policy.flush_bytes })?;
+        let flush = state.begin_flush(if is_late { late_bytes } else { bytes })?;
         self.flush_begun = upto;
         Some(Report::Flush { flush, behind })
     }

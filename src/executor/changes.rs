@@ -175,6 +175,8 @@ fn cut(mut taken: Vec<KeyChange>, next: Timestamp) -> Changes {
 pub struct Search {
     query: ChangesQuery,
     walk: Option<Walk>,
+    /// The answers of the groups that were searched already.
+    parts: Vec<Changes>,
 }
 
 impl Search {
@@ -182,7 +184,45 @@ impl Search {
     pub fn new(query: ChangesQuery) -> Self {
         let range = query.range.of_users();
         let query = ChangesQuery { range, ..query };
-        Self { query, walk: None }
+        Self {
+            query,
+            walk: None,
+            parts: Vec::new(),
+        }
+    }
+
+    /// Takes a search over several groups one step further. `seek` does that in one of them. Changes
+    /// are final up to the place that all groups have reached.
+    pub(crate) fn among<G>(
+        mut self,
+        groups: impl Iterator<Item = G>,
+        seek: impl Fn(G, Self) -> Result<Sought, SnapshotError>,
+    ) -> Result<Sought, SnapshotError> {
+        let (query, mut parts) = (self.query.clone(), std::mem::take(&mut self.parts));
+        for group in groups.skip(parts.len()) {
+            match seek(group, std::mem::replace(&mut self, Self::new(query.clone())))? {
+                Sought::Found(changes) => parts.push(changes),
+                Sought::Searching(search) => return Ok(Sought::Searching(Self { parts, ..search })),
+            }
+        }
+        let upto = parts
+            .iter()
+            .map(|part| &part.upto)
+            .min()
+            .unwrap_or(&query.after)
+            .clone();
+        let mut changes: Vec<_> = parts
+            .iter()
+            .flat_map(|part| &part.changes)
+            .filter(|change| upto.has_passed(change))
+            .collect();
+        changes.sort_by_key(|change| (change.timestamp, &change.key));
+        let found = page(changes.into_iter(), query.limit, upto);
+        // An answer ends within a transaction only if no transaction ends in it.
+        Ok(Sought::Found(match found.upto.key {
+            Some(_) if !found.changes.is_empty() => cut(found.changes, found.upto.timestamp),
+            _ => found,
+        }))
     }
 
     /// The question.
@@ -335,7 +375,7 @@ impl<V: Versions> SerialExecutor<V> {
     ///
     /// See [`SerialExecutor::changes`].
     pub fn seek(&self, search: Search) -> Result<Sought, SnapshotError> {
-        let Search { query, walk } = search;
+        let Search { query, walk, parts } = search;
         let evaluated = self.versions.evaluated();
         let mut walk = match walk {
             Some(walk) => walk,
@@ -350,7 +390,7 @@ impl<V: Versions> SerialExecutor<V> {
         self.unless_failed(())?;
         if let Step::More = step {
             let walk = Some(walk);
-            return Ok(Sought::Searching(Search { query, walk }));
+            return Ok(Sought::Searching(Search { query, walk, parts }));
         }
         let backlog = walk.into_backlog(&query);
         let answer = page(backlog.changes.iter(), query.limit, backlog.upto.clone());

@@ -12,7 +12,7 @@ use crate::limits::OUTPUT_BYTES_MAX;
 use crate::store::Versions;
 use crate::thunk::{Resolution, Resolve};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Content, Outcome, Transaction};
+use crate::transaction::{Abort, Content, Ended, Outcome, Transaction};
 
 /// What a replica knows of a transaction id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
@@ -46,6 +46,17 @@ pub enum Known {
     Expired,
 }
 
+impl Status {
+    /// What two groups know together. Only the home of an id has its outcome.
+    pub(crate) fn and(self, other: Self) -> Self {
+        std::cmp::min_by_key(self, other, |status| match status.known {
+            Known::Settled { effective, .. } => (0, effective.hlc),
+            Known::Expired => (1, status.evaluated),
+            Known::NotYet => (2, status.evaluated),
+        })
+    }
+}
+
 impl<V: Versions> Ledger<'_, V> {
     /// What is known of `id` at the evaluated bound.
     pub(super) fn status(&self, id: TransactionId) -> Status {
@@ -73,25 +84,34 @@ impl<V: Versions> Ledger<'_, V> {
     /// Everything below `at` must be evaluated. What lies above, in a dry run of the past, is
     /// ignored.
     pub(super) fn resolve(&self, transaction: &Transaction, at: Timestamp) -> (Outcome, Option<TransactionId>) {
-        let by = transaction.id;
-        let target = match target_of(transaction).and_then(|target| check_target(target, by, at.hlc)) {
-            Ok(target) => target,
-            Err(abort) => return (Outcome::Aborted(abort.within_bounds()), None),
-        };
-        let settled = self.first(target).filter(|ended| ended.effective < at);
-        let (resolution, cancels) = if Outcomes::is_expired(target, at.hlc) {
-            // As in evaluation the age comes first, because an expired outcome may or may not be
-            // forgotten.
-            (Resolution::Expired, None)
-        } else if let Some(ended) = settled {
-            (Resolution::of(ended.effective, &ended.outcome), None)
-        } else {
-            (Resolution::Cancelled { effective: at, by }, Some(target))
-        };
-        let output = codec::encode_trusted(&resolution, OUTPUT_BYTES_MAX)
-            .expect("an output is taken in if it fits, and all else is within bounds that are far smaller");
-        (Outcome::Committed(output), cancels)
+        resolution(transaction, at, |target| self.first(target))
     }
+}
+
+/// The same as [`Ledger::resolve`], where `first` finds the first outcome of an id.
+pub(super) fn resolution(
+    transaction: &Transaction,
+    at: Timestamp,
+    first: impl FnOnce(TransactionId) -> Option<Ended>,
+) -> (Outcome, Option<TransactionId>) {
+    let by = transaction.id;
+    let target = match target_of(transaction).and_then(|target| check_target(target, by, at.hlc)) {
+        Ok(target) => target,
+        Err(abort) => return (Outcome::Aborted(abort.within_bounds()), None),
+    };
+    let settled = first(target).filter(|ended| ended.effective < at);
+    let (resolution, cancels) = if Outcomes::is_expired(target, at.hlc) {
+        // As in evaluation the age comes first, because an expired outcome may or may not be
+        // forgotten.
+        (Resolution::Expired, None)
+    } else if let Some(ended) = settled {
+        (Resolution::of(ended.effective, &ended.outcome), None)
+    } else {
+        (Resolution::Cancelled { effective: at, by }, Some(target))
+    };
+    let output = codec::encode_trusted(&resolution, OUTPUT_BYTES_MAX)
+        .expect("an output is taken in if it fits, and all else is within bounds that are far smaller");
+    (Outcome::Committed(output), cancels)
 }
 
 /// Whether `by` may resolve `target` at `at`.

@@ -188,33 +188,43 @@ impl Schedule {
 
     /// Removes the records below `at`, which were applied.
     pub fn pass_below(&mut self, at: Timestamp) {
-        while let Some(slot) = self.slots.pop_front_if(|slot| slot.at < at) {
-            let Slot {
-                at: passed,
-                record,
-                readers,
-                followers,
-                stage,
-                ..
-            } = slot;
-            if let Stage::Evaluated(computed) = &stage {
-                self.bytes -= computed.bytes();
-                for key in computed.writes().keys() {
-                    self.forget_written(key, passed);
-                }
-            } else {
-                // The worker has evaluated it in its turn.
-                self.forget_writer(passed, &record);
+        while self.slots.front().is_some_and(|slot| slot.at < at) {
+            self.pass_first();
+        }
+    }
+
+    /// Removes the first record. Returns its result if it was evaluated before its turn.
+    pub(super) fn pass_first(&mut self) -> Option<Computed> {
+        let slot = self.slots.pop_front()?;
+        let Slot {
+            at: passed,
+            record,
+            readers,
+            followers,
+            stage,
+            ..
+        } = slot;
+        if let Stage::Evaluated(computed) = &stage {
+            self.bytes -= computed.bytes();
+            for key in computed.writes().keys() {
+                self.forget_written(key, passed);
             }
-            for id in names(&record.transaction) {
-                if let Entry::Occupied(last) = self.namesakes.entry(id)
-                    && *last.get() == passed
-                {
-                    last.remove();
-                }
+        } else {
+            // The worker has evaluated it in its turn.
+            self.forget_writer(passed, &record);
+        }
+        for id in names(&record.transaction) {
+            if let Entry::Occupied(last) = self.namesakes.entry(id)
+                && *last.get() == passed
+            {
+                last.remove();
             }
-            self.release(readers);
-            self.release(followers);
+        }
+        self.release(readers);
+        self.release(followers);
+        match stage {
+            Stage::Evaluated(computed) => Some(*computed),
+            Stage::Planned | Stage::Running => None,
         }
     }
 

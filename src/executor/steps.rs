@@ -26,7 +26,7 @@ use crate::transaction::{Abort, Content, Ended, Outcome, Record, Settlement, Thu
 const COLLECT_EVERY: Duration = Duration::from_secs(4);
 
 /// How many records are announced to the versions before they are evaluated.
-const EXPECTED: usize = 32;
+pub(super) const EXPECTED: usize = 32;
 
 /// How far the evaluation of a batch has come.
 #[derive(Debug)]
@@ -130,6 +130,35 @@ impl Computed {
             first_of: None,
             cancels: None,
             cost: 0,
+        }
+    }
+
+    /// The result of a record that changes nothing in this group, and leaves no outcome.
+    pub(super) fn passed(at: Timestamp, id: TransactionId) -> Self {
+        Self::settled(at, id, (at, Outcome::Aborted(Abort::Skipped)))
+    }
+
+    /// The same result with further writes.
+    pub(super) fn writing(mut self, writes: impl IntoIterator<Item = (Key, Option<Value>)>) -> Self {
+        self.writes.extend(writes);
+        self
+    }
+
+    /// The same result in a group that does not keep the outcome of the id.
+    pub(super) fn without_outcome(self) -> Self {
+        Self { first_of: None, ..self }
+    }
+
+    /// The result of a [`Resolve`] with this outcome, which may cancel an id.
+    pub(super) fn resolved(
+        at: Timestamp,
+        transaction: &Transaction,
+        (outcome, cancels): (Outcome, Option<TransactionId>),
+    ) -> Self {
+        Self {
+            first_of: Some(content_of(&transaction.thunk, &transaction.arguments)),
+            cancels,
+            ..Self::settled(at, transaction.id, (at, outcome))
         }
     }
 
@@ -287,6 +316,13 @@ impl<V: Versions> SerialExecutor<V> {
     /// another id can be answered here. Returns `None` for all other records: they must be
     /// evaluated.
     pub fn compute_unevaluated(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
+        let resolved = || Computed::resolved(at, transaction, self.ledger().resolve(transaction, at));
+        self.compute_repeated(at, transaction)
+            .or_else(|| Resolve::is(&transaction.thunk).then(resolved))
+    }
+
+    /// Returns the result of a record if its id alone decides it.
+    pub(super) fn compute_repeated(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
         let id = transaction.id;
         let settled = |effective, outcome| Some(Computed::settled(at, id, (effective, outcome)));
         if let Err(abort) = Outcomes::check_age(id, at.hlc) {
@@ -294,22 +330,14 @@ impl<V: Versions> SerialExecutor<V> {
             // end. That differs among replicas, so no result may depend on it.
             return settled(at, Outcome::Aborted(abort));
         }
-        let content = || content_of(&transaction.thunk, &transaction.arguments);
-        if let Some(ended) = self.ledger().first(id) {
-            return match ended.content.may_be(content()) {
-                true => settled(ended.effective, ended.outcome),
-                false => settled(at, Outcome::Aborted(Abort::IdTaken { first: ended.effective })),
-            };
+        let ended = self.ledger().first(id)?;
+        match ended
+            .content
+            .may_be(content_of(&transaction.thunk, &transaction.arguments))
+        {
+            true => settled(ended.effective, ended.outcome),
+            false => settled(at, Outcome::Aborted(Abort::IdTaken { first: ended.effective })),
         }
-        if !Resolve::is(&transaction.thunk) {
-            return None;
-        }
-        let (outcome, cancels) = self.ledger().resolve(transaction, at);
-        Some(Computed {
-            first_of: Some(content()),
-            cancels,
-            ..Computed::settled(at, id, (at, outcome))
-        })
     }
 
     /// Returns the thunk that is not registered here, if one of several records of the first one's

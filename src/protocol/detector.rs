@@ -47,6 +47,8 @@ pub(crate) struct Detector {
     forgiven_at: Monotonic,
     /// The last pause of this node, until another node is known to have run meanwhile.
     slept: Option<Duration>,
+    /// The coordinators of the root group, if this is another group. Only they may return.
+    seated: Option<Vec<NodeId>>,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -212,6 +214,7 @@ impl Detector {
             compared_at: now,
             forgiven_at: now,
             slept: None,
+            seated: None,
         }
     }
 
@@ -221,6 +224,9 @@ impl Detector {
     /// to move. Of the other nodes nothing new is known.
     pub(crate) fn succeed(&self, ended: &Membership, membership: &Membership, now: Monotonic) -> Self {
         let mut next = Self::new(self.own, membership, now);
+        if let Some(seated) = &self.seated {
+            next.follow(seated, now);
+        }
         // The nodes that would coordinate now if all of them could. The placement leaves out the
         // others, so these were not removed for their silence.
         let able = ended.coordinators.iter().chain(&membership.coordinators).copied();
@@ -271,6 +277,37 @@ impl Detector {
                 own.steady_since = now;
             }
         }
+    }
+
+    /// Notes the coordinators of the root group, which need not be members of this one. Returns
+    /// whether they have changed.
+    pub(crate) fn follow(&mut self, seated: &[NodeId], now: Monotonic) -> bool {
+        let is_new = self.seated.as_deref() != Some(seated);
+        if is_new {
+            for node in seated {
+                self.signs.entry(*node).or_insert_with(|| Signs::new(now));
+            }
+            self.seated = Some(seated.to_vec());
+        }
+        is_new
+    }
+
+    /// How many nodes may propose an epoch with these coordinators before this one does.
+    pub(crate) fn rank(&self, ending: &Membership, coordinators: &[NodeId], profile: &Profile) -> usize {
+        let Some(own) = self.signs.get(&self.own).filter(|_| self.seated.is_some()) else {
+            return coordinators.iter().filter(|node| **node < self.own).count();
+        };
+        // Only members propose, and it may be that none of them coordinates.
+        let is_able = |node: &&NodeId| match ending.is_coordinator(**node) {
+            true => coordinators.contains(node),
+            false => self.is_live(**node, own.heard_at, profile),
+        };
+        ending
+            .members
+            .iter()
+            .filter(|node| **node < self.own)
+            .filter(is_able)
+            .count()
     }
 
     /// Does not count a time as silence of other nodes.
@@ -385,7 +422,14 @@ impl Detector {
 
     /// Whether `node`, which may have been removed, has been heard for long enough to coordinate.
     pub(crate) fn is_fit(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        let is_rested = |signs: &Signs| signs.rest_left(now, profile).is_zero();
+        let is_rested = |signs: &Signs| match &self.seated {
+            // The root group makes a node rest for long. If groups did so too, each might keep out
+            // another front, and no front could issue over them.
+            Some(seated) => {
+                seated.contains(&node) && now.since(signs.steady_since) >= signs.rest(now, profile).min(REST_MIN)
+            }
+            None => signs.rest_left(now, profile).is_zero(),
+        };
         self.signs.get(&node).is_some_and(is_rested)
     }
 

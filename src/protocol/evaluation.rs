@@ -51,6 +51,10 @@ pub(crate) struct Evaluation {
     blocked: Option<ThunkId>,
     /// How far an earlier run of the node may have evaluated.
     reached_before: Reach,
+    /// The number of records in the batches that are out.
+    records_out: usize,
+    /// Whether a batch may wait for other groups. Then nothing waits for its end.
+    overlaps: bool,
 }
 
 /// A batch that is out.
@@ -83,6 +87,8 @@ impl Evaluation {
             state: State::Open,
             blocked: None,
             reached_before: Reach::default(),
+            records_out: 0,
+            overlaps: false,
         }
     }
 
@@ -134,6 +140,21 @@ impl Evaluation {
         if let State::Blocked { .. } = self.state {
             self.state = State::Open;
         }
+    }
+
+    /// Hands out batches and snapshots from now on, whether or not a batch is out.
+    pub(crate) fn overlap(&mut self) {
+        self.overlaps = true;
+    }
+
+    /// Whether the executor is being given another replica's state.
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.state == State::Restoring
+    }
+
+    /// Notes which thunk stops an executor that keeps its batches. Returns the one before.
+    pub(crate) fn block(&mut self, thunk: Option<ThunkId>) -> Option<ThunkId> {
+        std::mem::replace(&mut self.blocked, thunk)
     }
 
     /// When a blocked evaluation is tried again.
@@ -214,6 +235,7 @@ impl Evaluation {
             records: records.len(),
         };
         self.out.push_back(out);
+        self.records_out += out.records;
         self.handed = upto;
         Some(Batch { records, upto })
     }
@@ -224,13 +246,13 @@ impl Evaluation {
             return true;
         };
         let is_time = now >= first.since.plus(NEXT_AFTER) && now >= last.since.plus(NEXT_EVERY);
-        is_time && self.out.iter().map(|out| out.records).sum::<usize>() < RECORDS_OUT_MAX
+        (is_time || self.overlaps) && self.records_out < RECORDS_OUT_MAX
     }
 
-    /// Stops handing out batches until [`Evaluation::on_restored`], if no batch is out. Returns
-    /// whether that is so.
+    /// Stops handing out batches until [`Evaluation::on_restored`], unless it has to wait for a
+    /// batch. Returns whether it has stopped.
     pub(crate) fn begin_restoring(&mut self) -> bool {
-        let is_idle = self.out.is_empty();
+        let is_idle = self.out.is_empty() || self.overlaps;
         if is_idle {
             self.state = State::Restoring;
         }
@@ -247,6 +269,7 @@ impl Evaluation {
         );
         *self = Self {
             reached_before: self.reached_before,
+            overlaps: self.overlaps,
             ..Self::new(bound)
         };
     }
@@ -268,9 +291,10 @@ impl Evaluation {
     /// It panics if no batch was out, if the evaluated bound went back, or if it went beyond the
     /// batch.
     pub(crate) fn on_evaluated(&mut self, evaluated: &Evaluated, retry_at: Monotonic) {
-        let Some(Out { upto, .. }) = self.out.pop_front() else {
+        let Some(Out { upto, records, .. }) = self.out.pop_front() else {
             panic!("no batch was out, but {evaluated:?} came back")
         };
+        self.records_out -= records;
         assert!(
             evaluated.upto >= self.evaluated,
             "I-12: evaluation goes back from {} to {}",

@@ -11,11 +11,13 @@ use crate::encoding::{Decode, Encode};
 
 use super::decree::{Answer, Ballot, Decree};
 use super::hello::{Acquaintance, Chain, Hello};
+use crate::groups::{Given, Unread, Values};
 pub use crate::handoff::SnapshotRequest;
-use crate::id::{Epoch, NodeId, RequestId};
+use crate::id::{Epoch, GroupId, NodeId, RequestId};
 use crate::lattice::Row;
+use crate::query::Query;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Record, ThunkId, Transaction};
+use crate::transaction::{Record, Settlement, ThunkId, Transaction};
 
 /// One message. A frame carries several.
 #[derive(Clone, Debug, PartialEq, Hash, Encode, Decode)]
@@ -56,6 +58,8 @@ pub enum Message {
     Ask(Ask),
     /// The promise that was requested.
     Promised(Promised),
+    /// A message between processes that have groups.
+    Host(HostMessage),
 }
 
 impl Message {
@@ -80,6 +84,8 @@ impl Message {
             Self::Forward(forward) => forward.epoch,
             Self::Ask(ask) => ask.epoch,
             Self::Promised(promised) => promised.epoch,
+            // It holds in every epoch.
+            Self::Host(_) => Epoch::FIRST,
         }
     }
 }
@@ -297,4 +303,70 @@ pub struct Promised {
     pub request: RequestId,
     /// The promise.
     pub at: Hlc,
+}
+
+/// A message between the [hosts](super::host) of groups.
+#[derive(Clone, Debug, PartialEq, Hash, Encode, Decode)]
+pub enum HostMessage {
+    /// The messages up to the next one of this type belong to this group. All other messages of a
+    /// frame belong to the root group.
+    Group(GroupId),
+    /// An epoch of some group has begun here, ahead of the time. A clock that shows as much is sound.
+    Started(Hlc),
+    /// "This is what my group says of these records." Every replica of it says the same.
+    Give {
+        /// The sender's group.
+        giver: GroupId,
+        /// The group that waits.
+        receiver: GroupId,
+        /// The records, and the answer for each.
+        given: Vec<(Timestamp, Given)>,
+    },
+    /// "Give me what you can say of these records, and for a while your new contributions."
+    Want {
+        /// The group that is asked.
+        giver: GroupId,
+        /// The sender's group.
+        receiver: GroupId,
+        /// Records that are final in the sender's group.
+        records: Vec<Timestamp>,
+    },
+    /// "These transactions of yours have ended." Their clients may be told.
+    Ended {
+        /// The sender's group, which keeps their outcomes.
+        home: GroupId,
+        /// How they ended.
+        settlements: Vec<Settlement>,
+    },
+    /// "Send me what your group has of this query, once that is final."
+    Read {
+        /// The group that is asked.
+        group: GroupId,
+        /// The read and its snapshot.
+        id: ReadId,
+        /// What to read. It may name keys of other groups.
+        query: Box<Query>,
+    },
+    /// The answer to a read.
+    Found {
+        /// The sender's group.
+        group: GroupId,
+        /// As in the question.
+        id: ReadId,
+        /// A key of the group that is not among them has no value, unless a scan ended before it.
+        values: Result<Values, Unread>,
+    },
+}
+
+/// One read of one front.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub struct ReadId {
+    /// Its snapshot.
+    pub at: Hlc,
+    /// The front.
+    pub front: NodeId,
+    /// The run of the front. Request ids begin again in each run.
+    pub run: u64,
+    /// The request there.
+    pub request: RequestId,
 }

@@ -50,6 +50,7 @@ mod evaluation;
 mod forwarding;
 pub mod frame;
 pub mod hello;
+pub mod host;
 pub mod invariants;
 pub mod message;
 pub mod node;
@@ -76,7 +77,7 @@ use std::sync::Arc;
 
 use crate::encoding::{Decode, Encode};
 
-use crate::id::{Epoch, NodeId, RequestId};
+use crate::id::{Epoch, GroupId, NodeId, RequestId};
 use crate::lattice::Digest;
 use crate::role::Role;
 use crate::time::Hlc;
@@ -297,6 +298,43 @@ pub enum LogEntry {
     Written(SyncMark),
     /// What the node remembers of a peer. It replaces what it remembered before.
     Met(Acquaintance),
+    /// As [`LogEntry::Held`], for the root group. Its streams consist of promises.
+    Promised {
+        /// The streams' epoch.
+        epoch: Epoch,
+        /// By coordinator, ascending.
+        positions: Vec<(NodeId, Hlc)>,
+    },
+    /// An entry of a group that owns keys. All other entries are of the process and its root group.
+    Of(GroupId, Box<LogEntry>),
+}
+
+impl LogEntry {
+    /// The records in the entry, of whichever group.
+    pub fn records(&self) -> &[Arc<Record>] {
+        match self {
+            Self::Records { records, .. } => records,
+            Self::Of(_, entry) => entry.records(),
+            _ => &[],
+        }
+    }
+
+    /// The log must keep the entry until its floor has reached the first value. The second is about
+    /// how many bytes that frees. Both are zero for the small state.
+    pub(crate) fn bulk(&self) -> (Hlc, usize) {
+        if let Self::Promised { positions, .. } = self {
+            let promises = positions
+                .iter()
+                .map(|(_, position)| *position)
+                .filter(|position| *position < Hlc::MAX);
+            return (promises.max().unwrap_or_default(), size_of_val(&positions[..]));
+        }
+        let records = self.records();
+        (
+            records.last().map_or(Hlc::ZERO, |last| last.hlc),
+            records.iter().map(|record| record.weight()).sum(),
+        )
+    }
 }
 
 /// The digest of a replica, and the different digest of a majority.
@@ -369,6 +407,14 @@ pub enum Doubt {
     HasLeft {
         /// This node.
         node: NodeId,
+    },
+    /// The outcome has not come from the group that keeps it, and this node cannot ask again now.
+    #[error("{node} has not heard the outcome from group {group}: submit the transaction again under its id")]
+    Unheard {
+        /// This node.
+        node: NodeId,
+        /// The home of the transaction.
+        group: GroupId,
     },
 }
 
@@ -550,6 +596,18 @@ pub enum Refusal {
         held: Role,
         /// The least role that may do this.
         needed: Role,
+    },
+    /// A group that the request touches makes no progress.
+    #[error("group {group} makes no progress: try again when a majority of its members is up and reachable")]
+    Unavailable {
+        /// The group.
+        group: GroupId,
+    },
+    /// The request is possible only in a database without groups.
+    #[error("{what} is not possible in a database with groups")]
+    NotWithGroups {
+        /// What was asked for.
+        what: String,
     },
 }
 

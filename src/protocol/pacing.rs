@@ -226,6 +226,46 @@ impl Pacing {
         }
     }
 
+    /// Counts as active, calm and awake for as long as another node of the process does.
+    pub(crate) fn join_activity(&mut self, other: &Self) {
+        if other.active_until > self.active_until {
+            if other.active_since >= self.active_until {
+                self.active_since = other.active_since;
+            }
+            self.active_until = other.active_until;
+        }
+        self.calm_until = self.calm_until.max(other.calm_until);
+    }
+
+    /// The peers for which something is urgent.
+    pub(crate) fn urgent(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.iter().filter(|(_, pace)| pace.urgent).map(|(peer, _)| *peer)
+    }
+
+    /// Whether this node has something for a frame that another node of the process sends to `peer`.
+    pub(crate) fn rides_to(&self, peer: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        self.peers
+            .get(&peer)
+            .is_some_and(|pace| pace.urgent || pace.used < slot_at(now, profile))
+    }
+
+    /// As [`Pacing::take_due`], if another node of the process sends frames to `peers` now.
+    pub(crate) fn take_riders(&mut self, peers: &[NodeId], now: Monotonic, profile: &Profile, due: &mut Vec<NodeId>) {
+        due.clear();
+        due.extend(peers.iter().filter(|peer| self.rides_to(**peer, now, profile)));
+        let sent = |peer: &NodeId| {
+            (
+                *peer,
+                PeerPace {
+                    used: slot_at(now, profile),
+                    frames: 1,
+                    urgent: false,
+                },
+            )
+        };
+        self.peers.extend(due.iter().map(sent));
+    }
+
     /// When [`Pacing::take_due`] will next find a peer.
     pub(crate) fn wake_at(&self, now: Monotonic, profile: &Profile) -> Monotonic {
         let idle_slots = self.idle_slots(now, profile);

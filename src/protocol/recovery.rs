@@ -4,13 +4,14 @@
 //! in the order of writing. From them it collects the small state (ceiling, decrees, the vote) and
 //! the records of every stream. `node` decides what follows from them.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::decree::Decree;
 use super::hello::Acquaintance;
 use super::{Acceptor, LogEntry, Reach, SyncMark};
-use crate::id::{Epoch, NodeId};
+use crate::id::{Epoch, GroupId, NodeId};
 use crate::time::Hlc;
 use crate::transaction::Record;
 
@@ -31,6 +32,8 @@ pub struct Recovered {
     /// How far earlier runs may have evaluated. This does not come from the log.
     reached: Reach,
     met: BTreeMap<NodeId, Acquaintance>,
+    /// The entries of the groups that own keys.
+    groups: BTreeMap<GroupId, Self>,
 }
 
 impl Recovered {
@@ -49,7 +52,8 @@ impl Recovered {
                 coordinator,
                 records,
             } => self.streams.entry((epoch, coordinator)).or_default().extend(records),
-            LogEntry::Held { epoch, positions } => {
+            LogEntry::Of(group, entry) => self.groups.entry(group).or_default().add(*entry),
+            LogEntry::Held { epoch, positions } | LogEntry::Promised { epoch, positions } => {
                 for (coordinator, position) in positions {
                     let held = self.held.entry((epoch, coordinator)).or_default();
                     *held = position.max(*held);
@@ -72,6 +76,23 @@ impl Recovered {
                 self.met.insert(met.node, met);
             }
         }
+    }
+
+    /// What the node of one group finds.
+    pub fn of(&self, group: GroupId) -> Cow<'_, Self> {
+        match group {
+            GroupId::ROOT => Cow::Borrowed(self),
+            _ => Cow::Owned(Self {
+                ceiling: self.ceiling,
+                ..self.groups.get(&group).cloned().unwrap_or_default()
+            }),
+        }
+    }
+
+    /// [`Recovered::lowest_covered`] of each group that has entries.
+    pub(crate) fn lowest_covered_by_group(&self) -> BTreeMap<GroupId, Hlc> {
+        let groups = self.groups.iter().chain([(&GroupId::ROOT, self)]);
+        groups.map(|(group, found)| (*group, found.lowest_covered())).collect()
     }
 
     /// The node never issued, promised or acknowledged anything above it.
@@ -107,7 +128,7 @@ impl Recovered {
 
     /// The lowest bound below which records may be missing from the log; [`Hlc::ZERO`] if there is
     /// none.
-    pub(crate) fn lowest_covered(&self) -> Hlc {
+    fn lowest_covered(&self) -> Hlc {
         self.covered.first().copied().unwrap_or_default()
     }
 

@@ -14,7 +14,7 @@ use crate::transaction::{Footprint, ThunkId, Transaction};
 
 use super::config::Membership;
 use super::decree::{Ballot, Decree};
-use super::message::{Append, Declaration, Declared, Message};
+use super::message::{Append, Declaration, Declared, HostMessage, Message};
 
 /// What is wrong with a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -120,8 +120,14 @@ pub fn validate(message: &Message) -> Result<(), InvalidMessage> {
         ),
         Message::Declared(declared) => validate_declared(declared),
         Message::Forward(forward) => validate_transaction(&forward.transaction, Hlc::ZERO),
+        Message::Host(HostMessage::Want { records, .. }) => {
+            at_most("records of a request", records.len(), limits::BATCH_RECORDS_MAX)
+        }
+        Message::Host(HostMessage::Read { query, .. }) => {
+            at_most("keys and ranges of a query", query.parts(), limits::QUERY_PARTS_MAX)
+        }
         // These are checked against what is known of their sender.
-        Message::Hello(_) | Message::Ask(_) | Message::Promised(_) => Ok(()),
+        Message::Hello(_) | Message::Host(_) | Message::Ask(_) | Message::Promised(_) => Ok(()),
         Message::Acquainted(acquainted) => {
             at_most("nodes that were met", acquainted.met.len(), limits::ACQUAINTANCES_MAX)
         }

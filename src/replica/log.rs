@@ -6,8 +6,9 @@
 //! the entries that the node [restates](crate::protocol::node::Node::restate) must be durable
 //! behind it. Tests: here, and `tests/pruning.rs`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use crate::id::GroupId;
 use crate::protocol::{LogEntry, Recovered};
 use crate::store::Log;
 use crate::time::Hlc;
@@ -26,7 +27,7 @@ pub struct ReplicaLog<L> {
     /// start and to answer reads.
     has_records: bool,
     /// How far the versions beside the log must reach, see [`ReplicaLog::needs_versions`].
-    needed: Hlc,
+    needed: BTreeMap<GroupId, Hlc>,
 }
 
 /// Entries that are dropped together.
@@ -56,7 +57,7 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
         let mut recovered = Recovered::default();
         let first = log.first();
         let mut replica_log = Self {
-            needed: Hlc::ZERO,
+            needed: BTreeMap::new(),
             log,
             runs: VecDeque::new(),
             run_bytes,
@@ -79,7 +80,7 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
         if first > 0 {
             // Before the front was dropped, the node restated its state, so that is there. Bounds
             // of snapshots that were only about to be installed lie above.
-            replica_log.needed = recovered.lowest_covered();
+            replica_log.needed = recovered.lowest_covered_by_group();
         }
         Ok((replica_log, recovered))
     }
@@ -92,7 +93,7 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     pub fn append(&mut self, entries: impl IntoIterator<Item = LogEntry>) -> Result<(), L::Error> {
         for entry in entries {
             let (highest, bytes) = weigh(&entry);
-            self.has_records |= matches!(entry, LogEntry::Records { .. });
+            self.has_records |= !entry.records().is_empty();
             let end = self.log.append(entry)?;
             self.extend(end, highest, bytes);
         }
@@ -129,7 +130,12 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     /// the log is gone, and with it records at or below this bound, which are in the versions.
     /// [`Hlc::ZERO`] if nothing was dropped.
     pub fn needs_versions(&self) -> Hlc {
-        self.needed
+        self.needs_versions_of(GroupId::ROOT)
+    }
+
+    /// The same for the versions of one group.
+    pub fn needs_versions_of(&self, group: GroupId) -> Hlc {
+        self.needed.get(&group).copied().unwrap_or_default()
     }
 
     /// About how many bytes of records the log holds.
@@ -206,12 +212,6 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
 /// The highest record of an entry, and about how many bytes it has.
 fn weigh(entry: &LogEntry) -> (Hlc, usize) {
     const ENTRY_BYTES: usize = 16;
-    match entry {
-        LogEntry::Records { records, .. } => {
-            let highest = records.last().map_or(Hlc::ZERO, |last| last.hlc);
-            let bytes: usize = records.iter().map(|record| record.weight()).sum();
-            (highest, ENTRY_BYTES + bytes)
-        }
-        _ => (Hlc::ZERO, ENTRY_BYTES),
-    }
+    let (highest, bytes) = entry.bulk();
+    (highest, ENTRY_BYTES + bytes)
 }

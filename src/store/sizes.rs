@@ -30,7 +30,7 @@ impl TableSizes {
     }
 
     /// Adds the sizes of another file.
-    pub(super) fn join(&mut self, other: &Self) {
+    pub(crate) fn join(&mut self, other: &Self) {
         for (table, bytes) in &other.0 {
             self.add(Some(table), *bytes);
         }

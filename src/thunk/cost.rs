@@ -31,7 +31,7 @@ pub struct Effects {
 
 impl Effects {
     /// The effects of a transaction that aborted after it touched `cost` bytes.
-    pub(super) fn aborted(abort: Abort, cost: u64) -> Self {
+    pub(crate) fn aborted(abort: Abort, cost: u64) -> Self {
         Self {
             outcome: Outcome::Aborted(abort.within_bounds()),
             writes: BTreeMap::new(),

@@ -42,6 +42,15 @@ impl Portion {
         key.as_bytes().len() + found.value.as_bytes().len()
     }
 
+    /// The portion of a range that several groups share. `found` has the portion of each.
+    pub(crate) fn of_unordered(&self, mut found: Vec<(Key, Versioned)>, direction: Direction) -> Vec<(Key, Versioned)> {
+        found.sort_by(|(one, _), (other, _)| match direction {
+            Direction::Forward => one.cmp(other),
+            Direction::Backward => other.cmp(one),
+        });
+        self.of(found.into_iter())
+    }
+
     /// Takes entries from the front until the portion is full, and reads no further entry.
     pub fn of(&self, entries: impl Iterator<Item = (Key, Versioned)>) -> Vec<(Key, Versioned)> {
         let (mut taken, mut bytes) = (Vec::new(), 0);

@@ -221,6 +221,7 @@ impl Outside {
                 | Message::Forward(_)
                 | Message::Ask(_)
                 | Message::Promised(_)
+                | Message::Host(_)
                 | Message::Hello(_) => {}
             }
         }

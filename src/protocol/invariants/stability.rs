@@ -130,6 +130,7 @@ impl Watcher {
                 | Message::Forward(_)
                 | Message::Ask(_)
                 | Message::Promised(_)
+                | Message::Host(_)
                 | Message::Hello(_) => {}
             }
         }

@@ -27,7 +27,9 @@ impl Watcher {
             | LogEntry::Covered { .. }
             | LogEntry::Run(_)
             | LogEntry::Written(_)
-            | LogEntry::Met(_) => {}
+            | LogEntry::Met(_)
+            | LogEntry::Promised { .. }
+            | LogEntry::Of(..) => {}
         }
     }
 
@@ -49,7 +51,9 @@ impl Watcher {
             | LogEntry::Covered { .. }
             | LogEntry::Run(_)
             | LogEntry::Written(_)
-            | LogEntry::Met(_) => {}
+            | LogEntry::Met(_)
+            | LogEntry::Promised { .. }
+            | LogEntry::Of(..) => {}
         }
     }
 

@@ -153,7 +153,7 @@ impl Node {
 
     /// Checks that evaluation goes on here. While a thunk is missing, nothing that waits for
     /// evaluation finishes.
-    pub(super) fn check_evaluates(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_evaluates(&self) -> Result<(), Refusal> {
         match self.evaluation.blocked_by().cloned() {
             Some(thunk) => Err(Refusal::Blocked {
                 node: self.config.id,

@@ -164,30 +164,55 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) -> Now {
         let mut messages = messages.into_iter();
-        let mut hello = None;
-        if self.config.start == Start::Asking {
-            let Some(Message::Hello(said)) = messages.next() else {
-                self.counters.strangers += 1;
-                return self.keep_time(raw);
-            };
-            if !self.on_hello(raw, from, &said, effects) {
-                return self.keep_time(raw);
-            }
-            hello = Some(said);
-        }
+        let greeted = self.greet(raw, from, &mut messages, effects);
         let now = self.keep_time(raw);
-        for message in messages {
-            if !self.is_timely(hello.as_ref(), &message) {
-                self.counters.other_epoch += 1;
-            } else if self.may_say(from, &message) || self.planted.is(Bug::AppendFromStranger) {
-                self.on_message(now, from, message, effects);
-            } else {
-                self.counters.strangers += 1;
-                let (node, epoch) = (self.config.id, self.membership().epoch);
-                tracing::debug!(%node, %from, %epoch, "a message is dropped: its sender has no part in what it speaks of");
-            }
+        if let Some(hello) = greeted {
+            messages.for_each(|message| self.take_message(now, (from, hello.as_ref()), message, effects));
         }
         now
+    }
+
+    /// Takes in the beginning of a frame. Returns none if the rest must not be used, and otherwise
+    /// the hello, if frames have one.
+    pub(crate) fn greet(
+        &mut self,
+        raw: Now,
+        from: NodeId,
+        messages: &mut impl Iterator<Item = Message>,
+        effects: &mut Vec<Effect>,
+    ) -> Option<Option<Hello>> {
+        if self.config.start == Start::AtOnce {
+            return Some(None);
+        }
+        let Some(Message::Hello(hello)) = messages.next() else {
+            self.count_stranger();
+            return None;
+        };
+        self.on_hello(raw, from, &hello, effects).then_some(Some(hello))
+    }
+
+    /// Takes in a further message of that frame, if its sender may say it.
+    pub(crate) fn take_message(
+        &mut self,
+        now: Now,
+        (from, hello): (NodeId, Option<&Hello>),
+        message: Message,
+        effects: &mut Vec<Effect>,
+    ) {
+        if !self.is_timely(hello, &message) {
+            self.counters.other_epoch += 1;
+        } else if self.may_say(from, &message) || self.planted.is(Bug::AppendFromStranger) {
+            self.on_message(now, from, message, effects);
+        } else {
+            self.counters.strangers += 1;
+            let (node, epoch) = (self.config.id, self.membership().epoch);
+            tracing::debug!(%node, %from, %epoch, "a message is dropped: its sender has no part in what it speaks of");
+        }
+    }
+
+    /// Counts a message that was dropped because its sender may not say it.
+    pub(crate) fn count_stranger(&mut self) {
+        self.counters.strangers += 1;
     }
 
     /// Notes that the transport reaches a node. If this node hears no majority of the nodes it
@@ -200,7 +225,7 @@ impl Node {
     }
 
     /// Compares the clocks if that is due, and returns the time.
-    pub(super) fn keep_time(&mut self, raw: Now) -> Now {
+    pub(crate) fn keep_time(&mut self, raw: Now) -> Now {
         let offset_max = self.config.profile.clock_offset_max;
         let is_fastest = self.planted.is(Bug::StartFromFastest);
         if self.time.look(raw, self.period.membership(), offset_max, is_fastest) {
@@ -213,7 +238,7 @@ impl Node {
 
     /// Whether a majority of the members has answered this run. Then this node knows the time, and
     /// that the others still accept it.
-    pub(super) fn is_settled_in(&self, now: Monotonic) -> bool {
+    pub(crate) fn is_settled_in(&self, now: Monotonic) -> bool {
         self.door.is_open() && self.time.is_known(now)
     }
 
@@ -226,7 +251,7 @@ impl Node {
     }
 
     /// The number of this run, which no other run of the storage has.
-    pub(super) fn run_number(&self) -> u64 {
+    pub(crate) fn run_number(&self) -> u64 {
         self.door.run.number
     }
 
@@ -408,7 +433,7 @@ impl Node {
                 membership.is_member(from) || membership.is_coordinator(from)
             }
             Message::Append(_) | Message::Gone(_) | Message::SnapshotChunk(_) | Message::Acquainted(_) => is_known(),
-            Message::Hello(_) => false,
+            Message::Hello(_) | Message::Host(_) => false,
         }
     }
 

@@ -57,7 +57,7 @@ impl Node {
     /// before the bound with which this run began. What was issued stays issued, however fast the
     /// clocks were.
     pub(super) fn latest_wall(&self, wall: WallTime) -> WallTime {
-        let latest = self.epoch_start().max(self.door.floor());
+        let latest = self.epoch_start().max(self.door.floor()).max(self.started());
         wall.max(WallTime(latest.unix_millis() * 1000))
     }
 
@@ -183,6 +183,7 @@ impl Node {
             | Message::Forward(_)
             | Message::Ask(_)
             | Message::Promised(_)
+            | Message::Host(_)
             | Message::Hello(_) => unreachable!("routed elsewhere"),
         }
         self.say_all(said);
@@ -412,7 +413,11 @@ impl Node {
             let decree = period.ended_by().filter(|decree| decree.start > bound_out)?;
             Some((period, decree))
         });
-        let waits_before = self.succession.acceptor().waits_before;
+        let above_root = self.limit().map(|limit| Timestamp::last_at(limit.next()));
+        let waits_before = above_root
+            .into_iter()
+            .chain(self.succession.acceptor().waits_before)
+            .min();
         let mut batch = match unfinished {
             Some((period, decree)) => {
                 let limit = (Limit::Cut(decree), waits_before);
@@ -466,7 +471,7 @@ impl Node {
         self.clock.begin_epoch(decree.start);
         let membership = decree.membership();
         let mut ended = std::mem::replace(&mut self.period, Period::new(own, membership.clone(), decree.start));
-        let void = ended.end(&decree);
+        let mut void = ended.end(&decree);
         let (last, row) = (ended.own_row(), self.period.own_row());
         (row.evaluated, row.flushed, row.digest) = (last.evaluated, last.flushed, last.digest);
         self.ended.push_back(ended);
@@ -484,6 +489,10 @@ impl Node {
         self.counters.epoch_changes += 1;
         self.traces.begin_epoch();
         self.counters.reissued += void.len() as u64;
+        self.begin_hosted_epoch();
+        if let Some(hosted) = &mut self.hosted {
+            hosted.void.extend(void.drain(..).map(|record| record.hlc));
+        }
         for record in void.into_iter().rev() {
             let request = self.submissions.take(record.hlc);
             let transaction = record.transaction.clone();

@@ -47,11 +47,12 @@ impl Hash for Node {
             guests,
             transfer,
             declarations,
+            hosted,
             counters: _,
             traces: _,
             planted,
         } = self;
-        (door, time, clock.last(), clock.ceiling()).hash(state);
+        (door, hosted, time, clock.last(), clock.ceiling()).hash(state);
         (ceiling_asked, ceiling_took, period, pacing, parking, evaluation).hash(state);
         (submissions, forwarding, reads, agreement, quarantine, succession).hash(state);
         (ended, decrees, installing, held_back, log, mark, outbox, last_step).hash(state);

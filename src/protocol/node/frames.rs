@@ -26,6 +26,9 @@ impl Node {
     /// Puts a message into the next frame to `peer`, which leaves soon.
     pub(super) fn say(&mut self, peer: NodeId, message: Message) {
         if peer != self.config.id && !self.pacing.contains(peer) {
+            if self.hosted.is_some() {
+                return;
+            }
             self.welcome(peer, self.last_step);
         }
         self.outbox.push((peer, message));
@@ -34,7 +37,8 @@ impl Node {
 
     /// Talks for a while to a node that is no peer of the epoch.
     pub(super) fn welcome(&mut self, guest: NodeId, now: Monotonic) {
-        if self.guests.len() >= GUESTS_MAX && !self.guests.contains_key(&guest) {
+        // The peers of a hosted node are fixed.
+        if self.hosted.is_some() || self.guests.len() >= GUESTS_MAX && !self.guests.contains_key(&guest) {
             return;
         }
         self.guests.insert(guest, now.plus(self.config.profile.relay_for));
@@ -55,7 +59,7 @@ impl Node {
     }
 
     /// Notes that this node runs, and by how much later than planned.
-    pub(super) fn note_step(&mut self, now: Monotonic) {
+    pub(crate) fn note_step(&mut self, now: Monotonic) {
         self.be_patient_with_sleepers(now);
         let profile = &self.config.profile;
         let late = self.pacing.late(self.last_step, now, profile);
@@ -98,7 +102,7 @@ impl Node {
     }
 
     /// How long a message of `peer` is on its way, as far as that was measured.
-    pub(super) fn one_way(&self, peer: NodeId) -> Duration {
+    pub(crate) fn one_way(&self, peer: NodeId) -> Duration {
         self.time.one_way(peer).unwrap_or_else(|| self.period.one_way(peer))
     }
 
@@ -134,8 +138,10 @@ impl Node {
         }
     }
 
-    fn promise(&mut self, now: Now) {
+    pub(super) fn promise(&mut self, now: Now) {
         let lead = self.parking.lead(now.monotonic, &self.config.profile);
+        // Groups share the clock, so the others would promise ahead too, without saying so.
+        let lead = lead.filter(|_| self.hosted.is_none());
         let ahead = lead.and_then(|lead| self.clock.promise_ahead(now.wall, lead));
         // The durable ceiling may leave no room for the lead, but enough for a promise without it.
         if let Some(promise) = ahead.or_else(|| self.clock.issue(now.wall)) {

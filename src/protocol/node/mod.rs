@@ -16,12 +16,14 @@ mod epochs;
 mod fingerprint;
 mod forwards;
 mod frames;
+mod hosted;
 mod inspection;
 mod period;
 mod requests;
 mod restatement;
 mod snapshots;
 mod standing;
+mod step;
 mod succession;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -32,7 +34,9 @@ pub use super::detector::Rest;
 pub use counters::Counters;
 use door::Door;
 use epochs::HeldBack;
+use hosted::Hosted;
 use period::{Appended, Period};
+pub(crate) use requests::check_size;
 pub use standing::{Standing, Stop};
 use succession::Succession;
 
@@ -52,8 +56,7 @@ use super::submission::Submissions;
 use super::trace::Traces;
 use super::transfer::Transfer;
 use super::{
-    Acceptor, Divergence, Doubt, Effect, Evaluated, Input, LogEntry, Planted, ReadMode, Recovered, Refusal, Reply,
-    SyncMark,
+    Acceptor, Divergence, Doubt, Effect, Evaluated, LogEntry, Planted, ReadMode, Recovered, Refusal, SyncMark,
 };
 use crate::id::{NodeId, RequestId};
 use crate::lattice::Row;
@@ -122,6 +125,8 @@ pub struct Node {
     guests: BTreeMap<NodeId, Monotonic>,
     /// Which node has which code.
     declarations: Declarations,
+    /// None in a cluster without groups.
+    hosted: Option<Box<Hosted>>,
     counters: Counters,
     traces: Traces,
     /// For checkers only.
@@ -166,6 +171,7 @@ impl Node {
             reconfiguration: Reconfiguration::new(config.id),
             guests: BTreeMap::new(),
             declarations: Declarations::new(config.id),
+            hosted: None,
             counters: Counters::default(),
             traces: Traces::default(),
             planted: Planted::default(),
@@ -218,114 +224,6 @@ impl Node {
         node.evaluation.note_reached(recovered.reached());
         node.last_step = now;
         node
-    }
-
-    /// The only entrance. It takes one input, and appends to `effects` what the driver must do, in
-    /// order.
-    ///
-    /// `raw` is what the machine's own clocks show. The node derives the cluster's time from it.
-    pub fn step(&mut self, raw: Now, input: Input, effects: &mut Vec<Effect>) {
-        self.note_step(raw.monotonic);
-        let bounds = (self.watermark(), self.evaluated());
-        let mut now = self.keep_time(raw);
-        match input {
-            Input::Receive { from, messages } => now = self.on_frame(raw, from, messages, effects),
-            Input::Reachable(node) => self.on_reachable(now, node),
-            Input::Gone(node) => self.succession.on_gone(node, now.monotonic),
-            Input::Wake => {}
-            Input::Resign => self.is_resigning = true,
-            Input::Persisted(mark) => self.on_persisted(now, mark),
-            Input::Settled { settlements, reads } => self.on_settled(now, settlements, &reads, effects),
-            Input::Evaluated(evaluated) => self.on_evaluated(now, evaluated, effects),
-            Input::ChunkTaken(taken) => self.on_chunk_taken(now, taken),
-            Input::ChunkServed { to, epoch, bytes } => self.on_chunk_served(raw, to, epoch, bytes, effects),
-            Input::Restored { bound } => self.on_restored(bound, effects),
-            Input::Submit { request, transaction } => {
-                if let Err(refusal) = self.on_submit(now, request, transaction) {
-                    effects.push(Effect::Reply {
-                        request,
-                        reply: Reply::Refused(refusal),
-                    });
-                }
-            }
-            Input::Declare { thunks } => self.on_declare(thunks),
-            Input::Change { request, change } => {
-                let result = self
-                    .check_serves()
-                    .and_then(|()| self.check_numbers(&change))
-                    .and_then(|()| self.check_stands_before(&change))
-                    .and_then(|()| {
-                        let membership = self.period.membership();
-                        self.reconfiguration.request(request, change, membership, now.monotonic)
-                    });
-                if let Err(refusal) = result {
-                    effects.push(Effect::Reply {
-                        request,
-                        reply: Reply::Refused(refusal),
-                    });
-                }
-            }
-            Input::Read { request, mode, query } => {
-                if let Err(refusal) = self.on_read(now, request, mode, query, effects) {
-                    effects.push(Effect::Reply {
-                        request,
-                        reply: Reply::Refused(refusal),
-                    });
-                }
-            }
-        }
-        self.begin_run();
-        self.extend_ceiling(now);
-        self.stamp_declaration(now);
-        self.on_time(now);
-        self.proceed_with_transfer(now, effects);
-        self.reconfigure(now, effects);
-        self.succeed(now, effects);
-        self.pass_on(now, effects);
-        self.resign(effects);
-        self.promise_if_due(now);
-        // Versions become durable after the log. So this step's log entries are handed out before
-        // the records that are to be evaluated.
-        self.persist(effects);
-        self.advance(now, effects);
-        self.send(raw, effects);
-        assert!(
-            self.watermark() >= bounds.0 && self.evaluated() >= bounds.1,
-            "I-12: watermark and evaluated bound went from {bounds:?} to {:?}",
-            (self.watermark(), self.evaluated())
-        );
-    }
-
-    /// When the next [`Input::Wake`] is due; [`Monotonic::NEVER`] if nothing is.
-    pub fn wake_at(&self) -> Monotonic {
-        let profile = &self.config.profile;
-        let (mut retry_at, mut promise_at) = (Monotonic::NEVER, Monotonic::NEVER);
-        if self.quarantine.is_none() {
-            retry_at = self.evaluation.retry_at().min(self.transfer.wake_at(profile));
-        }
-        let succession_at = match self.is_settled_in(self.last_step) {
-            true => self.succession.wake_at(),
-            false => Monotonic::NEVER,
-        };
-        if self.pacing.is_alone() && self.is_promise_awaited() {
-            // No frame carries this promise, so no frame wakes the node to make it.
-            promise_at = self.last_step.plus(profile.active_tick);
-        } else if self.next_tidying().is_some() {
-            promise_at = self.last_step.plus(frames::TIDIED_EVERY + profile.active_tick);
-        }
-        self.pacing
-            .wake_at(self.last_step, profile)
-            .min(succession_at)
-            .min(
-                self.periods()
-                    .map(|period| period.wake_at(profile))
-                    .min()
-                    .unwrap_or(Monotonic::NEVER),
-            )
-            .min(retry_at)
-            .min(promise_at)
-            .min(self.passes_on_at())
-            .min(self.time.wake_at())
     }
 
     /// Plants a bug, so that a checker can show that it finds the bug. Never use it in production.
@@ -384,7 +282,9 @@ impl Node {
             Message::Forward(forward) => self.on_forward(now, forward),
             Message::Ask(ask) => self.on_ask(now, from, &ask),
             Message::Promised(promised) => self.on_promised(now, &promised),
-            Message::Declared(_) | Message::Acquainted(_) | Message::Hello(_) => unreachable!("taken in before"),
+            Message::Declared(_) | Message::Acquainted(_) | Message::Hello(_) | Message::Host(_) => {
+                unreachable!("taken in before")
+            }
         }
     }
 
@@ -498,6 +398,9 @@ impl Node {
         for ended in &mut self.ended {
             ended.on_persisted(mark);
         }
+        if let Some(promises) = self.hosted.as_mut().and_then(|hosted| hosted.promises.as_mut()) {
+            promises.on_persisted(mark);
+        }
         self.on_run_persisted(mark);
         self.on_succession_persisted(mark);
         self.transfer.on_persisted(mark);
@@ -569,9 +472,11 @@ impl Node {
     }
 
     fn raise_positions(&mut self) {
+        let promises = self.hosted.as_ref().and_then(|hosted| hosted.promises.as_ref());
+        let logged = |coordinator| promises.map_or(Hlc::MAX, |promises| promises.durable(coordinator));
         // Invariant I-13: a node that acknowledges in an epoch holds the whole history below its
         // start.
-        if self.is_installed() && self.period.raise_positions(self.clock.ceiling(), self.planted) {
+        if self.is_installed() && self.period.raise_positions(self.clock.ceiling(), logged, self.planted) {
             self.pacing.hurry_all();
         }
     }

@@ -44,6 +44,7 @@ pub(super) struct Period {
     /// This node has restarted in the epoch. It never continues its own stream, and treats it like
     /// that of another node.
     is_resumed: bool,
+    stores: bool,
 }
 
 /// How far the epoch has come at this node.
@@ -93,6 +94,7 @@ impl Period {
             is_changed: false,
             stage: Stage::Open,
             is_resumed: false,
+            stores: stores(&membership, own),
             membership,
         }
     }
@@ -145,7 +147,14 @@ impl Period {
     /// Whether this node holds the streams. Members do, and learners, which are neither members nor
     /// coordinators.
     pub(super) fn stores(&self) -> bool {
-        stores(&self.membership, self.own)
+        self.stores
+    }
+
+    /// Makes this node hold no stream but its own. It still sends its row, and so gets the decrees.
+    pub(super) fn store_nothing(&mut self) {
+        self.stores = false;
+        self.lags.clear();
+        self.own_row();
     }
 
     /// Whether this node has restarted in the epoch. It then issues nothing more in it.
@@ -468,11 +477,12 @@ impl Period {
             .fold(false, |any, stream| stream.on_persisted(mark) | any)
     }
 
-    /// Raises this node's own row to what is durably held, but not above `ceiling`.
+    /// Raises this node's own row to what is durably held, but not above `ceiling`, nor above what
+    /// `logged` allows for a coordinator.
     ///
     /// Returns whether a position has passed a bound that a request waits for. Then the other nodes
     /// should see the row soon.
-    pub(super) fn raise_positions(&mut self, ceiling: Hlc, planted: Planted) -> bool {
+    pub(super) fn raise_positions(&mut self, ceiling: Hlc, logged: impl Fn(NodeId) -> Hlc, planted: Planted) -> bool {
         let is_open = self.is_open() || planted.is(Bug::LateSyncRaisesFencedRow);
         if !self.membership.is_member(self.own) || !is_open {
             return false;
@@ -487,7 +497,7 @@ impl Period {
                 Some(ended_at) if durable == Hlc::MAX && ended_at <= ceiling => durable,
                 _ => durable.min(ceiling),
             };
-            let before = row.position(*coordinator);
+            let (before, position) = (row.position(*coordinator), position.min(logged(*coordinator)));
             if position > before {
                 is_awaited |= before < wanted && wanted <= position;
                 row.raise_position(*coordinator, position);

@@ -65,7 +65,7 @@ impl Node {
         is_late && self.blocked_by().is_none() && self.waiting_for_evaluation() > self.waiting_max()
     }
 
-    fn check_keeps_up(&self) -> Result<(), Refusal> {
+    pub(super) fn check_keeps_up(&self) -> Result<(), Refusal> {
         match self.is_behind() {
             true => Err(Refusal::Overloaded {
                 what: "transactions of all nodes wait to be evaluated here".into(),
@@ -101,6 +101,16 @@ impl Node {
             target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, thunk = %record.transaction.thunk,
             "is issued"
         );
+        if let Some(request) = request {
+            self.submissions.wait(hlc, request);
+        }
+        self.append_own(record, now);
+        Ok(())
+    }
+
+    /// Appends a new record to this node's stream.
+    pub(super) fn append_own(&mut self, record: Arc<Record>, now: Now) {
+        let hlc = record.hlc;
         self.period.issue(Some(&record), hlc, self.mark);
         let (epoch, coordinator) = (self.membership().epoch, self.config.id);
         self.forwarding.on_record(coordinator, &record);
@@ -109,14 +119,11 @@ impl Node {
             coordinator,
             records: vec![record],
         });
-        if let Some(request) = request {
-            self.submissions.wait(hlc, request);
-        }
+
         self.counters.submitted += 1;
         self.want(hlc, now);
         self.pacing.on_records(1, now.monotonic, &self.config.profile);
         self.pacing.hurry_all();
-        Ok(())
     }
 
     pub(super) fn on_read(
@@ -222,7 +229,7 @@ impl Node {
         self.check_serves().is_ok().then(|| self.evaluated())
     }
 
-    pub(super) fn check_serves(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_serves(&self) -> Result<(), Refusal> {
         let node = self.config.id;
         self.check_admitted()?;
         if self.quarantine.is_some() {
@@ -245,7 +252,7 @@ impl Node {
 
     /// Checks that there is no dispute about this node's state. A client could act on a state that
     /// may be wrong.
-    fn check_undisputed(&self, now: Monotonic) -> Result<(), Refusal> {
+    pub(crate) fn check_undisputed(&self, now: Monotonic) -> Result<(), Refusal> {
         match self.disputed_with(now) {
             [] => Ok(()),
             with => Err(Refusal::Disputed {
@@ -262,7 +269,7 @@ impl Node {
         }
     }
 
-    pub(super) fn check_coordinates(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_coordinates(&self) -> Result<(), Refusal> {
         let (node, epoch) = (self.config.id, self.membership().epoch);
         if self.membership().is_coordinator(node) {
             Ok(())
@@ -283,7 +290,7 @@ impl Node {
     }
 
     /// Lets every node know that a request here waits for `bound`.
-    pub(super) fn want(&mut self, bound: Hlc, now: Now) {
+    pub(crate) fn want(&mut self, bound: Hlc, now: Now) {
         let row = self.period.own_row();
         row.wanted = row.wanted.max(bound);
         self.pacing.stay_active(now.monotonic, &self.config.profile);
@@ -291,7 +298,7 @@ impl Node {
 }
 
 /// Checks the size of a query before anything is done for the read.
-fn check_size(query: &Query) -> Result<(), Refusal> {
+pub(crate) fn check_size(query: &Query) -> Result<(), Refusal> {
     match query.parts() {
         ..=QUERY_PARTS_MAX => Ok(()),
         parts => Err(Refusal::TooLarge {

@@ -204,7 +204,7 @@ impl Node {
         {}
     }
 
-    fn other_members(&self) -> Vec<NodeId> {
+    pub(super) fn other_members(&self) -> Vec<NodeId> {
         let members = self.membership().members.iter().copied();
         members.filter(|member| *member != self.config.id).collect()
     }

@@ -152,6 +152,13 @@ impl Succession {
         self.look_at = now;
     }
 
+    /// Notes the coordinators of the root group.
+    pub(super) fn follow(&mut self, seated: &[NodeId], now: Monotonic) {
+        if self.detector.follow(seated, now) {
+            self.look_at = now;
+        }
+    }
+
     /// Sets what the next epoch must bring, as requested here.
     pub(super) fn aim(&mut self, aim: Option<Aim>, now: Monotonic) {
         if self.aim != aim {
@@ -531,7 +538,7 @@ impl Succession {
         if self.attempts == 0 && (self.is_resumed || self.aim.is_some()) {
             return Duration::ZERO;
         }
-        let rank = coordinators.iter().filter(|node| **node < self.own).count() as u32;
+        let rank = self.detector.rank(&self.ending, coordinators, profile) as u32;
         let chance = if self.attempts == 0 {
             0.0
         } else {

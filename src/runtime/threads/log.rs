@@ -74,10 +74,7 @@ impl Load {
 
     fn note(&mut self, write: &Write) {
         let Write::Entries { entries, .. } = write else { return };
-        let records = entries.iter().map(|entry| match entry {
-            LogEntry::Records { records, .. } => records.len() as u32,
-            _ => 0,
-        });
+        let records = entries.iter().map(|entry| entry.records().len() as u32);
         self.records += records.sum::<u32>();
     }
 

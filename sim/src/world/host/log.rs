@@ -26,7 +26,9 @@ pub(super) fn records<'a>(
         | LogEntry::Covered { .. }
         | LogEntry::Run(_)
         | LogEntry::Written(_)
-        | LogEntry::Met(_) => None,
+        | LogEntry::Met(_)
+        | LogEntry::Promised { .. }
+        | LogEntry::Of(..) => None,
     });
     pieces.flat_map(|(epoch, coordinator, records)| records.iter().map(move |record| (epoch, coordinator, &**record)))
 }

@@ -203,6 +203,7 @@ impl Host {
                     Report::ChunkTaken(taken) => content_of(&format!("{taken:?}")),
                     Report::ChunkRead { bytes, .. } => content_of(bytes),
                     Report::Restored(bound) => content_of(bound),
+                    Report::Groups(news) => content_of(&news.len()),
                     Report::Flush { flush, .. } => content_of(&flush.bound()),
                 };
                 self.step(time_us, 0, Input::Report(report), outside);

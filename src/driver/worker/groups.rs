@@ -1,0 +1,320 @@
+//! The worker of a process with groups: it evaluates all of them by turns.
+//!
+//! So a contribution between two groups of the process costs a call and no message, and a chain of
+//! transactions on hot keys runs without a pause. One group is flushed at a time.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use super::super::work::{Done, Report, Work};
+use super::Worker;
+use crate::executor::Participant;
+use crate::groups::{Given, GroupSet, Layout};
+use crate::handoff::{Batch, Gift};
+use crate::id::GroupId;
+use crate::lattice::Digest;
+use crate::limits::READS_WAITING_MAX;
+use crate::protocol::host::{News, Task};
+use crate::protocol::message::ReadId;
+use crate::protocol::{Effect, Input, SyncMark};
+use crate::query::Query;
+use crate::replica::ReplicaState;
+use crate::store::{History, StoreError};
+use crate::thunk::Registry;
+use crate::time::Hlc;
+use crate::transaction::Settlement;
+
+/// The replica of one group.
+#[derive(Debug)]
+pub(super) struct Part<S> {
+    /// Has the state, and flushes it.
+    pub(super) worker: Worker<S>,
+    group: GroupId,
+    layout: Arc<Layout>,
+    participant: Participant,
+    /// The batches that are out, and what has come of the first one so far.
+    batches: VecDeque<Batch>,
+    settled: Vec<(Settlement, u64)>,
+    digests: Vec<Digest>,
+    /// Reads that wait for a record.
+    reads: BTreeMap<ReadId, Query>,
+    /// What the host has not been told yet.
+    gifts: Vec<Gift>,
+    news: Vec<News>,
+    /// Whether the host was told of a missing thunk.
+    is_blocked: bool,
+    is_quarantined: bool,
+}
+
+impl<S: ReplicaState> Worker<S> {
+    /// Makes this the worker of a process with groups, before anything else is done with it. Its
+    /// own state is the root group's.
+    ///
+    /// # Panics
+    ///
+    /// `states` are not those of the groups that the layout gives to this node.
+    #[must_use]
+    pub fn with_groups(mut self, layout: &Arc<Layout>, states: BTreeMap<GroupId, S>) -> Self {
+        assert_eq!(
+            layout.held_by(self.node),
+            states.keys().copied().collect(),
+            "each group has a state"
+        );
+        for (group, state) in states {
+            let part = Part {
+                worker: Self::new(self.node, state, self.policy),
+                group,
+                layout: Arc::clone(layout),
+                participant: Participant::new(group, Arc::clone(layout)),
+                batches: VecDeque::new(),
+                settled: Vec::new(),
+                digests: Vec::new(),
+                reads: BTreeMap::new(),
+                gifts: Vec::new(),
+                news: Vec::new(),
+                is_blocked: false,
+                is_quarantined: false,
+            };
+            self.parts.insert(group, part);
+        }
+        let states = self.parts.iter().map(|(group, part)| (*group, part.worker.shared()));
+        self.shared.set_groups(Arc::clone(layout), states.collect());
+        self.note_table_sizes();
+        self
+    }
+
+    /// The states of the root group and of the groups here, ascending, see [`Worker::state`].
+    pub fn states(&self) -> impl Iterator<Item = (GroupId, impl Deref<Target = S>)> {
+        self.workers().map(|(group, worker)| (group, worker.shared.read()))
+    }
+
+    /// The group whose flush has begun and not ended. None without groups.
+    pub fn flushing(&self) -> Option<GroupId> {
+        self.flushing
+    }
+
+    fn workers(&self) -> impl Iterator<Item = (GroupId, &Self)> {
+        let parts = self.parts.iter().map(|(group, part)| (*group, &part.worker));
+        [(GroupId::ROOT, self)].into_iter().chain(parts)
+    }
+
+    /// Carries out tasks, and evaluates until every group waits for another process.
+    pub(super) fn work_in_groups<C>(
+        &mut self,
+        tasks: Vec<(GroupId, Task)>,
+        done: &mut Vec<Done<C>>,
+    ) -> Result<(), StoreError> {
+        let due = tasks.iter().map(|(group, _)| *group).collect();
+        for (group, task) in tasks {
+            self.parts
+                .get_mut(&group)
+                .expect("the host has the same groups")
+                .take(task, done)?;
+        }
+        self.evaluate_groups(due, done)
+    }
+
+    pub(super) fn load_in_groups<C>(
+        &mut self,
+        registry: &Arc<Registry>,
+        done: &mut Vec<Done<C>>,
+    ) -> Result<(), StoreError> {
+        for part in self.parts.values_mut() {
+            part.worker.step(Work::Load(Arc::clone(registry)), done)?;
+            part.participant.retry();
+        }
+        self.evaluate_groups(self.parts.keys().copied().collect(), done)
+    }
+
+    fn evaluate_groups<C>(&mut self, mut due: GroupSet, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
+        let mut touched = due;
+        while !due.is_empty() {
+            for giver in std::mem::take(&mut due).iter() {
+                let gifts = self
+                    .parts
+                    .get_mut(&giver)
+                    .expect("only groups here are due")
+                    .evaluate()?;
+                for gift in gifts {
+                    for receiver in gift.receivers.iter() {
+                        if let Some(part) = self.parts.get_mut(&receiver) {
+                            part.participant.receive(giver, gift.at, gift.given());
+                            due = due.with(receiver);
+                        }
+                    }
+                }
+            }
+            touched = touched.and(due);
+        }
+        let mut news = Vec::new();
+        for part in self.parts.values_mut().filter(|part| touched.contains(part.group)) {
+            part.report(&mut news)?;
+        }
+        // Nothing is reported if any store has failed, because the groups have read each other.
+        if !news.is_empty() {
+            done.push(Done::Report(Report::Groups(news)));
+        }
+        Ok(())
+    }
+
+    /// Begins the flush of the group that has waited longest, among those that are due. A group
+    /// without changes is flushed too: the log and the contributions are kept from its bound on.
+    pub(super) fn flush_a_group(&mut self, behind: SyncMark) -> Option<Report> {
+        if self.flushing.is_some() {
+            return None;
+        }
+        let mut order: Vec<_> = self
+            .workers()
+            .map(|(group, worker)| (worker.flush_begun, group))
+            .collect();
+        order.sort_unstable();
+        let bytes = (0, (self.policy.flush_bytes / self.parts.len().max(1) as u64).max(1));
+        order.into_iter().find_map(|(_, group)| {
+            let report = match self.parts.get_mut(&group) {
+                Some(part) => part.worker.flush_if_due(bytes, behind)?,
+                None => self.flush_if_due(bytes, behind)?,
+            };
+            self.flushing = Some(group);
+            Some(report)
+        })
+    }
+}
+
+impl<S: ReplicaState> Part<S> {
+    fn take<C>(&mut self, task: Task, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
+        match task {
+            Task::Evaluate { batch, void } => {
+                self.participant.add(&batch, &void);
+                self.batches.push_back(batch);
+            }
+            Task::Receive(giver, given) => {
+                let is_lost = |(at, given): &&(_, Given)| {
+                    *given == Given::Forgotten && self.participant.awaited(*at).contains(giver)
+                };
+                self.news
+                    .extend(given.iter().rfind(is_lost).map(|(at, _)| News::Forgotten(*at)));
+                given
+                    .into_iter()
+                    .for_each(|(at, given)| self.participant.receive(giver, at, given));
+            }
+            Task::Recall => self.news.push(News::Missing(self.participant.missing())),
+            Task::Answer(to, records) => {
+                let given = self.participant.answer(self.worker.state().executor(), &records);
+                self.news.push(News::Answered(to, given));
+            }
+            Task::Read(id, query) => {
+                self.reads.insert(id, query);
+                if self.reads.len() > READS_WAITING_MAX {
+                    self.reads.pop_first();
+                }
+            }
+            Task::Node(effect) => {
+                let input = self.carry_out(effect, done)?;
+                self.news.extend(input.map(News::Node));
+            }
+        }
+        Ok(())
+    }
+
+    fn carry_out<C>(&mut self, effect: Effect, done: &mut Vec<Done<C>>) -> Result<Option<Input>, StoreError> {
+        let shared = &self.worker.shared;
+        Ok(match effect {
+            Effect::ServeChunk { to, epoch, request } => {
+                let piece = shared.read().piece(&request)?;
+                piece
+                    .map(|read| read())
+                    .transpose()?
+                    .map(|bytes| Input::ChunkServed { to, epoch, bytes })
+            }
+            Effect::AddChunk { bytes } => Some(Input::ChunkTaken(shared.write().add(&bytes)?)),
+            Effect::DiscardChunks => shared.write().discard().map(|()| None)?,
+            Effect::Restore { bound } => {
+                shared.write().restore(bound)?;
+                self.participant = Participant::new(self.group, Arc::clone(&self.layout));
+                (self.batches, self.settled, self.digests, self.reads) = Default::default();
+                Some(Input::Restored { bound })
+            }
+            Effect::Quarantine(divergence) => {
+                self.is_quarantined = true;
+                done.push(Done::Dump(self.worker.dump(&divergence)));
+                None
+            }
+            other => unreachable!("{other:?} is no task"),
+        })
+    }
+
+    /// Evaluates as far as possible. Returns the new contributions.
+    fn evaluate(&mut self) -> Result<Vec<Gift>, StoreError> {
+        let shared = self.worker.shared();
+        while let Some(upto) = self
+            .batches
+            .front()
+            .map(|batch| batch.upto)
+            .filter(|_| !self.is_quarantined)
+        {
+            let bound = Batch {
+                records: Vec::new(),
+                upto,
+            };
+            let mut run = shared.read().executor().begin(&bound);
+            std::mem::swap(run.settled(), &mut self.settled);
+            // The state is shared while a thunk runs.
+            let mut next = || self.participant.next(shared.read().executor(), upto);
+            while let Some(computed) = next() {
+                shared.write().apply(&mut run, computed);
+            }
+            if self.participant.first().is_some_and(|first| first.hlc <= upto) {
+                std::mem::swap(run.settled(), &mut self.settled);
+                break;
+            }
+            let mut evaluated = shared.write().finish(run)?;
+            evaluated.digests.splice(..0, self.digests.drain(..));
+            let batch = self.batches.pop_front().expect("it gave the bound");
+            self.worker.recent.note(&batch, upto);
+            self.news.push(News::Node(Input::Evaluated(evaluated)));
+        }
+        let gifts = self.participant.take_gifts();
+        self.gifts.extend_from_slice(&gifts);
+        Ok(gifts)
+    }
+
+    /// Raises the bound of the state to just below the record that waits, so that the state can be
+    /// flushed. It fails if a read has failed.
+    fn pause(&mut self) -> Result<(), StoreError> {
+        let applied = self.settled.last().map(|(settlement, _)| settlement.record.hlc);
+        let below = self.participant.first().map(|first| first.hlc.prev());
+        // A bound covers all records of its time, or none.
+        let upto = below.filter(|below| applied.is_some_and(|applied| applied <= *below));
+        let mut state = self.worker.shared.write();
+        if upto > Some(state.evaluated()) || state.executor().versions().failure().is_some() {
+            let bound = Batch {
+                records: Vec::new(),
+                upto: upto.unwrap_or(Hlc::ZERO),
+            };
+            let run = state.executor().begin(&bound);
+            self.digests.extend(state.finish(run)?.digests);
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, news: &mut Vec<(GroupId, News)>) -> Result<(), StoreError> {
+        self.reads.retain(|id, query| {
+            let found = self.participant.read(self.worker.state().executor(), id.at, query);
+            found.map(|found| self.news.push(News::Found(*id, found))).is_none()
+        });
+        self.pause()?;
+        let (gifts, ended, lacks) = (
+            std::mem::take(&mut self.gifts),
+            self.participant.take_ended(),
+            self.participant.lacks(),
+        );
+        self.news.extend((!gifts.is_empty()).then_some(News::Gave(gifts)));
+        self.news.extend((!ended.is_empty()).then_some(News::Ended(ended)));
+        if std::mem::replace(&mut self.is_blocked, lacks.is_some()) || self.is_blocked {
+            self.news.push(News::Lacks(lacks.cloned()));
+        }
+        news.extend(self.news.drain(..).map(|one| (self.group, one)));
+        Ok(())
+    }
+}

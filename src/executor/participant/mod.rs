@@ -1,0 +1,409 @@
+//! The evaluation of one group among several.
+//!
+//! A record over several groups needs a contribution from each of the others. While it waits, later
+//! records that read nothing of what it may write go on, and their results wait in the
+//! [`Schedule`]. Versions, outcomes and the digest get all results in timestamp order (I-26).
+//!
+//! A contribution depends on earlier records only, so groups never wait for each other in a circle.
+//! The caller carries contributions between groups. Tests: `tests/groups/evaluation.rs`.
+
+mod kept;
+mod verdict;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::schedule::Schedule;
+use super::serial::SerialExecutor;
+use super::steps::{Computed, EXPECTED};
+use crate::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, Route, Unread, Values};
+use crate::handoff::{Batch, Gift};
+use crate::id::GroupId;
+use crate::limits::{AHEAD_BYTES_MAX, BATCH_RECORDS_MAX, CONTRIBUTION_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX};
+use crate::query::Query;
+use crate::store::Versions;
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::{Footprint, Record, Settlement, ThunkId};
+use verdict::{Case, Verdict};
+use views::{Own, Whole};
+
+/// The final records of one group that one replica has not applied yet.
+#[derive(Debug)]
+pub struct Participant {
+    group: GroupId,
+    layout: Arc<Layout>,
+    /// Ascending.
+    slots: VecDeque<Slot>,
+    /// How many of the first slots are in the schedule, and how many have their keys fetched.
+    planned: usize,
+    fetched: usize,
+    schedule: Schedule,
+    /// Records that were tried, and for which something has changed since.
+    woken: BTreeSet<Timestamp>,
+    /// What other groups gave. It may come before its record.
+    received: BTreeMap<Timestamp, Vec<(GroupId, Given)>>,
+    received_bytes: usize,
+    /// The size of the contributions in the slots.
+    given_bytes: usize,
+    gifts: Vec<Gift>,
+    ended: Vec<Settlement>,
+}
+
+#[derive(Debug)]
+struct Slot {
+    at: Timestamp,
+    record: Arc<Record>,
+    kind: Kind,
+    /// Whether the group has looked at the id, and has given what it has to give.
+    is_begun: bool,
+    given: Option<Arc<Contribution>>,
+    lacks: Option<ThunkId>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Routed(Route),
+    /// It lies outside the tenure of its coordinator.
+    Void,
+    Forget(Forget),
+}
+
+impl Participant {
+    /// A participant without records.
+    pub fn new(group: GroupId, layout: Arc<Layout>) -> Self {
+        Self {
+            group,
+            layout,
+            slots: VecDeque::new(),
+            planned: 0,
+            fetched: 0,
+            schedule: Schedule::default(),
+            woken: BTreeSet::new(),
+            received: BTreeMap::new(),
+            received_bytes: 0,
+            given_bytes: 0,
+            gifts: Vec::new(),
+            ended: Vec::new(),
+        }
+    }
+
+    /// Adds the next batch. `void` are its records outside their coordinators' tenures, ascending.
+    pub fn add(&mut self, batch: &Batch, void: &[Timestamp]) {
+        for (at, record) in batch.records.iter().cloned() {
+            let kind = match Forget::of(&record.transaction) {
+                _ if void.binary_search(&at).is_ok() => Kind::Void,
+                Some(forget) => Kind::Forget(forget),
+                None => Kind::Routed(Route::of(&record.transaction, self.layout.map())),
+            };
+            if let Kind::Routed(route) = kind {
+                assert!(
+                    route.participants.contains(self.group),
+                    "I-28: {} holds {at} of {route:?}",
+                    self.group
+                );
+            }
+            self.slots.push_back(Slot {
+                at,
+                record,
+                kind,
+                is_begun: false,
+                given: None,
+                lacks: None,
+            });
+        }
+    }
+
+    /// Takes what `giver` says of the record at `at`. It may come early, late, and more than once.
+    /// Without room it is dropped, and will be [missing](Participant::missing).
+    pub fn receive(&mut self, giver: GroupId, at: Timestamp, given: Given) {
+        let has_room = self.received_bytes < CONTRIBUTIONS_WAITING_BYTES_MAX || self.first() == Some(at);
+        if given == Given::Forgotten || !has_room {
+            return;
+        }
+        let received = self.received.entry(at).or_default();
+        if received.iter().all(|(known, _)| *known != giver) {
+            self.received_bytes += given.weight();
+            received.push((giver, given));
+            if self.schedule.is_running(at) {
+                self.woken.insert(at);
+            }
+        }
+    }
+
+    /// The first record that is not applied.
+    pub fn first(&self) -> Option<Timestamp> {
+        self.slots.front().map(|slot| slot.at)
+    }
+
+    /// The thunk that the first record needs, and that is not registered.
+    pub fn lacks(&self) -> Option<&ThunkId> {
+        self.slots.front()?.lacks.as_ref()
+    }
+
+    /// Tries the records again whose thunks were not registered.
+    pub fn retry(&mut self) {
+        let lacking = self
+            .slots
+            .iter_mut()
+            .filter_map(|slot| slot.lacks.take().map(|_| slot.at));
+        self.woken.extend(lacking);
+    }
+
+    /// Removes and returns the contributions that were made since the last call.
+    pub fn take_gifts(&mut self) -> Vec<Gift> {
+        std::mem::take(&mut self.gifts)
+    }
+
+    /// Removes and returns the ends of the transactions whose home this group is. They need not be
+    /// applied yet.
+    pub fn take_ended(&mut self) -> Vec<Settlement> {
+        std::mem::take(&mut self.ended)
+    }
+
+    /// Returns the result of the first record, if that lies at or below `upto`. The caller must
+    /// apply it to `executor` before any other call. If the record has to wait, this evaluates all
+    /// later ones that need not, and returns none.
+    pub fn next<V: Versions>(&mut self, executor: &SerialExecutor<V>, upto: Hlc) -> Option<Computed> {
+        self.drop_received(executor.last);
+        let first = self.first().filter(|first| first.hlc <= upto)?;
+        // While no record waits, none needs the schedule.
+        if self.planned == 0
+            && let Some(computed) = self.attempt(0, executor)
+        {
+            return Some(self.pass(computed));
+        }
+        self.plan();
+        if matches!(self.slots[0].kind, Kind::Forget(_)) && self.schedule.is_running(first) {
+            self.woken.insert(first);
+        }
+        while !self.schedule.is_evaluated(first) {
+            let has_room = self.schedule.bytes() + self.given_bytes < AHEAD_BYTES_MAX;
+            let at = match self.woken.first() {
+                Some(woken) if has_room || *woken == first => self.woken.pop_first()?,
+                _ if has_room || !self.schedule.is_running(first) => self.schedule.take()?.0,
+                _ => return None,
+            };
+            let place = self.place(at).expect("a record that is not evaluated has its slot");
+            if let Some(computed) = self.attempt(place, executor) {
+                self.schedule.end(computed);
+            }
+        }
+        self.planned -= 1;
+        let computed = self.schedule.pass_first().expect("the first record is evaluated");
+        Some(self.pass(computed))
+    }
+
+    fn plan(&mut self) {
+        for slot in self.slots.range(self.planned..) {
+            let mut record = Arc::clone(&slot.record);
+            if self.layout.is_planted(GroupBug::IgnorePending) {
+                Arc::make_mut(&mut record).transaction.footprint = Footprint::new();
+            }
+            self.schedule.add(slot.at, record);
+        }
+        self.planned = self.slots.len();
+    }
+
+    /// Removes the first slot, and adds the rows of its contribution to its result.
+    fn pass(&mut self, computed: Computed) -> Computed {
+        let slot = self.slots.pop_front().expect("a result has its slot");
+        assert_eq!(
+            slot.at,
+            computed.settlement().record,
+            "I-26: results are applied in order"
+        );
+        self.fetched = self.fetched.saturating_sub(1);
+        let Some(given) = slot.given else { return computed };
+        self.given_bytes -= given.weight();
+        computed.writing(kept::rows(slot.at, &given))
+    }
+
+    fn drop_received(&mut self, applied: Timestamp) {
+        while let Some(first) = self.received.first_entry().filter(|first| *first.key() <= applied) {
+            self.received_bytes -= first.remove().iter().map(|(_, given)| given.weight()).sum::<usize>();
+        }
+    }
+
+    /// Tries a record that waits for no earlier one.
+    fn attempt<V: Versions>(&mut self, place: usize, executor: &SerialExecutor<V>) -> Option<Computed> {
+        self.fetch(place, executor);
+        let Slot {
+            at,
+            record,
+            kind,
+            is_begun,
+            given,
+            lacks,
+        } = &mut self.slots[place];
+        let (at, transaction) = (*at, &record.transaction);
+        let passed = || Computed::passed(at, transaction.id);
+        let route = match *kind {
+            Kind::Routed(route) => route,
+            Kind::Void => return Some(passed()),
+            Kind::Forget(forget) => {
+                return (place == 0).then(|| passed().writing(kept::forget(executor.versions(), forget)));
+            }
+        };
+        let (group, layout) = (self.group, &*self.layout);
+        let below = if layout.is_planted(GroupBug::ReadLatest) {
+            Timestamp::last_at(Hlc::MAX)
+        } else {
+            at
+        };
+        let view = Whole {
+            own: Own {
+                group,
+                map: layout.map(),
+                versions: executor.versions(),
+                schedule: &self.schedule,
+                at: below,
+            },
+            footprint: &transaction.footprint,
+            received: self.received.get(&at).map_or(&[], Vec::as_slice),
+        };
+        let case = Case {
+            at,
+            transaction,
+            route,
+            layout,
+            executor,
+            view,
+        };
+        let is_new = !std::mem::replace(is_begun, true);
+        let repeated = is_new.then(|| case.repeated()).flatten();
+        let receivers = route.evaluators.without(group);
+        if is_new && !receivers.is_empty() {
+            let contribution = Arc::new(if repeated.is_some() {
+                Contribution::Repeated
+            } else {
+                case.contribution()
+            });
+            self.given_bytes += contribution.weight();
+            *given = Some(Arc::clone(&contribution));
+            self.gifts.push(Gift {
+                at,
+                receivers,
+                contribution,
+            });
+        }
+        *lacks = None;
+        match repeated.map_or_else(|| case.verdict(given.as_deref()), Verdict::Ended) {
+            Verdict::Ended(computed) => {
+                self.ended.push(computed.settlement().clone());
+                Some(computed)
+            }
+            Verdict::Done(computed) => Some(computed),
+            Verdict::Pending => None,
+            Verdict::Lacks(thunk) => {
+                *lacks = Some(thunk);
+                None
+            }
+        }
+    }
+
+    /// Announces this group's keys in the next records, see [`Versions::expect`].
+    fn fetch<V: Versions>(&mut self, place: usize, executor: &SerialExecutor<V>) {
+        if place >= self.fetched && place + 1 < self.slots.len() {
+            self.fetched = self.slots.len().min(place + EXPECTED);
+            let footprints = self
+                .slots
+                .range(place..self.fetched)
+                .map(|slot| &slot.record.transaction.footprint);
+            let keys = footprints.flat_map(|footprint| footprint.writes.iter().chain(&footprint.reads));
+            executor
+                .versions()
+                .expect(keys.filter(|key| self.layout.map().owner(key) == self.group));
+        }
+    }
+
+    fn place(&self, at: Timestamp) -> Option<usize> {
+        self.slots.binary_search_by_key(&at, |slot| slot.at).ok()
+    }
+
+    /// The groups from which the record at `at` still needs an answer.
+    pub fn awaited(&self, at: Timestamp) -> GroupSet {
+        self.place(at)
+            .map_or_else(GroupSet::default, |place| self.awaited_by(&self.slots[place]))
+    }
+
+    fn awaited_by(&self, slot: &Slot) -> GroupSet {
+        match slot.kind {
+            Kind::Routed(route)
+                if route.is_across()
+                    && route.evaluators.contains(self.group)
+                    && !self.schedule.is_evaluated(slot.at) =>
+            {
+                let received = self.received.get(&slot.at).into_iter().flatten();
+                received.fold(route.participants.without(self.group), |rest, (giver, _)| {
+                    rest.without(*giver)
+                })
+            }
+            Kind::Routed(_) | Kind::Void | Kind::Forget(_) => GroupSet::default(),
+        }
+    }
+
+    /// For each group, the first records that still need its answer.
+    pub fn missing(&self) -> BTreeMap<GroupId, Vec<Timestamp>> {
+        let mut missing = BTreeMap::<_, Vec<_>>::new();
+        for slot in &self.slots {
+            for giver in self.awaited_by(slot).iter() {
+                missing.entry(giver).or_default().push(slot.at);
+            }
+        }
+        missing
+            .values_mut()
+            .for_each(|records| records.truncate(BATCH_RECORDS_MAX));
+        missing
+    }
+
+    /// What the group can say now of these records, as far as one answer has room. Every record of
+    /// the group up to the highest of them must have been added (I-24).
+    pub fn answer<V: Versions>(&self, executor: &SerialExecutor<V>, records: &[Timestamp]) -> Vec<(Timestamp, Given)> {
+        let given = |at: &Timestamp| match self.place(*at) {
+            Some(place) => Some((*at, Given::Present(self.slots[place].given.clone()?))),
+            None => Some((*at, kept::given(executor.versions(), *at))),
+        };
+        let mut bytes = 0;
+        let has_room = |(_, given): &(_, Given)| {
+            let before = bytes;
+            bytes += given.weight();
+            before < CONTRIBUTION_BYTES_MAX
+        };
+        records.iter().filter_map(given).take_while(has_room).collect()
+    }
+
+    /// What the group has of a query at the snapshot `at`; none while a record that waits may
+    /// change that. Every record up to `at` must have been added.
+    pub fn read<V: Versions>(
+        &self,
+        executor: &SerialExecutor<V>,
+        at: Hlc,
+        query: &Query,
+    ) -> Option<Result<Values, Unread>> {
+        let is_applied = self.first().is_none_or(|first| first.hlc > at);
+        if !is_applied && (self.planned < self.slots.len() || !self.schedule.is_settled(query)) {
+            return None;
+        }
+        let versions = executor.versions();
+        if at < versions.oldest() {
+            return Some(Err(Unread::Collected(versions.oldest())));
+        }
+        let at = if self.layout.is_planted(GroupBug::OwnBounds) {
+            at.max(versions.evaluated())
+        } else {
+            at
+        };
+        let own = Own {
+            group: self.group,
+            map: self.layout.map(),
+            versions,
+            schedule: &self.schedule,
+            at: Timestamp::last_at(at),
+        };
+        Some(
+            own.values(query.keys.iter(), query.ranges.iter().cloned())
+                .ok_or(Unread::TooLarge),
+        )
+    }
+}

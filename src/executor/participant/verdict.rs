@@ -1,0 +1,142 @@
+//! What becomes of one record in one group: what the group gives, and what it concludes from what
+//! the others gave. No result depends on the order in which contributions arrive (I-23).
+
+use super::super::outcomes::Outcomes;
+use super::super::resolve::{resolution, target_of};
+use super::super::serial::SerialExecutor;
+use super::super::steps::Computed;
+use super::views::{Whole, present};
+use crate::groups::{Contribution, Given, GroupBug, Layout, Route};
+use crate::limits::CONTRIBUTION_BYTES_MAX;
+use crate::query::Scan;
+use crate::store::Versions;
+use crate::thunk::{Effects, Resolve};
+use crate::time::Timestamp;
+use crate::transaction::{Abort, Ended, ThunkId, Transaction};
+
+/// A record whose keys and id no earlier record of the group can change any more.
+pub(super) struct Case<'a, V> {
+    pub(super) at: Timestamp,
+    pub(super) transaction: &'a Transaction,
+    pub(super) route: Route,
+    pub(super) layout: &'a Layout,
+    pub(super) executor: &'a SerialExecutor<V>,
+    pub(super) view: Whole<'a, V>,
+}
+
+/// What a group concludes about a record.
+pub(super) enum Verdict {
+    /// This group is the home, and this is the answer for the client.
+    Ended(Computed),
+    /// This is its effect here. If there is an answer, another group gives it.
+    Done(Computed),
+    /// A contribution is missing.
+    Pending,
+    /// This thunk is not registered.
+    Lacks(ThunkId),
+}
+
+impl<V: Versions> Case<'_, V> {
+    fn is_home(&self) -> bool {
+        self.route.home == self.view.own.group
+    }
+
+    /// The result, if this is the home and the id alone decides it.
+    pub(super) fn repeated(&self) -> Option<Computed> {
+        self.is_home()
+            .then(|| self.executor.compute_repeated(self.at, self.transaction))?
+    }
+
+    /// What the group gives for a record that is not [repeated](Case::repeated).
+    pub(super) fn contribution(&self) -> Contribution {
+        if Resolve::is(&self.transaction.thunk) {
+            return Contribution::Target(self.target());
+        }
+        let footprint = &self.transaction.footprint;
+        let keys = footprint
+            .reads
+            .iter()
+            .filter(|key| !footprint.may_write(key))
+            .chain(&footprint.writes);
+        let scans = footprint
+            .ranges
+            .iter()
+            .map(|range| Scan::forward(range.clone(), usize::MAX));
+        self.view
+            .own
+            .values(keys, scans)
+            .map_or(Contribution::TooLarge, Contribution::Values)
+    }
+
+    /// The outcome here of the id that the record resolves.
+    fn target(&self) -> Option<Ended> {
+        // Replicas forget an expired outcome at different times.
+        let target = target_of(self.transaction)
+            .ok()
+            .filter(|id| !Outcomes::is_expired(*id, self.at.hlc))?;
+        self.executor.ledger().first(target)
+    }
+
+    /// The verdict on a record that is not repeated. `given` is this group's contribution, if
+    /// another group needs one.
+    pub(super) fn verdict(&self, given: Option<&Contribution>) -> Verdict {
+        let (group, received) = (self.view.own.group, self.view.received);
+        let is_planted = |bug| self.layout.is_planted(bug);
+        let is_void = received.iter().any(|(_, given)| *given == Given::Absent) && !is_planted(GroupBug::HeldIsPresent);
+        let is_repeated =
+            present(received).any(|one| *one == Contribution::Repeated) && !is_planted(GroupBug::HomeIgnored);
+        if is_void && is_planted(GroupBug::VoidLedger) {
+            return Verdict::Done(self.aborted(Abort::Skipped));
+        }
+        if is_void || is_repeated || !self.route.evaluators.contains(group) {
+            return Verdict::Done(Computed::passed(self.at, self.transaction.id));
+        }
+        let awaited = if is_planted(GroupBug::NoVerdict) {
+            self.route.evaluators
+        } else {
+            self.route.participants
+        };
+        let missing = received
+            .iter()
+            .fold(awaited.without(group), |rest, (giver, _)| rest.without(*giver));
+        if !missing.is_empty() {
+            return Verdict::Pending;
+        }
+        match self.evaluate(present(received).chain(given)) {
+            Ok(computed) if self.is_home() => Verdict::Ended(computed),
+            Ok(computed) => Verdict::Done(computed.without_outcome()),
+            Err(thunk) => Verdict::Lacks(thunk),
+        }
+    }
+
+    fn evaluate<'c>(&self, mut contributions: impl Iterator<Item = &'c Contribution>) -> Result<Computed, ThunkId> {
+        let (at, transaction, own) = (self.at, self.transaction, &self.view.own);
+        if Resolve::is(&transaction.thunk) {
+            let targets = contributions.filter_map(|contribution| match contribution {
+                Contribution::Target(ended) => ended.clone(),
+                Contribution::Values(_) | Contribution::TooLarge | Contribution::Repeated => None,
+            });
+            let first = targets.chain(self.target()).min_by_key(|ended| ended.effective);
+            return Ok(Computed::resolved(
+                at,
+                transaction,
+                resolution(transaction, at, |_| first),
+            ));
+        }
+        if contributions.any(|contribution| *contribution == Contribution::TooLarge) {
+            return Ok(self.aborted(Abort::TooWide {
+                limit: CONTRIBUTION_BYTES_MAX as u64,
+            }));
+        }
+        let evaluated = self.executor.registry().evaluate(transaction, at, &self.view);
+        let mut effects = evaluated.map_err(|unknown| unknown.thunk)?;
+        if self.route.is_across() {
+            effects.writes.retain(|key, _| own.map.owner(key) == own.group);
+        }
+        Ok(Computed::evaluated(at, transaction, effects))
+    }
+
+    fn aborted(&self, abort: Abort) -> Computed {
+        Computed::evaluated(self.at, self.transaction, Effects::aborted(abort, 0))
+    }
+}

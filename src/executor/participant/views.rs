@@ -1,0 +1,115 @@
+//! What a record sees: the keys of this group below its timestamp, and what other groups gave.
+
+use std::convert::Infallible;
+
+use super::super::schedule::{Schedule, merged};
+use crate::groups::{Contribution, Given, GroupMap, Values};
+use crate::id::GroupId;
+use crate::key::{Direction, Key, KeyRange};
+use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES};
+use crate::query::Scan;
+use crate::store::{Portion, Versions};
+use crate::thunk::View;
+use crate::time::Timestamp;
+use crate::transaction::{Footprint, Versioned};
+
+/// The keys of one group below a timestamp, with the writes that are not applied yet.
+pub(super) struct Own<'a, V> {
+    pub(super) group: GroupId,
+    pub(super) map: &'a GroupMap,
+    pub(super) versions: &'a V,
+    pub(super) schedule: &'a Schedule,
+    pub(super) at: Timestamp,
+}
+
+impl<V: Versions> Own<'_, V> {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        match self.schedule.written(key, self.at) {
+            Some((timestamp, value)) => value.map(|value| Versioned { timestamp, value }),
+            None => self.versions.get(key, self.at),
+        }
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        let range = range.of_users();
+        let stored = |rest: &KeyRange| Ok::<_, Infallible>(self.versions.portion(rest, self.at, portion, direction));
+        let written = self.schedule.written_within(&range, self.at);
+        let Ok(found) = merged(&written, (&range, portion, direction), stored);
+        found
+    }
+
+    /// What the group has of these keys and ranges; none if that is more than it may give.
+    pub(super) fn values<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k Key>,
+        scans: impl Iterator<Item = Scan>,
+    ) -> Option<Values> {
+        let owned = keys.filter(|key| self.map.owner(key) == self.group);
+        let of_keys = owned.filter_map(|key| Some((key.clone(), self.get(key)?)));
+        let of_scans = scans.flat_map(|scan| {
+            // A scan that ends at one of these bounds is too large.
+            let entries = scan.limit.min(CONTRIBUTION_BYTES_MAX / ENTRY_BYTES + 1);
+            self.scan(
+                &scan.range,
+                Portion {
+                    entries,
+                    bytes: CONTRIBUTION_BYTES_MAX,
+                },
+                scan.direction,
+            )
+        });
+        let mut room = CONTRIBUTION_BYTES_MAX;
+        let fitting = of_keys.chain(of_scans).map(|entry| {
+            room = room.checked_sub(Values::weight_of(&entry))?;
+            Some(entry)
+        });
+        fitting.collect::<Option<_>>().map(Values::new)
+    }
+}
+
+/// The footprint of a record in all its groups. Nothing else is visible, so every group that runs
+/// the thunk shows it the same.
+pub(super) struct Whole<'a, V> {
+    pub(super) own: Own<'a, V>,
+    pub(super) footprint: &'a Footprint,
+    pub(super) received: &'a [(GroupId, Given)],
+}
+
+impl<V> Whole<'_, V> {
+    fn others(&self) -> impl Iterator<Item = &Values> {
+        present(self.received).filter_map(|contribution| match contribution {
+            Contribution::Values(values) => Some(values),
+            Contribution::TooLarge | Contribution::Repeated | Contribution::Target(_) => None,
+        })
+    }
+}
+
+impl<V: Versions> View for Whole<'_, V> {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        if !self.footprint.may_read(key) {
+            None
+        } else if self.received.is_empty() || self.own.map.owner(key) == self.own.group {
+            self.own.get(key)
+        } else {
+            self.others().find_map(|values| values.get(key))
+        }
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        if !self.footprint.may_scan(range) {
+            return Vec::new();
+        }
+        let range = range.of_users();
+        let mut found = self.own.scan(&range, portion, direction);
+        found.extend(self.others().flat_map(|values| values.scan(&range, portion, direction)));
+        portion.of_unordered(found, direction)
+    }
+}
+
+/// The contributions among these answers.
+pub(super) fn present(received: &[(GroupId, Given)]) -> impl Iterator<Item = &Contribution> + Clone {
+    received.iter().filter_map(|(_, given)| match given {
+        Given::Present(contribution) => Some(&**contribution),
+        Given::Absent | Given::Forgotten => None,
+    })
+}

@@ -1,0 +1,122 @@
+//! Which nodes hold which group.
+
+use std::collections::BTreeSet;
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::map::{GroupMap, GroupsError};
+use super::planted::GroupBug;
+use super::set::GroupSet;
+use crate::codec;
+use crate::id::{GenesisId, GroupId, NodeId};
+use crate::limits::MEMBERS_MAX;
+
+/// The groups of a cluster: their keys and their members. All nodes have the same layout.
+///
+/// The members of the root group are the *fronts*. They serve clients, and coordinate in every
+/// group. The root group owns no keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Layout {
+    map: GroupMap,
+    /// By the number of the group, from the root group on.
+    members: Vec<Vec<NodeId>>,
+    nodes: BTreeSet<NodeId>,
+    is_uniform: bool,
+    bug: Option<GroupBug>,
+}
+
+impl Layout {
+    /// A layout in which `members` names the members of each group, the root group included.
+    /// Members at the same place in their lists send each other contributions, so they should be
+    /// in the same region.
+    ///
+    /// # Errors
+    ///
+    /// A list is empty, is too long, or names a node twice.
+    pub fn new(map: GroupMap, members: impl FnMut(GroupId) -> Vec<NodeId>) -> Result<Self, GroupsError> {
+        let members: Vec<_> = [GroupId::ROOT]
+            .into_iter()
+            .chain(map.all().iter())
+            .map(members)
+            .collect();
+        for (group, list) in (0..).zip(&members) {
+            if !(1..=MEMBERS_MAX).contains(&list.len()) || BTreeSet::from_iter(list).len() < list.len() {
+                return Err(GroupsError::Members(group));
+            }
+        }
+        let nodes: BTreeSet<_> = members.iter().flatten().copied().collect();
+        let is_uniform = members.iter().all(|list| list.len() == nodes.len());
+        Ok(Self {
+            map,
+            members,
+            nodes,
+            is_uniform,
+            bug: None,
+        })
+    }
+
+    /// The owner of every key.
+    pub fn map(&self) -> &GroupMap {
+        &self.map
+    }
+
+    /// The members of a group; none if there is no such group.
+    pub fn members(&self, group: GroupId) -> &[NodeId] {
+        self.members.get(group.number() as usize).map_or(&[], Vec::as_slice)
+    }
+
+    /// The members of the root group.
+    pub fn fronts(&self) -> &[NodeId] {
+        self.members(GroupId::ROOT)
+    }
+
+    /// The groups whose data `node` stores.
+    pub fn held_by(&self, node: NodeId) -> GroupSet {
+        self.map
+            .all()
+            .iter()
+            .filter(|group| self.members(*group).contains(&node))
+            .collect()
+    }
+
+    /// Whether every node is a member of every group, as in an embedded database.
+    pub fn is_uniform(&self) -> bool {
+        self.is_uniform
+    }
+
+    /// Whether `node` is a member of any group.
+    pub(crate) fn has(&self, node: NodeId) -> bool {
+        self.nodes.contains(&node)
+    }
+
+    /// The member of `giver` that sends its contributions unasked to `node`, a member of
+    /// `receiver`. This is the node itself if it is a member of both.
+    pub fn neighbour(&self, (node, receiver): (NodeId, GroupId), giver: GroupId) -> NodeId {
+        let givers = self.members(giver);
+        let place = self.members(receiver).iter().position(|member| *member == node);
+        match place.filter(|_| !givers.contains(&node)) {
+            Some(place) => givers[place % givers.len()],
+            None => node,
+        }
+    }
+
+    /// A founding that depends on the layout, so that nodes with different layouts refuse each
+    /// other (I-28).
+    pub(crate) fn genesis(&self, genesis: GenesisId) -> GenesisId {
+        let mut bytes = Vec::new();
+        codec::encode_plain(&(genesis, self.map.fingerprint(), &self.members), &mut bytes);
+        GenesisId::new(xxh3_128(&bytes))
+    }
+
+    /// Plants a bug in every node with this layout. Never use it in production.
+    #[cfg(feature = "planted")]
+    #[doc(hidden)]
+    pub fn plant(&mut self, bug: GroupBug) {
+        self.bug = Some(bug);
+    }
+
+    /// Whether `bug` is planted.
+    pub(crate) fn is_planted(&self, bug: GroupBug) -> bool {
+        cfg!(feature = "planted") && self.bug == Some(bug)
+    }
+}

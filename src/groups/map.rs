@@ -1,0 +1,205 @@
+//! Which group owns a key. The map is fixed when a database is made.
+//!
+//! The key space is cut into ranges. A range belongs to one group, or is hashed: each key falls
+//! into a bucket, and rendezvous hashing gives each bucket a group. The keys themselves do not
+//! change. `docs/decisions/ranges.md` says why. Tests: `tests/groups/map.rs`.
+
+use std::collections::BTreeMap;
+
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
+
+use super::set::GroupSet;
+use crate::codec;
+use crate::id::GroupId;
+use crate::key::{Key, KeyRange, SYSTEM_PREFIX};
+use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
+use crate::query::Query;
+use crate::table::Table;
+
+/// The buckets of keys that no rule covers.
+const BUCKETS: u16 = 4_096;
+
+/// Where the keys of a range are kept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rule {
+    range: KeyRange,
+    target: Target,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Target {
+    Group(u32),
+    Buckets(u16),
+}
+
+impl Rule {
+    /// Keeps the whole range in one group. Groups are counted from 1.
+    pub fn in_group(range: KeyRange, group: u32) -> Self {
+        let target = Target::Group(group);
+        Self { range, target }
+    }
+
+    /// Spreads the range over all groups, in so many buckets. With one more group, only the buckets
+    /// that this group takes would move. A scan within the range touches all its groups.
+    pub fn hashed(range: KeyRange, buckets: u16) -> Self {
+        let target = Target::Buckets(buckets);
+        Self { range, target }
+    }
+}
+
+impl<K, V, I> Table<K, V, I> {
+    /// The rule that keeps all rows in one group, see [`Rule::in_group`].
+    pub fn in_group(&self, group: u32) -> Rule {
+        Rule::in_group(self.all(), group)
+    }
+
+    /// The rule that spreads the rows over all groups, see [`Rule::hashed`].
+    pub fn hashed(&self, buckets: u16) -> Rule {
+        Rule::hashed(self.all(), buckets)
+    }
+}
+
+/// Why groups cannot be made like this.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum GroupsError {
+    /// There are no groups, or too many.
+    #[error("{0} groups: a database has 1 to {GROUPS_MAX}")]
+    Count(u32),
+    /// A rule names a group that does not exist.
+    #[error("the keys from {start} on are placed in group {group}: name one of the groups 1 to {count}")]
+    NoGroup {
+        /// The start of the rule's range.
+        start: Key,
+        /// The group that it names.
+        group: u32,
+        /// How many groups there are.
+        count: u32,
+    },
+    /// A rule has no keys or no buckets.
+    #[error("the rule for the keys from {0} on is empty: give it a range with keys, and at least one bucket")]
+    Empty(Key),
+    /// The members of a group are missing, too many, or named twice.
+    #[error("group {0} needs 1 to {MEMBERS_MAX} members, each named once")]
+    Members(u32),
+}
+
+/// The owner of every key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupMap {
+    all: GroupSet,
+    /// Ascending. Each ends where the next one starts, and the first starts at the empty key.
+    spans: Vec<Span>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Span {
+    start: Key,
+    /// The group of each bucket. A range of one group has one bucket.
+    buckets: Vec<GroupId>,
+    owners: GroupSet,
+}
+
+impl GroupMap {
+    /// A map over the groups 1 to `count`. Where rules overlap, the later one counts. Keys that no
+    /// rule covers are hashed. The keys of the system belong to the first group.
+    ///
+    /// # Errors
+    ///
+    /// The number of groups or a rule is not possible.
+    pub fn new(count: u32, rules: impl IntoIterator<Item = Rule>) -> Result<Self, GroupsError> {
+        if !(1..=GROUPS_MAX).contains(&count) {
+            return Err(GroupsError::Count(count));
+        }
+        let system = (Key::new(SYSTEM_PREFIX), Target::Group(GroupId::FIRST.number()));
+        let mut starts = BTreeMap::from([(Key::default(), Target::Buckets(BUCKETS)), system]);
+        for Rule { range, target } in rules {
+            let range = range.of_users();
+            let start = range.start().clone();
+            if range.is_empty() || target == Target::Buckets(0) {
+                return Err(GroupsError::Empty(start));
+            }
+            if let Target::Group(group) = target
+                && !(1..=count).contains(&group)
+            {
+                return Err(GroupsError::NoGroup { start, group, count });
+            }
+            let end = range.end().expect("the keys of users have an end").clone();
+            let (_, &behind) = starts
+                .range(..=end.clone())
+                .next_back()
+                .expect("the empty key starts a range");
+            starts.retain(|start, _| !range.contains(start));
+            starts.extend([(start, target), (end, behind)]);
+        }
+        let all = (1..=count).map(GroupId::new).collect();
+        let mut starts = Vec::from_iter(starts);
+        starts.dedup_by_key(|(_, target)| *target);
+        let spans = starts
+            .into_iter()
+            .map(|(start, target)| Span::new(start, target, all))
+            .collect();
+        Ok(Self { all, spans })
+    }
+
+    /// All groups that may own keys.
+    pub fn all(&self) -> GroupSet {
+        self.all
+    }
+
+    /// The group that owns `key`.
+    pub fn owner(&self, key: &Key) -> GroupId {
+        match &self.from(key)[0].buckets[..] {
+            [only] => *only,
+            buckets => buckets[(xxh3_64(key.as_bytes()) % buckets.len() as u64) as usize],
+        }
+    }
+
+    /// The groups that may own a key that a scan of `range` finds.
+    pub fn owners(&self, range: &KeyRange) -> GroupSet {
+        let range = range.of_users();
+        let is_within = |span: &&Span| range.contains(range.start().max(&span.start));
+        let spans = self.from(range.start()).iter().take_while(is_within);
+        spans.map(|span| span.owners).fold(GroupSet::default(), GroupSet::and)
+    }
+
+    /// The groups that a query reads.
+    pub fn read_by(&self, query: &Query) -> GroupSet {
+        let of_keys = query.keys.iter().map(|key| self.owner(key)).collect();
+        query
+            .ranges
+            .iter()
+            .map(|scan| self.owners(&scan.range))
+            .fold(of_keys, GroupSet::and)
+    }
+
+    /// A hash of the map. Two maps with the same hash give every key the same owner.
+    pub fn fingerprint(&self) -> u128 {
+        let mut bytes = vec![self.all.len() as u8];
+        for span in &self.spans {
+            codec::encode_plain(&(&span.start, &span.buckets), &mut bytes);
+        }
+        xxh3_128(&bytes)
+    }
+
+    /// The span that holds `key`, and those behind it.
+    fn from(&self, key: &Key) -> &[Span] {
+        &self.spans[self.spans.partition_point(|span| span.start <= *key) - 1..]
+    }
+}
+
+impl Span {
+    fn new(start: Key, target: Target, all: GroupSet) -> Self {
+        let winner = |bucket: u16| {
+            let weight =
+                |group: &GroupId| xxh3_64_with_seed(&group.number().to_le_bytes(), xxh3_64(&bucket.to_le_bytes()));
+            all.iter().max_by_key(weight).expect("a map has a group")
+        };
+        let buckets = match target {
+            Target::Group(group) => vec![GroupId::new(group)],
+            Target::Buckets(count) => (0..count).map(winner).collect(),
+        };
+        let owners = buckets.iter().copied().collect();
+        Self { start, buckets, owners }
+    }
+}

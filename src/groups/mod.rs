@@ -1,0 +1,25 @@
+//! Partitioned data: which group owns a key, which nodes hold a group, and what groups tell each
+//! other about a transaction.
+//!
+//! A program needs [`Rule`] at most, to place a table or a range. `docs/groups.md` says when groups
+//! are worth their cost, and `docs/protocol-groups.md` why they are correct.
+
+mod contribution;
+mod forget;
+mod layout;
+mod map;
+mod planted;
+mod route;
+mod set;
+
+pub use crate::id::GroupId;
+#[doc(hidden)]
+pub use contribution::{Contribution, Given, Unread, Values};
+#[doc(hidden)]
+pub use forget::Forget;
+pub use layout::Layout;
+pub use map::{GroupMap, GroupsError, Rule};
+#[doc(hidden)]
+pub use planted::GroupBug;
+pub use route::Route;
+pub use set::GroupSet;

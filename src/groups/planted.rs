@@ -1,0 +1,38 @@
+//! Deliberate bugs in the rules between groups, with which checkers show that they find bugs.
+
+/// A rule between groups that is left out. It can be planted only with the feature `planted`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display, strum::EnumString, strum::VariantArray)]
+#[strum(serialize_all = "kebab-case")]
+pub enum GroupBug {
+    /// Groups evaluate without regard to the root group.
+    NoRootWatermark,
+    /// A record counts although it lies above the root group's cut of its coordinator.
+    RootCutIgnored,
+    /// A member of the root group acknowledges promises that are not durable.
+    RootForgets,
+    /// A timestamp lies above the promises in its own groups only.
+    ClockPerGroup,
+    /// A group does not wait for participants that the transaction only reads.
+    NoVerdict,
+    /// A replica that is asked for a record above its bound says that the record is absent.
+    TimeoutAbsent,
+    /// A record counts as present in a group that has cut it off.
+    HeldIsPresent,
+    /// A void record leaves an outcome for its id.
+    VoidLedger,
+    /// A group evaluates a transaction although its home knows the id.
+    HomeIgnored,
+    /// A record reads the newest value, and not the one below its timestamp.
+    ReadLatest,
+    /// A record does not wait for earlier ones that wait for another group.
+    IgnorePending,
+    /// A read sees each group at that group's own bound.
+    OwnBounds,
+    /// Contributions are deleted before their receivers have flushed.
+    ForgottenEarly,
+}
+
+impl GroupBug {
+    /// All of them.
+    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
+}

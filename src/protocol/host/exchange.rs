@@ -1,0 +1,126 @@
+//! How contributions travel between the members of different groups.
+//!
+//! Each member gets them unasked from its neighbour in the other group. If its evaluation stands
+//! still, it asks for what is missing, one member after the other. The member that was asked also
+//! sends its next contributions for a while, so a dead neighbour costs a time-out only now and then.
+
+use std::collections::BTreeMap;
+
+use super::super::message::HostMessage;
+use super::Step;
+use super::tasks::Task;
+use crate::groups::{Given, GroupBug, GroupSet};
+use crate::handoff::Gift;
+use crate::id::{GroupId, NodeId};
+use crate::time::{Hlc, Monotonic, Timestamp};
+
+/// Whom the groups of a host ask, and who has asked them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Exchange {
+    /// By receiver and giver.
+    sources: BTreeMap<(GroupId, GroupId), Source>,
+    /// Until when a giver sends to a member of another group that has asked.
+    relays: BTreeMap<(GroupId, (NodeId, GroupId)), Monotonic>,
+    /// How far each group had handed out records at the last look.
+    handed: BTreeMap<GroupId, Hlc>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Source {
+    /// How many members were passed over, counted from the neighbour.
+    turn: usize,
+    /// The first record of the last request, and when the answer should be here.
+    asked: Option<Timestamp>,
+    due_at: Monotonic,
+}
+
+impl Step<'_> {
+    /// Sends new contributions to the members that expect them from this node.
+    pub(super) fn push(&mut self, giver: GroupId, gifts: &[Gift]) {
+        let (own, layout) = (self.root.id(), std::sync::Arc::clone(&self.host.layout));
+        let receivers = gifts
+            .iter()
+            .map(|gift| gift.receivers)
+            .fold(GroupSet::default(), GroupSet::and);
+        for receiver in receivers.iter() {
+            for to in layout
+                .members(receiver)
+                .iter()
+                .filter(|node| **node != own)
+                .map(|node| (*node, receiver))
+            {
+                let has_asked = self.host.exchange.relays.get(&(giver, to)) > Some(&self.now.monotonic);
+                if has_asked || layout.neighbour(to, giver) == own {
+                    let gifts = gifts.iter().filter(|gift| gift.receivers.contains(receiver));
+                    self.give(giver, to, gifts.map(|gift| (gift.at, gift.given())).collect());
+                }
+            }
+        }
+    }
+
+    pub(super) fn give(&mut self, giver: GroupId, (to, receiver): (NodeId, GroupId), given: Vec<(Timestamp, Given)>) {
+        let message = |given| HostMessage::Give { giver, receiver, given };
+        self.host
+            .frames
+            .add_list(to, given, |(_, given)| given.weight(), message);
+    }
+
+    /// Asks the executors what they miss, if they have not finished what they had at the last look.
+    pub(super) fn look_at_evaluation(&mut self) {
+        for (id, group) in &self.host.groups {
+            let before = self
+                .host
+                .exchange
+                .handed
+                .insert(*id, group.node.handed().unwrap_or_default());
+            if before > Some(group.node.evaluated()) {
+                self.out.tasks.push((*id, Task::Recall));
+            }
+        }
+    }
+
+    /// Asks a member of `giver` about records that wait here in `receiver`.
+    pub(super) fn ask(&mut self, receiver: GroupId, giver: GroupId, records: Vec<Timestamp>) {
+        let source = self.host.exchange.sources.entry((receiver, giver)).or_default();
+        let (now, profile) = (self.now.monotonic, self.root.profile());
+        if now < source.due_at {
+            return;
+        }
+        let first = records.first().copied();
+        if source.asked == first {
+            source.turn += 1;
+        } else if now.since(source.due_at) > profile.relay_for * 2 {
+            // No relay was needed for a while, so the neighbour is back.
+            source.turn = 0;
+        }
+        let neighbour = self.host.layout.neighbour((self.root.id(), receiver), giver);
+        let members = self.host.layout.members(giver);
+        let place = members
+            .iter()
+            .position(|member| *member == neighbour)
+            .unwrap_or_default();
+        let asked = members[(place + source.turn) % members.len()];
+        (source.asked, source.due_at) = (first, now.plus(self.root.one_way(asked) * 2));
+        let bytes = size_of_val(&records[..]);
+        self.host.frames.add(
+            asked,
+            HostMessage::Want {
+                giver,
+                receiver,
+                records,
+            },
+            bytes,
+        );
+    }
+
+    pub(super) fn on_want(&mut self, giver: GroupId, asker: (NodeId, GroupId), mut records: Vec<Timestamp>) {
+        let until = self.now.monotonic.plus(self.root.profile().relay_for);
+        self.host.exchange.relays.insert((giver, asker), until);
+        // I-24: the executor calls a record absent if it does not have it.
+        let handed = self.host.groups[&giver].node.handed();
+        records.retain(|at| Some(at.hlc) <= handed || self.host.layout.is_planted(GroupBug::TimeoutAbsent));
+        if !records.is_empty() {
+            self.out.tasks.push((giver, Task::Answer(asker, records)));
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! The frames of one step: what all groups have for a peer travels together.
+
+use super::super::Effect;
+use super::super::message::{HostMessage, Message};
+use super::super::node::Node;
+use crate::id::{GroupId, NodeId};
+use crate::limits::APPEND_BYTES_MAX;
+use crate::time::Now;
+
+/// Messages that leave at the end of the step.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Frames(Vec<Frame>);
+
+#[derive(Clone, Debug)]
+struct Frame {
+    to: NodeId,
+    messages: Vec<Message>,
+    /// The size of its large messages.
+    bytes: usize,
+}
+
+impl Frames {
+    /// Adds what the node of a group sends.
+    pub(super) fn add_group(&mut self, to: NodeId, group: GroupId, messages: Vec<Message>) {
+        let bytes = messages.iter().map(|message| match message {
+            Message::Append(append) => append.records.iter().map(|record| record.weight()).sum(),
+            Message::SnapshotChunk(_) | Message::Declared(_) => crate::codec::encoded_len(message),
+            _ => 0,
+        });
+        let frame = self.with_room(to, bytes.sum());
+        frame.push(Message::Host(HostMessage::Group(group)));
+        frame.extend(messages);
+    }
+
+    /// Adds a message of the host, of about so many bytes.
+    pub(super) fn add(&mut self, to: NodeId, message: HostMessage, bytes: usize) {
+        self.with_room(to, bytes).push(Message::Host(message));
+    }
+
+    /// Adds a list, in as many messages as its size needs.
+    pub(super) fn add_list<T>(
+        &mut self,
+        to: NodeId,
+        items: Vec<T>,
+        weight: impl Fn(&T) -> usize,
+        message: impl Fn(Vec<T>) -> HostMessage,
+    ) {
+        let (mut piece, mut bytes) = (Vec::new(), 0);
+        for item in items {
+            bytes += weight(&item);
+            piece.push(item);
+            if bytes >= APPEND_BYTES_MAX {
+                self.add(to, message(std::mem::take(&mut piece)), std::mem::take(&mut bytes));
+            }
+        }
+        if !piece.is_empty() {
+            self.add(to, message(piece), bytes);
+        }
+    }
+
+    fn with_room(&mut self, to: NodeId, bytes: usize) -> &mut Vec<Message> {
+        let place = self.0.iter().rposition(|frame| frame.to == to);
+        let place = place.filter(|place| self.0[*place].bytes + bytes <= APPEND_BYTES_MAX);
+        let place = place.unwrap_or_else(|| {
+            self.0.push(Frame {
+                to,
+                messages: Vec::new(),
+                bytes: 0,
+            });
+            self.0.len() - 1
+        });
+        self.0[place].bytes += bytes;
+        &mut self.0[place].messages
+    }
+
+    /// Removes and returns the messages of one frame to `to`.
+    pub(super) fn take(&mut self, to: NodeId) -> Option<Vec<Message>> {
+        let place = self.0.iter().position(|frame| frame.to == to)?;
+        Some(self.0.remove(place).messages)
+    }
+
+    /// Appends the messages to the root group's frames in `effects`. The rest gets frames of its
+    /// own.
+    pub(super) fn send(&mut self, root: &Node, (raw, now): (Now, Now), effects: &mut Vec<Effect>) {
+        if !root.is_introduced() {
+            return self.0.clear();
+        }
+        let started = Some(root.started()).filter(|start| start.unix_millis() > now.wall.unix_millis());
+        let started = started.map(|start| Message::Host(HostMessage::Started(start)));
+        for effect in effects.iter_mut() {
+            if let Effect::Send { to, messages } = effect {
+                // It comes before the promises that it explains.
+                let behind_hello = usize::from(matches!(messages.first(), Some(Message::Hello(_))));
+                messages.splice(behind_hello..behind_hello, started.clone());
+                messages.extend(self.take(*to).unwrap_or_default());
+            }
+        }
+        for Frame { to, messages, .. } in self.0.drain(..) {
+            let messages = root
+                .introduction(to, raw)
+                .into_iter()
+                .chain(started.clone())
+                .chain(messages)
+                .collect();
+            effects.push(Effect::Send { to, messages });
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! One group at one host: its node, and what the host notes about it.
+
+use super::super::node::Node;
+use super::super::{Effect, LogEntry, Refusal};
+use crate::id::GroupId;
+use crate::lattice::Row;
+use crate::limits::CONTRIBUTIONS_KEPT_FOR;
+use crate::quorum::majority;
+use crate::time::{Hlc, Monotonic, Now};
+
+/// A group in which the host is a member, a coordinator, or both.
+#[derive(Clone, Debug)]
+pub(super) struct Group {
+    pub(super) id: GroupId,
+    pub(super) node: Node,
+    /// Whether the node has begun a step, which ends with that of the host.
+    pub(super) is_stepping: bool,
+    /// The effects of that step so far.
+    pub(super) effects: Vec<Effect>,
+    pub(super) wake_at: Monotonic,
+    /// The evaluated bound after the last step.
+    pub(super) reached: Hlc,
+    /// A root watermark that the group's watermark has yet to reach, and since when.
+    chased: (Hlc, Monotonic),
+}
+
+impl Group {
+    pub(super) fn new(id: GroupId, node: Node) -> Self {
+        Self {
+            id,
+            node,
+            is_stepping: false,
+            effects: Vec::new(),
+            wake_at: Monotonic(0),
+            reached: Hlc::ZERO,
+            chased: Default::default(),
+        }
+    }
+
+    /// Does something with the node, as a part of its step.
+    pub(super) fn with<T>(
+        &mut self,
+        root: &mut Node,
+        raw: Now,
+        act: impl FnOnce(&mut Node, &mut Vec<Effect>) -> T,
+    ) -> T {
+        root.lend(&mut self.node, |node| {
+            if !std::mem::replace(&mut self.is_stepping, true) {
+                node.note_step(raw.monotonic);
+            }
+            act(node, &mut self.effects)
+        })
+    }
+
+    /// An entry of the node as the log of the process keeps it, if it does. A coordinator that is
+    /// no member needs only the decrees: it never continues a stream after a restart.
+    pub(super) fn logged(&self, entry: LogEntry) -> Option<LogEntry> {
+        let is_kept = match entry {
+            LogEntry::Decree(_) => true,
+            LogEntry::Records { .. } | LogEntry::Vote { .. } | LogEntry::Held { .. } | LogEntry::Covered { .. } => {
+                self.node.is_member()
+            }
+            _ => false,
+        };
+        is_kept.then(|| LogEntry::Of(self.id, Box::new(entry)))
+    }
+
+    /// Compares the group's watermark with the root group's.
+    pub(super) fn chase(&mut self, root: &Node, now: Monotonic) {
+        if self.node.watermark() >= self.chased.0 {
+            self.chased = (root.watermark(), now);
+        }
+    }
+
+    /// Checks that the group has not stood still while the root group went on. Without this, every
+    /// further transaction over a dead group would hold up keys of the living ones.
+    pub(super) fn check_available(&self, root: &Node, now: Monotonic) -> Result<(), Refusal> {
+        let ((mark, since), patience) = (self.chased, root.profile().suspect_after);
+        match now.since(since) > patience && root.watermark() > mark.plus(patience) {
+            true => Err(Refusal::Unavailable { group: self.id }),
+            false => Ok(()),
+        }
+    }
+
+    /// How far the replica here has evaluated. Without one, how far the furthest member has.
+    pub(super) fn evaluated(&self) -> Hlc {
+        match self.node.is_member() {
+            true => self.node.evaluated(),
+            false => self.of_members(|row| row.evaluated).max().unwrap_or_default(),
+        }
+    }
+
+    /// The group needs no contribution at or below this bound. A member that is far behind the
+    /// majority does not count, and will get a snapshot.
+    pub(super) fn needs_above(&self) -> Hlc {
+        let mut flushed: Vec<Hlc> = self.of_members(|row| row.flushed).collect();
+        flushed.sort_unstable();
+        flushed[0].max(flushed[flushed.len() - majority(flushed.len())].minus(CONTRIBUTIONS_KEPT_FOR))
+    }
+
+    fn of_members(&self, bound: fn(&Row) -> Hlc) -> impl Iterator<Item = Hlc> {
+        let members = self.node.membership().members.iter();
+        members.map(move |member| self.node.row_of(*member).map_or(Hlc::ZERO, bound))
+    }
+}

@@ -1,0 +1,160 @@
+//! Where each input of a host goes, and which node may say what.
+
+use std::collections::BTreeMap;
+
+use super::super::message::{HostMessage, Message};
+use super::super::{Input, Refusal};
+use super::tasks::{News, Seen, Task};
+use super::{Leaving, Step};
+use crate::codec;
+use crate::groups::{GroupSet, Values};
+use crate::id::{GroupId, NodeId};
+use crate::transaction::Settlement;
+
+impl Step<'_> {
+    pub(super) fn on_input(&mut self, input: Input) {
+        match input {
+            Input::Receive { from, messages } => self.on_frame(from, messages),
+            Input::Submit { request, transaction } => self.on_submit(request, transaction),
+            Input::Read { request, mode, query } => {
+                if let Err(refusal) = self.on_read(request, mode, query) {
+                    self.refuse(request, refusal);
+                }
+            }
+            Input::Change { request, .. } => {
+                let what = "a change of the members or coordinators, or a skip,".into();
+                self.refuse(request, Refusal::NotWithGroups { what });
+            }
+            Input::Resign => self.host.leaving = self.host.leaving.max(Leaving::Finishing),
+            Input::Declare { .. } => self.take_in_groups(&input),
+            Input::Persisted(_) | Input::Gone(_) => {
+                self.take_at_root(input.clone());
+                self.take_in_groups(&input);
+            }
+            Input::Reachable(_) | Input::Wake => {}
+            Input::Evaluated(_)
+            | Input::Settled { .. }
+            | Input::ChunkServed { .. }
+            | Input::ChunkTaken(_)
+            | Input::Restored { .. } => {
+                self.take_at_root(input);
+            }
+        }
+    }
+
+    pub(super) fn take_at_root(&mut self, input: Input) {
+        (self.observe)(Seen::Input(self.root.id(), GroupId::ROOT, &input));
+        self.root.take((self.raw, self.now), input, &mut self.host.of_root);
+    }
+
+    pub(super) fn take_in_groups(&mut self, input: &Input) {
+        let groups: GroupSet = self.host.groups.keys().copied().collect();
+        groups.iter().for_each(|group| self.take_in(group, input.clone()));
+    }
+
+    fn take_in(&mut self, group: GroupId, input: Input) {
+        (self.observe)(Seen::Input(self.root.id(), group, &input));
+        let clocks = (self.raw, self.now);
+        self.with(group, |node, effects| node.take(clocks, input, effects));
+    }
+
+    /// Takes in a frame. The root group's node judges its sender for all groups.
+    fn on_frame(&mut self, from: NodeId, messages: Vec<Message>) {
+        if !self.host.layout.has(from) {
+            return self.root.count_stranger();
+        }
+        let mut messages = messages.into_iter().peekable();
+        let greeted = self.root.greet(self.raw, from, &mut messages, &mut self.host.of_root);
+        self.keep_time();
+        let (Some(hello), now) = (greeted, self.now) else {
+            return;
+        };
+        while let Some(message) = messages.next() {
+            match message {
+                Message::Host(HostMessage::Started(start)) => self.root.on_started(start),
+                Message::Host(_) if !self.host.is_settled_in => return,
+                Message::Host(HostMessage::Group(group)) if self.host.groups.contains_key(&group) => {
+                    self.with(group, |node, effects| {
+                        while let Some(message) = messages.next_if(|next| !matches!(next, Message::Host(_))) {
+                            node.take_message(now, (from, None), message, effects);
+                        }
+                    });
+                }
+                Message::Host(HostMessage::Group(_)) => return self.root.count_stranger(),
+                Message::Host(message) => self.on_message(from, message),
+                message => self
+                    .root
+                    .take_message(now, (from, hello.as_ref()), message, &mut self.host.of_root),
+            }
+        }
+    }
+
+    /// Takes in a message between hosts. Only a member of a group may speak for it.
+    pub(super) fn on_message(&mut self, from: NodeId, message: HostMessage) {
+        let speaks_for = |group| self.host.layout.members(group).contains(&from);
+        let holds = |group| self.host.groups.get(&group).is_some_and(|group| group.node.is_member());
+        match message {
+            HostMessage::Give { giver, receiver, given } if speaks_for(giver) && holds(receiver) => {
+                self.out.tasks.push((receiver, Task::Receive(giver, given)));
+            }
+            HostMessage::Want {
+                giver,
+                receiver,
+                records,
+            } if speaks_for(receiver) && holds(giver) => {
+                self.on_want(giver, (from, receiver), records);
+            }
+            HostMessage::Ended { home, settlements } if speaks_for(home) => {
+                settlements.into_iter().for_each(|settlement| self.on_ended(settlement));
+            }
+            HostMessage::Read { group, id, query } if id.front == from && speaks_for(GroupId::ROOT) && holds(group) => {
+                self.on_asked(group, id, *query);
+            }
+            HostMessage::Found { group, id, values } if speaks_for(group) => self.on_found(group, id, values),
+            _ => self.root.count_stranger(),
+        }
+    }
+
+    pub(super) fn on_news(&mut self, group: GroupId, news: News) {
+        let node = &self.host.groups[&group].node;
+        match news {
+            // The snapshot that is being installed takes the place of these batches.
+            News::Node(Input::Evaluated(_)) | News::Lacks(_) if node.handed().is_none() => {}
+            News::Node(input) => self.take_in(group, input),
+            News::Lacks(thunk) => self.with(group, |node, _| node.on_lacking(thunk)),
+            News::Forgotten(at) => self.with(group, |node, _| node.on_forgotten(at.hlc)),
+            News::Missing(missing) => missing
+                .into_iter()
+                .for_each(|(giver, records)| self.ask(group, giver, records)),
+            // A replica that may be wrong tells nothing of its state.
+            _ if node.check_answers(self.now.monotonic).is_err() => {}
+            News::Ended(settlements) => self.tell_fronts(group, settlements),
+            News::Gave(gifts) => self.push(group, &gifts),
+            News::Answered(to, given) => self.give(group, to, given),
+            News::Found(id, values) => {
+                let bytes = values.as_ref().map_or(0, Values::weight);
+                self.host
+                    .frames
+                    .add(id.front, HostMessage::Found { group, id, values }, bytes);
+            }
+        }
+    }
+
+    /// Passes outcomes on to their coordinators. One that is a member sees them itself.
+    fn tell_fronts(&mut self, home: GroupId, settlements: Vec<Settlement>) {
+        let mut elsewhere = BTreeMap::<NodeId, Vec<_>>::new();
+        for settlement in settlements {
+            match self.host.layout.members(home).contains(&settlement.record.node) {
+                true => self.on_ended(settlement),
+                false => elsewhere.entry(settlement.record.node).or_default().push(settlement),
+            }
+        }
+        for (front, settlements) in elsewhere {
+            self.host
+                .frames
+                .add_list(front, settlements, codec::encoded_len, |settlements| {
+                    HostMessage::Ended { home, settlements }
+                });
+        }
+    }
+}

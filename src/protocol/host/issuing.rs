@@ -1,0 +1,288 @@
+//! Transactions at a front: one timestamp, a record in every participant, and the answer.
+//!
+//! No group is asked whether it agrees. If a decree cuts a record off in one group, the transaction
+//! is void in all, and the front issues it again at a new timestamp.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::super::{Doubt, Effect, Refusal, Reply};
+use super::Step;
+use super::group::Group;
+use crate::groups::{Forget, GroupBug, Route};
+use crate::id::{GroupId, NodeId, RequestId};
+use crate::time::{Hlc, Monotonic, Timestamp};
+use crate::transaction::{LOG_TARGET, Record, Settlement, Transaction};
+
+/// How often a front has old contributions deleted, if it issues few transactions over groups.
+const FORGET_EVERY: Duration = Duration::from_secs(1);
+
+/// The transactions of a front's clients.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Issuing {
+    issued: BTreeMap<Hlc, (Submission, Arc<Record>)>,
+    /// Those that wait until the front may issue in all their groups.
+    held_back: VecDeque<(Submission, Transaction)>,
+    /// How far each group had evaluated at the last look.
+    evaluated: BTreeMap<GroupId, Hlc>,
+    /// For each group, the contributions that this front's transactions have left there.
+    litter: BTreeMap<GroupId, Litter>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Submission {
+    request: RequestId,
+    route: Route,
+    /// Whether an earlier record of it may have taken effect. Then it cannot be refused.
+    is_doubtful: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Litter {
+    /// The last record that left one.
+    last: Hlc,
+    /// How many such records there were since the last [`Forget`].
+    count: usize,
+    /// The bound of that one, and when the next is due.
+    forgotten: Hlc,
+    due_at: Monotonic,
+}
+
+impl Issuing {
+    /// Whether no client waits.
+    pub(super) fn is_idle(&self) -> bool {
+        self.issued.is_empty() && self.held_back.is_empty()
+    }
+
+    pub(super) fn holds_back(&self) -> bool {
+        !self.held_back.is_empty()
+    }
+
+    /// Takes back a record that a decree has made void.
+    pub(super) fn on_void(&mut self, hlc: Hlc) {
+        let void = self.issued.remove(&hlc);
+        self.held_back
+            .extend(void.map(|(submission, record)| (submission, record.transaction.clone())));
+    }
+}
+
+impl Step<'_> {
+    pub(super) fn on_submit(&mut self, request: RequestId, transaction: Transaction) {
+        let (issuing, limit) = (&self.host.issuing, self.root.profile().submissions_max);
+        if self.host.is_resigning() {
+            return self.refuse(request, Refusal::Resigned { node: self.root.id() });
+        }
+        if issuing.issued.len() + issuing.held_back.len() >= limit {
+            let what = "transactions wait for their evaluation".into();
+            return self.refuse(request, Refusal::Overloaded { what, limit });
+        }
+        let route = Route::of(&transaction, self.host.layout.map());
+        self.try_issue(
+            Submission {
+                request,
+                route,
+                is_doubtful: false,
+            },
+            transaction,
+        );
+    }
+
+    fn try_issue(&mut self, submission: Submission, transaction: Transaction) {
+        let Submission {
+            request,
+            route,
+            is_doubtful,
+        } = submission;
+        match self
+            .check_route(route, &transaction)
+            .map(|is_open| is_open.then(|| self.stamp(route)).flatten())
+        {
+            Ok(Some(hlc)) => self.issue(submission, Arc::new(Record { hlc, transaction })),
+            Ok(None) => self.host.issuing.held_back.push_back((submission, transaction)),
+            Err(_) if is_doubtful => self.reply(
+                request,
+                Reply::Unknown(Doubt::Unheard {
+                    node: self.root.id(),
+                    group: route.home,
+                }),
+            ),
+            Err(refusal) => self.refuse(request, refusal),
+        }
+    }
+
+    /// Checks that all participants take the transaction. Returns whether it may be issued now.
+    fn check_route(&mut self, route: Route, transaction: &Transaction) -> Result<bool, Refusal> {
+        let now = self.now.monotonic;
+        self.root.check_serves()?;
+        let mut is_open = self.root.is_seated();
+        for group in route.participants.iter() {
+            let group = self.host.group_mut(group);
+            group.check_available(self.root, now)?;
+            is_open &= group.node.check_takes(transaction, now)?;
+        }
+        if !is_open {
+            // The caller is better off at another front, if one coordinates in all these groups.
+            let nodes = || {
+                route
+                    .participants
+                    .iter()
+                    .map(|group| &self.host.groups[&group].node)
+                    .chain([&*self.root])
+            };
+            let is_seated = |front: &NodeId| nodes().all(|node| node.membership().is_coordinator(*front));
+            if self.host.layout.fronts().iter().any(is_seated) {
+                nodes().try_for_each(|node| node.check_coordinates())?;
+            }
+        }
+        Ok(is_open)
+    }
+
+    fn stamp(&mut self, route: Route) -> Option<Hlc> {
+        let hlc = self.root.stamp(self.now)?;
+        if self.host.layout.is_planted(GroupBug::ClockPerGroup) {
+            let promised = route
+                .participants
+                .iter()
+                .map(|group| self.host.groups[&group].node.promised());
+            return Some(promised.max()?.next())
+                .filter(|low| !self.host.issuing.issued.contains_key(low))
+                .or(Some(hlc));
+        }
+        Some(hlc)
+    }
+
+    fn issue(&mut self, submission: Submission, record: Arc<Record>) {
+        let (node, hlc, now, groups) = (self.root.id(), record.hlc, self.now, submission.route.participants);
+        tracing::trace!(target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, ?groups, "is issued");
+        for group in groups.iter() {
+            self.with(group, |node, _| node.place(&record, now));
+        }
+        let before = self.host.issuing.issued.insert(hlc, (submission, record));
+        assert!(before.is_none(), "I-20: two transactions at {hlc}");
+        for group in groups.iter().filter(|_| submission.route.is_across()) {
+            let litter = self.host.issuing.litter.entry(group).or_default();
+            (litter.last, litter.count) = (hlc, litter.count + 1);
+            // So rows can be deleted twice as fast as they are made.
+            if litter.count >= Forget::AT_ONCE / 2 {
+                self.forget(group, self.needed_above());
+            }
+        }
+    }
+
+    /// Answers the client of a transaction that its home has evaluated.
+    pub(super) fn on_ended(&mut self, settlement: Settlement) {
+        if settlement.record.node == self.root.id()
+            && let Some((submission, _)) = self.host.issuing.issued.remove(&settlement.record.hlc)
+        {
+            self.reply(submission.request, Reply::Settled(settlement));
+        }
+    }
+
+    /// Takes back the records that the root group's last decrees have made void.
+    pub(super) fn on_root_epoch(&mut self) {
+        let node = self.root.id();
+        let ended = self
+            .host
+            .issuing
+            .issued
+            .range(..=self.root.epoch_start())
+            .map(|(hlc, _)| *hlc);
+        let void: Vec<Hlc> = ended
+            .filter(|hlc| !self.root.is_in_tenure(Timestamp { hlc: *hlc, node }))
+            .collect();
+        void.into_iter().for_each(|hlc| self.host.issuing.on_void(hlc));
+    }
+
+    pub(super) fn release_held_back(&mut self) {
+        for (submission, transaction) in std::mem::take(&mut self.host.issuing.held_back) {
+            self.try_issue(submission, transaction);
+        }
+    }
+
+    /// Takes back the transactions whose outcomes will not come: the home passed them a while ago,
+    /// or its replica here has stopped. Another record of the same id brings the first outcome.
+    pub(super) fn look_at_issued(&mut self) {
+        let Issuing {
+            issued,
+            held_back,
+            evaluated,
+            ..
+        } = &mut self.host.issuing;
+        let highest = evaluated.values().copied().max().unwrap_or_default();
+        let is_passed =
+            |hlc: &Hlc, (submission, _): &mut (Submission, _)| evaluated.get(&submission.route.home) >= Some(hlc);
+        for (_, (submission, record)) in issued.extract_if(..=highest, is_passed) {
+            held_back.push_back((
+                Submission {
+                    is_doubtful: true,
+                    ..submission
+                },
+                record.transaction.clone(),
+            ));
+        }
+        for (id, group) in &self.host.groups {
+            let has_stopped = group.node.quarantine().is_some() || group.node.blocked_by().is_some();
+            evaluated.insert(
+                *id,
+                if has_stopped {
+                    group.node.watermark()
+                } else {
+                    group.evaluated()
+                },
+            );
+        }
+    }
+
+    /// Has old contributions deleted where this front has left some.
+    pub(super) fn look_at_litter(&mut self) {
+        let litter = self.host.issuing.litter.iter();
+        let due = litter.filter(|(_, litter)| litter.forgotten < litter.last && litter.due_at <= self.now.monotonic);
+        let due: Vec<_> = due.map(|(group, litter)| (*group, litter.forgotten)).collect();
+        let upto = if due.is_empty() { return } else { self.needed_above() };
+        for (group, _) in due.into_iter().filter(|(_, forgotten)| *forgotten < upto) {
+            self.forget(group, upto);
+        }
+    }
+
+    /// No group needs a contribution at or below this bound (I-29).
+    fn needed_above(&self) -> Hlc {
+        match self.host.layout.is_planted(GroupBug::ForgottenEarly) {
+            true => self.root.watermark(),
+            false => self
+                .host
+                .groups
+                .values()
+                .map(Group::needs_above)
+                .min()
+                .unwrap_or_default(),
+        }
+    }
+
+    fn forget(&mut self, group: GroupId, upto: Hlc) {
+        let now = self.now;
+        let is_open = self.root.is_seated() && self.host.groups[&group].node.is_seated();
+        if let Some(hlc) = is_open.then(|| self.root.stamp(now)).flatten() {
+            let record = Arc::new(Record {
+                hlc,
+                transaction: Forget(upto).transaction(),
+            });
+            self.with(group, |node, _| node.place(&record, now));
+            let litter = self.host.issuing.litter.entry(group).or_default();
+            *litter = Litter {
+                count: 0,
+                forgotten: upto,
+                due_at: now.monotonic.plus(FORGET_EVERY),
+                ..*litter
+            };
+        }
+    }
+
+    pub(super) fn refuse(&mut self, request: RequestId, refusal: Refusal) {
+        self.reply(request, Reply::Refused(refusal));
+    }
+
+    fn reply(&mut self, request: RequestId, reply: Reply) {
+        self.out.effects.push(Effect::Reply { request, reply });
+    }
+}

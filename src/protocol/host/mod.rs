@@ -1,0 +1,403 @@
+//! A process in a cluster of groups: it steps the nodes of all its groups as one.
+//!
+//! Each group runs the protocol of a cluster without groups. The host adds the rules between them,
+//! which `docs/protocol-groups.md` states and argues. Like a node it is a plain state machine. To
+//! its driver it shows one log, one frame for each peer, and one answer for each request.
+//!
+//! A step lets the nodes take the input. Then the root group's node decides which peers get a
+//! frame, and how far groups may evaluate. The other nodes end their steps, and the root group's
+//! node ends last, as it writes and sends for all. Tests: `tests/groups/`, and the simulator.
+
+mod exchange;
+mod frames;
+mod group;
+mod inputs;
+mod issuing;
+mod reading;
+mod tasks;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub use tasks::{Gathered, HostEffects, HostInput, News, Seen, Task};
+
+use super::config::{Membership, NodeConfig, Start};
+use super::message::Message;
+use super::node::Node;
+use super::{Effect, Input, LogEntry, Placement, Recovered, Refusal};
+use crate::groups::{GroupBug, Layout};
+use crate::id::{Epoch, GroupId, NodeId};
+use crate::time::{Hlc, Monotonic, Now};
+use exchange::Exchange;
+use frames::Frames;
+use group::Group;
+use issuing::Issuing;
+use reading::Reading;
+
+/// The groups of one process. Its owner keeps the root group's node beside it.
+#[derive(Clone, Debug)]
+pub struct Host {
+    layout: Arc<Layout>,
+    /// All groups at a front, and elsewhere those whose member this node is.
+    groups: BTreeMap<GroupId, Group>,
+    issuing: Issuing,
+    reading: Reading,
+    exchange: Exchange,
+    /// Whether a majority of the root group has answered this run.
+    is_settled_in: bool,
+    leaving: Leaving,
+    /// When to look next for what was lost, and when to try what is held back.
+    look_at: Monotonic,
+    release_at: Monotonic,
+    /// What the groups send in this step, and the effects of the root group's node.
+    frames: Frames,
+    of_root: Vec<Effect>,
+}
+
+/// How far a shutdown has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Leaving {
+    No,
+    /// Clients still wait.
+    Finishing,
+    /// The nodes end their streams.
+    Resigning,
+    Resigned,
+}
+
+/// What a process finds when it starts again.
+#[derive(Clone, Copy, Debug)]
+pub struct Restart<'a> {
+    /// The content of its log.
+    pub recovered: &'a Recovered,
+    /// How far the versions are durable, of the root group and of each group that it holds.
+    pub flushed: &'a BTreeMap<GroupId, Hlc>,
+    /// The time.
+    pub now: Monotonic,
+}
+
+/// The members and coordinators of a group's first epoch.
+pub fn first_membership(layout: &Layout, group: GroupId) -> Membership {
+    let (members, fronts) = (layout.members(group).iter().copied(), layout.fronts().iter().copied());
+    let first = Membership::new(Epoch::FIRST, members, fronts).expect("a layout has checked its lists");
+    Membership {
+        placement: Placement::Nodes(first.coordinators.clone()),
+        ..first
+    }
+}
+
+impl Host {
+    /// A host that has just started, and the node of its root group. Without `restart` it has
+    /// written and evaluated nothing.
+    pub fn new(config: &NodeConfig, layout: Arc<Layout>, restart: Option<Restart<'_>>) -> (Self, Node) {
+        let genesis = layout.genesis(config.genesis);
+        let node = |group, start, peers| {
+            let (config, first) = (
+                NodeConfig {
+                    genesis,
+                    start,
+                    ..config.clone()
+                },
+                first_membership(&layout, group),
+            );
+            let mut node = match restart {
+                Some(Restart {
+                    recovered,
+                    flushed,
+                    now,
+                }) => {
+                    let flushed = flushed.get(&group).copied().unwrap_or_default();
+                    Node::recover(config, first, &recovered.of(group), flushed, now)
+                }
+                None => Node::new(config, first, Hlc::ZERO),
+            };
+            node.join_host(peers);
+            node
+        };
+        let peers = |group| [layout.members(group), layout.fronts()].concat();
+        let joined = layout
+            .map()
+            .all()
+            .iter()
+            .filter(|group| peers(*group).contains(&config.id));
+        let mut root = node(GroupId::ROOT, config.start, joined.clone().flat_map(peers).collect());
+        if !layout.is_planted(GroupBug::RootForgets) {
+            root.keep_promises();
+        }
+        let groups = joined
+            .map(|id| (id, Group::new(id, node(id, Start::AtOnce, peers(id)))))
+            .collect();
+        let host = Self {
+            layout,
+            groups,
+            issuing: Issuing::default(),
+            reading: Reading::default(),
+            exchange: Exchange::default(),
+            is_settled_in: false,
+            leaving: Leaving::No,
+            look_at: Monotonic(0),
+            release_at: Monotonic(0),
+            frames: Frames::default(),
+            of_root: Vec::new(),
+        };
+        (host, root)
+    }
+
+    /// The only entrance, see [`Node::step`]. `out` must be empty. `observe` is for checkers.
+    pub fn step(
+        &mut self,
+        root: &mut Node,
+        raw: Now,
+        input: HostInput,
+        out: &mut HostEffects,
+        observe: &mut dyn FnMut(Seen<'_>),
+    ) {
+        assert!(out.effects.is_empty(), "the effects of the last step are carried out");
+        observe(Seen::HostInput(root.id(), &input));
+        root.note_step(raw.monotonic);
+        let epoch = root.membership().epoch;
+        let mut step = Step {
+            host: self,
+            root,
+            raw,
+            now: raw,
+            out,
+            observe,
+        };
+        step.keep_time();
+        match input {
+            HostInput::Node(input) => step.on_input(input),
+            HostInput::News(news) => news.into_iter().for_each(|(group, news)| step.on_news(group, news)),
+        }
+        step.on_time();
+        step.end();
+        if step.root.membership().epoch > epoch {
+            step.on_root_epoch();
+        }
+        observe(Seen::HostStep(root.id(), out));
+    }
+
+    /// When the next [`Input::Wake`] is due; [`Monotonic::NEVER`] if nothing is.
+    pub fn wake_at(&self, root: &Node) -> Monotonic {
+        let is_evaluating = |group: &Group| group.node.handed() > Some(group.node.evaluated());
+        let waits = !self.issuing.is_idle() || !self.reading.is_idle() || self.groups.values().any(is_evaluating);
+        let own = [
+            waits.then_some(self.look_at),
+            self.issuing.holds_back().then_some(self.release_at),
+        ];
+        let of_groups = self.groups.values().map(|group| group.wake_at);
+        of_groups
+            .chain(own.into_iter().flatten())
+            .fold(root.wake_at(), Monotonic::min)
+    }
+
+    /// The keys and members of all groups.
+    pub fn layout(&self) -> &Arc<Layout> {
+        &self.layout
+    }
+
+    /// The nodes of the groups that own keys and in which this host has a part, ascending.
+    pub fn nodes(&self) -> impl Iterator<Item = (GroupId, &Node)> {
+        self.groups.iter().map(|(id, group)| (*id, &group.node))
+    }
+
+    /// Whether transactions over `group` are taken here, as far as its progress goes.
+    pub fn is_available(&self, group: GroupId, root: &Node, now: Monotonic) -> bool {
+        self.groups
+            .get(&group)
+            .is_some_and(|group| group.check_available(root, now).is_ok())
+    }
+
+    /// Up to where any key may be read here without a message, see [`Node::readable`].
+    pub(crate) fn readable(&self, root: &Node) -> Option<Hlc> {
+        root.readable().filter(|_| self.layout.is_uniform())?;
+        self.nodes()
+            .map(|(_, node)| node.quarantine().is_none().then(|| node.evaluated()))
+            .min()?
+    }
+
+    /// Checks that every replica here may answer for what it has evaluated.
+    pub(crate) fn check_answers(&self, now: Monotonic) -> Result<(), Refusal> {
+        self.nodes()
+            .filter(|(_, node)| node.is_member())
+            .try_for_each(|(_, node)| node.check_answers(now))
+    }
+
+    /// [`Node::log_floor`] and [`Node::restate`] for the log that all groups share.
+    pub fn restate(&self, root: &Node) -> (Hlc, Vec<LogEntry>) {
+        let members = self
+            .nodes()
+            .map(|(_, node)| node)
+            .chain([root])
+            .filter(|node| node.is_member());
+        let mut entries = root.restate();
+        for group in self.groups.values() {
+            entries.extend(group.node.restate().into_iter().filter_map(|entry| group.logged(entry)));
+        }
+        (members.map(Node::log_floor).min().unwrap_or_default(), entries)
+    }
+
+    /// Plants a bug in the node of every group that owns keys. Never use it in production.
+    #[cfg(feature = "planted")]
+    pub fn plant(&mut self, bug: super::Bug) {
+        self.groups.values_mut().for_each(|group| group.node.plant(bug));
+    }
+
+    fn group_mut(&mut self, group: GroupId) -> &mut Group {
+        self.groups.get_mut(&group).expect("the host has a part in the group")
+    }
+
+    fn is_resigning(&self) -> bool {
+        self.leaving > Leaving::No
+    }
+}
+
+/// A host in the middle of a step.
+struct Step<'a> {
+    host: &'a mut Host,
+    root: &'a mut Node,
+    /// What the machine's clocks show, and the cluster's time.
+    raw: Now,
+    now: Now,
+    out: &'a mut HostEffects,
+    observe: &'a mut dyn FnMut(Seen<'_>),
+}
+
+impl Step<'_> {
+    fn with<T>(&mut self, group: GroupId, act: impl FnOnce(&mut Node, &mut Vec<Effect>) -> T) -> T {
+        self.host.group_mut(group).with(self.root, self.raw, act)
+    }
+
+    fn keep_time(&mut self) {
+        self.now = self.root.keep_time(self.raw);
+        let now = self.now.monotonic;
+        let was_settled_in = std::mem::replace(&mut self.host.is_settled_in, self.root.is_settled_in(now));
+        if self.host.is_settled_in && !was_settled_in {
+            for group in self.host.groups.values_mut() {
+                group.with(self.root, self.raw, |node, _| node.on_time_known(now));
+            }
+        }
+    }
+
+    fn on_time(&mut self) {
+        let now = self.now.monotonic;
+        if now >= self.host.look_at {
+            self.host.look_at = now.plus(self.root.profile().retransmit_min);
+            self.look_at_issued();
+            self.look_at_litter();
+            self.look_at_evaluation();
+            self.look_at_reads();
+        }
+        if now >= self.host.release_at {
+            self.host.release_at = now.plus(self.root.profile().active_tick);
+            self.release_held_back();
+        }
+        if self.host.leaving == Leaving::Finishing && self.host.issuing.is_idle() {
+            self.host.leaving = Leaving::Resigning;
+            self.take_at_root(Input::Resign);
+            self.take_in_groups(&Input::Resign);
+        }
+    }
+
+    fn end(&mut self) {
+        self.root.proceed(self.now, &mut self.host.of_root);
+        let peers = self.root.lead(self.now);
+        self.end_groups(&peers);
+        self.end_root();
+        // Messages of the host to itself arrive at once.
+        while let Some(messages) = self.host.frames.take(self.root.id()) {
+            for message in messages {
+                let Message::Host(message) = message else {
+                    unreachable!("no node sends to itself")
+                };
+                self.on_message(self.root.id(), message);
+            }
+        }
+        self.release_reads();
+        self.host
+            .frames
+            .send(self.root, (self.raw, self.now), &mut self.out.effects);
+        if self.host.leaving == Leaving::Resigning
+            && self.root.has_resigned()
+            && self.host.nodes().all(|(_, node)| node.has_resigned())
+        {
+            self.host.leaving = Leaving::Resigned;
+            self.out.effects.push(Effect::Resigned);
+        }
+    }
+
+    /// Ends the steps of the groups that have something to do. `peers` get a frame now.
+    fn end_groups(&mut self, peers: &[NodeId]) {
+        let (clocks, now) = ((self.raw, self.now), self.now.monotonic);
+        let Host {
+            layout,
+            groups,
+            issuing,
+            reading,
+            frames,
+            ..
+        } = &mut *self.host;
+        let is_rootless = layout.is_planted(GroupBug::NoRootWatermark);
+        let ignores_tenure = is_rootless || layout.is_planted(GroupBug::RootCutIgnored);
+        let limit = if is_rootless { Hlc::MAX } else { self.root.watermark() };
+        for group in groups.values_mut() {
+            if !group.is_stepping && now < group.wake_at && !group.node.is_moved_by(limit, peers, now) {
+                continue;
+            }
+            group.node.follow(limit, &self.root.membership().coordinators, now);
+            group.wake_at = group.with(self.root, self.raw, |node, effects| {
+                node.ride(clocks, peers, effects);
+                node.wake_at()
+            });
+            group.is_stepping = false;
+            group.chase(self.root, now);
+            reading.has_news |= std::mem::replace(&mut group.reached, group.node.evaluated()) < group.reached;
+            group.node.take_void().into_iter().for_each(|hlc| issuing.on_void(hlc));
+            let mut effects = std::mem::take(&mut group.effects);
+            (self.observe)(Seen::Step(group.id, &group.node, &effects));
+            for effect in effects.drain(..) {
+                match effect {
+                    Effect::Send { to, messages } => frames.add_group(to, group.id, messages),
+                    Effect::Persist { entries, .. } => {
+                        entries
+                            .into_iter()
+                            .filter_map(|entry| group.logged(entry))
+                            .for_each(|entry| self.root.write(entry));
+                    }
+                    Effect::Evaluate(batch) => {
+                        assert!(batch.upto <= limit, "I-22: {} is evaluated above {limit}", batch.upto);
+                        let records = batch.records.iter().map(|(at, _)| *at);
+                        let void = records
+                            .filter(|at| !self.root.is_in_tenure(*at) && !ignores_tenure)
+                            .collect();
+                        self.out.tasks.push((group.id, Task::Evaluate { batch, void }));
+                    }
+                    Effect::Halt { why } => self.out.effects.push(Effect::Halt {
+                        why: format!("in {}: {why}", group.id),
+                    }),
+                    Effect::Resigned => {}
+                    effect => self.out.tasks.push((group.id, Task::Node(effect))),
+                }
+            }
+            group.effects = effects;
+        }
+    }
+
+    fn end_root(&mut self) {
+        let mut effects = std::mem::take(&mut self.host.of_root);
+        self.root.end_step(self.raw, self.now, &mut effects);
+        (self.observe)(Seen::Step(GroupId::ROOT, self.root, &effects));
+        for effect in effects.drain(..) {
+            match effect {
+                Effect::Read { request, at, .. } => self.on_placed(request, at),
+                Effect::Reply { request, .. } => {
+                    self.host.reading.on_refused(request);
+                    self.out.effects.push(effect);
+                }
+                Effect::Resigned => {}
+                effect => self.out.effects.push(effect),
+            }
+        }
+        self.host.of_root = effects;
+    }
+}

@@ -1,0 +1,252 @@
+//! Reads over groups: all groups are read at one snapshot (I-30).
+//!
+//! The root group chooses the snapshot, as a node without groups does. Where every node holds every
+//! group, the read then waits for the replicas here. Otherwise the front asks the nearest member of
+//! each group, which answers as soon as no record that waits may write what is read.
+
+use std::collections::BTreeMap;
+
+use super::super::message::{HostMessage, ReadId};
+use super::super::{Effect, Input, Query, ReadMode, Refusal};
+use super::Step;
+use super::tasks::{Gathered, Task};
+use crate::codec;
+use crate::groups::{GroupSet, Unread, Values};
+use crate::id::{GroupId, RequestId};
+use crate::limits::{CONTRIBUTION_BYTES_MAX, READS_WAITING_MAX, VERSION_RETENTION};
+use crate::protocol::node::check_size;
+use crate::time::{Hlc, Monotonic};
+
+/// The reads that wait at a host.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reading {
+    /// Those of its clients for which the root group chooses a snapshot.
+    unplaced: BTreeMap<RequestId, Read>,
+    /// Those that have their snapshot.
+    placed: BTreeMap<(Hlc, RequestId), Read>,
+    /// Those that fronts ask of each group here, and whose snapshots are not final in it yet.
+    asked: BTreeMap<GroupId, BTreeMap<ReadId, Query>>,
+    /// Whether a read has been placed, or a group has evaluated, since `placed` was looked through.
+    pub(super) has_news: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Read {
+    query: Query,
+    /// The groups that it waits for, and what the others have sent.
+    groups: GroupSet,
+    values: Values,
+    since: Monotonic,
+    /// How often members were asked, and when to ask the next ones.
+    attempts: u32,
+    due_at: Monotonic,
+}
+
+impl Reading {
+    pub(super) fn is_idle(&self) -> bool {
+        self.placed.is_empty()
+    }
+
+    /// Drops a read that the root group has refused.
+    pub(super) fn on_refused(&mut self, request: RequestId) {
+        self.unplaced.remove(&request);
+    }
+}
+
+impl Step<'_> {
+    pub(super) fn on_read(&mut self, request: RequestId, mode: ReadMode, query: Query) -> Result<(), Refusal> {
+        check_size(&query)?;
+        self.root.check_serves()?;
+        let (layout, now) = (&self.host.layout, self.now);
+        if self.host.reading.placed.len() >= READS_WAITING_MAX {
+            return Err(Refusal::Overloaded {
+                what: "reads wait for their groups".into(),
+                limit: READS_WAITING_MAX,
+            });
+        }
+        if !layout.is_uniform() && codec::encoded_len(&query) > CONTRIBUTION_BYTES_MAX {
+            let what = format!("the keys of the query have {} bytes", codec::encoded_len(&query));
+            return Err(Refusal::TooLarge {
+                what,
+                limit: CONTRIBUTION_BYTES_MAX,
+            });
+        }
+        // A caller that asks only for the snapshot may then read any key at it.
+        let groups = if query.parts() == 0 {
+            layout.map().all()
+        } else {
+            layout.map().read_by(&query)
+        };
+        let evaluated = groups.iter().map(|group| self.host.groups[&group].evaluated()).min();
+        let evaluated = evaluated.unwrap_or(self.root.evaluated());
+        let read = Read {
+            query,
+            groups,
+            values: Values::default(),
+            since: now.monotonic,
+            attempts: 0,
+            due_at: Monotonic::NEVER,
+        };
+        let known = match mode {
+            // A front knows nothing of the members' progress at the start of an epoch.
+            ReadMode::Snapshot if evaluated == Hlc::ZERO && !layout.is_uniform() => None,
+            ReadMode::Snapshot => Some(evaluated),
+            ReadMode::After(after) if after.hlc <= evaluated => Some(evaluated),
+            ReadMode::At(at) if at <= evaluated => Some(at),
+            ReadMode::Strict | ReadMode::Bounded(_) | ReadMode::After(_) | ReadMode::At(_) => None,
+        };
+        self.check_groups(groups, known.unwrap_or(Hlc::MAX))?;
+        self.host.reading.unplaced.insert(request, read);
+        if let Some(at) = known {
+            self.on_placed(request, at);
+            return Ok(());
+        }
+        self.take_at_root(Input::Read {
+            request,
+            mode,
+            query: Query::default(),
+        });
+        // The groups make their promises while the root group does.
+        let wanted = self.root.row_of(self.root.id()).map_or(Hlc::ZERO, |row| row.wanted);
+        groups
+            .iter()
+            .for_each(|group| self.with(group, |node, _| node.want(wanted, now)));
+        Ok(())
+    }
+
+    /// Checks that these groups can be read at `at`, now or soon.
+    fn check_groups(&self, groups: GroupSet, at: Hlc) -> Result<(), Refusal> {
+        for group in groups.iter().map(|group| &self.host.groups[&group]) {
+            if group.node.is_member() {
+                group.node.check_serves()?;
+            }
+            if group.evaluated() < at {
+                group.node.check_undisputed(self.now.monotonic)?;
+                group.node.check_evaluates()?;
+                group.check_available(self.root, self.now.monotonic)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Goes on with a read whose snapshot is chosen.
+    pub(super) fn on_placed(&mut self, request: RequestId, at: Hlc) {
+        let mut read = self
+            .host
+            .reading
+            .unplaced
+            .remove(&request)
+            .expect("the host has made the request");
+        if !self.host.layout.is_uniform() {
+            if read.groups.is_empty() {
+                return self.out.gathered.push(Gathered {
+                    request,
+                    at,
+                    query: read.query,
+                    values: Ok(read.values),
+                });
+            }
+            self.ask_members((at, request), &mut read);
+        }
+        self.host.reading.placed.insert((at, request), read);
+        self.host.reading.has_news = true;
+    }
+
+    fn ask_members(&mut self, (at, request): (Hlc, RequestId), read: &mut Read) {
+        let (own, profile) = (self.root.id(), self.root.profile());
+        let id = ReadId {
+            at,
+            front: own,
+            run: self.root.run_number(),
+            request,
+        };
+        let mut patience = profile.retransmit_min;
+        for group in read.groups.iter() {
+            let node = &self.host.groups[&group].node;
+            let mut members = self.host.layout.members(group).to_vec();
+            members.sort_by_key(|member| (!node.hears(*member), *member != own, self.root.one_way(*member)));
+            let asked = members[read.attempts as usize % members.len()];
+            patience = patience.max(profile.retransmit_min + self.root.one_way(asked) * 2);
+            let query = Box::new(read.query.clone());
+            self.host.frames.add(
+                asked,
+                HostMessage::Read { group, id, query },
+                codec::encoded_len(&read.query),
+            );
+        }
+        read.due_at = self.now.monotonic.plus(profile.wait_after(patience, read.attempts));
+        read.attempts += 1;
+    }
+
+    /// Refuses the reads that wait without hope, and asks other members for the rest.
+    pub(super) fn look_at_reads(&mut self) {
+        let now = self.now.monotonic;
+        for ((at, request), mut read) in std::mem::take(&mut self.host.reading.placed) {
+            let overdue = read
+                .groups
+                .iter()
+                .next()
+                .filter(|_| now.since(read.since) > VERSION_RETENTION);
+            let refusal = self.check_groups(read.groups, at).err();
+            if let Some(refusal) = refusal.or(overdue.map(|group| Refusal::Unavailable { group })) {
+                self.refuse(request, refusal);
+                continue;
+            }
+            if read.due_at <= now {
+                self.ask_members((at, request), &mut read);
+            }
+            self.host.reading.placed.insert((at, request), read);
+        }
+    }
+
+    /// Takes a front's read of a group here. Without room it is dropped, and the front asks again.
+    pub(super) fn on_asked(&mut self, group: GroupId, id: ReadId, query: Query) {
+        let asked = self.host.reading.asked.entry(group).or_default();
+        if asked.len() < READS_WAITING_MAX {
+            asked.insert(id, query);
+        }
+    }
+
+    pub(super) fn on_found(&mut self, group: GroupId, id: ReadId, found: Result<Values, Unread>) {
+        let (ReadId { at, request, .. }, placed) = (id, &mut self.host.reading.placed);
+        let is_own = (id.front, id.run) == (self.root.id(), self.root.run_number());
+        let Some(mut read) = is_own.then(|| placed.remove(&(at, request))).flatten() else {
+            return;
+        };
+        read.groups = read.groups.without(group);
+        match found.map(|found| found.and(std::mem::take(&mut read.values))) {
+            Ok(values) if !read.groups.is_empty() => drop(placed.insert((at, request), Read { values, ..read })),
+            values => self.out.gathered.push(Gathered {
+                request,
+                at,
+                query: read.query,
+                values,
+            }),
+        }
+    }
+
+    /// Hands out the reads whose groups have come far enough here.
+    pub(super) fn release_reads(&mut self) {
+        let (groups, reading) = (&self.host.groups, &mut self.host.reading);
+        for (group, asked) in &mut reading.asked {
+            while let Some(first) = asked
+                .first_entry()
+                .filter(|first| Some(first.key().at) <= groups[group].node.handed())
+            {
+                let (id, query) = first.remove_entry();
+                self.out.tasks.push((*group, Task::Read(id, query)));
+            }
+        }
+        if std::mem::take(&mut reading.has_news) && self.host.layout.is_uniform() {
+            let is_ready = |(at, _): &(Hlc, _), read: &mut Read| {
+                read.groups
+                    .iter()
+                    .all(|group| groups[&group].node.readable() >= Some(*at))
+            };
+            let ready = reading.placed.extract_if(.., is_ready);
+            self.out
+                .effects
+                .extend(ready.map(|((at, request), Read { query, .. })| Effect::Read { request, at, query }));
+        }
+    }
+}

@@ -4,6 +4,7 @@
 //! - [`transactions`]: a first transaction, its keys, what it may do, and each mistake with its
 //!   error
 //! - [`tables`]: typed rows, indexes, rows that end, and how a type changes
+//! - [`groups`]: partitioned data, what it costs, and what is promised
 
 /// Links of the pages that lead elsewhere here than in the repository. The first definition of a
 /// link counts.
@@ -19,6 +20,9 @@ macro_rules! page {
         #[doc = "[clippy.toml]: https://docs.rs/crate/plimsoll/latest/source/clippy.toml"]
         #[doc = "[command-line.md]: https://docs.rs/crate/plimsoll/latest/source/docs/command-line.md"]
         #[doc = "[protocol.md]: https://docs.rs/crate/plimsoll/latest/source/docs/protocol.md"]
+        #[doc = "[protocol-groups.md]: https://docs.rs/crate/plimsoll/latest/source/docs/protocol-groups.md"]
+        #[doc = "[simulating-groups.md]: https://docs.rs/crate/plimsoll/latest/source/docs/simulating-groups.md"]
+        #[doc = "[performance.md]: https://docs.rs/crate/plimsoll/latest/source/docs/performance.md"]
         #[doc = "[testing.md]: https://docs.rs/crate/plimsoll/latest/source/docs/testing.md"]
         #[doc = "[upgrading.md]: https://docs.rs/crate/plimsoll/latest/source/docs/upgrading.md"]
         #[doc = ""]
@@ -30,4 +34,5 @@ macro_rules! page {
 page! {
     transactions "../docs/thunks.md"
     tables "../docs/tables.md"
+    groups "../docs/groups.md"
 }

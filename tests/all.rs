@@ -43,6 +43,8 @@ mod traces;
 mod upgrade;
 mod watch;
 
+#[path = "groups/main.rs"]
+mod groups;
 #[path = "invariants/main.rs"]
 mod invariants;
 #[path = "net/main.rs"]

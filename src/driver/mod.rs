@@ -90,7 +90,7 @@ pub use reader::Reader;
 pub use refusals::Refusals;
 pub use replica::{Driver, Effect, Input};
 pub use share::{ClientShare, Intent};
-pub use status::ReplicaStatus;
+pub use status::{GroupStatus, ReplicaStatus};
 pub use traces::Stages;
 pub use work::{Done, Dump, Prices, Question, Report, Work};
 pub use worker::Worker;

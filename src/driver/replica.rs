@@ -552,7 +552,7 @@ impl<C: Caller> Driver<C> {
 
     fn status(&self, now: Now) -> ReplicaStatus {
         let long = self.watchdog.long(now.monotonic);
-        ReplicaStatus {
+        let mut status = ReplicaStatus {
             refusals: self.gate.refusals(),
             queues: Queues::of(&self.node, self.gate.transactions(), self.gate.answer_bytes()),
             transactions: self.transactions,
@@ -563,7 +563,11 @@ impl<C: Caller> Driver<C> {
             flushes: self.flushes,
             tables: self.table_sizes.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             ..ReplicaStatus::of(&self.node, &self.registry, (self.is_full, long), now)
+        };
+        if let Some(host) = self.host() {
+            status.add_groups(host, &self.node, &self.registry, now);
         }
+        status
     }
 
     /// The answer to the caller of a transaction. It frees the transaction's place before the

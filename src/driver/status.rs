@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::encoding::{Decode, Encode};
+use crate::protocol::host::Host;
 
 use super::latencies::Latencies;
 use super::queues::Queues;
 use super::refusals::Refusals;
 use super::traces::Stages;
-use crate::id::{Epoch, NodeId};
+use crate::id::{Epoch, GroupId, NodeId};
 use crate::protocol::hello::{Chain, Unwelcome};
 use crate::protocol::node::{Counters, Node, Rest, Standing};
 use crate::protocol::{Divergence, Placement, Trace};
@@ -95,6 +96,30 @@ pub struct ReplicaStatus {
     pub flushes: Latencies,
     /// How much of the disk each table takes, as of the last flush. The driver sets it.
     pub tables: TableSizes,
+    /// The groups that own keys, ascending; empty without groups. With groups, the epoch, the bounds
+    /// and the counters above are those of the root group.
+    pub groups: Vec<GroupStatus>,
+}
+
+/// One group, as one replica sees it.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub struct GroupStatus {
+    /// The group.
+    pub group: GroupId,
+    /// Its present epoch.
+    pub epoch: Epoch,
+    /// The nodes that store its data, ascending.
+    pub members: Vec<NodeId>,
+    /// The nodes that issue its timestamps, ascending.
+    pub coordinators: Vec<NodeId>,
+    /// Its records at or below this bound are final.
+    pub watermark: Hlc,
+    /// Its records at or below this bound are evaluated here.
+    pub evaluated: Hlc,
+    /// How many of its records were evaluated here since the replica started.
+    pub records: u64,
+    /// Whether it makes progress. If not, this replica refuses what touches it.
+    pub is_available: bool,
 }
 
 impl ReplicaStatus {
@@ -159,6 +184,37 @@ impl ReplicaStatus {
             syncs: Latencies::default(),
             flushes: Latencies::default(),
             tables: TableSizes::default(),
+            groups: Vec::new(),
+        }
+    }
+
+    /// Adds the groups of a host to the status of its root group. What stops one of them counts for
+    /// the replica.
+    pub(super) fn add_groups(&mut self, host: &Host, root: &Node, registry: &Registry, now: Now) {
+        for (group, node) in host.nodes() {
+            let one = Self::of(node, registry, (false, None), now);
+            if self.standing == Standing::Serving && node.is_member() {
+                self.standing = one.standing;
+            }
+            self.blocked = self.blocked.take().or(one.blocked);
+            self.divergence = self.divergence.take().or(one.divergence);
+            for (thunk, nodes) in one.lacking {
+                let lacking = self.lacking.entry(thunk).or_default();
+                lacking.extend(nodes);
+                lacking.sort_unstable();
+                lacking.dedup();
+            }
+            self.records_bytes_kept += one.records_bytes_kept;
+            self.groups.push(GroupStatus {
+                group,
+                epoch: one.epoch,
+                members: one.members,
+                coordinators: one.coordinators,
+                watermark: one.watermark,
+                evaluated: one.evaluated,
+                records: one.counters.evaluated,
+                is_available: host.is_available(group, root, now.monotonic),
+            });
         }
     }
 }

@@ -135,7 +135,7 @@ impl Recovered {
     /// Whether the log holds every record that the node ever held. This means that no record was
     /// dropped from its front, and no snapshot was installed.
     pub fn is_whole(&self) -> bool {
-        self.covered.is_empty()
+        self.covered.is_empty() && self.groups.values().all(Self::is_whole)
     }
 
     /// The decrees that were installed, ascending.

@@ -6,17 +6,14 @@
 //! separately, even if one authority signed the certificates of both. The file is written under
 //! another name and renamed, so it exists completely or not at all.
 
-use xxhash_rust::xxh3::xxh3_64;
-
-use super::identity::write_whole;
-use crate::codec::{decode_plain, encode_plain};
+use super::identity::{load_sealed, save_sealed};
 use crate::id::{Epoch, GenesisId, NodeId};
 use crate::protocol::config::{Membership, MembershipError};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 
 const NAME: &str = "genesis";
-const MAGIC: [u8; 8] = *b"genesis1";
+const FILE: (&str, [u8; 8]) = (NAME, *b"genesis1");
 
 /// The beginning of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,25 +42,9 @@ impl Genesis {
     ///
     /// The file is damaged, or the medium fails.
     pub fn load(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
-        let failed = |action| move |error| StoreError::of_medium(disk, NAME, action, error);
-        if !disk.names().map_err(failed("list"))?.iter().any(|name| name == NAME) {
-            return Ok(None);
-        }
-        let file = disk.open(NAME).map_err(failed("open"))?;
-        let mut bytes = vec![0; file.len().map_err(failed("look at"))? as usize];
-        file.read(0, &mut bytes).map_err(failed("read"))?;
-        let content = bytes.split_last_chunk::<8>();
-        let content = content.filter(|(content, sum)| xxh3_64(content).to_le_bytes() == **sum);
-        let encoded = content.and_then(|(content, _)| content.strip_prefix(&MAGIC));
-        let decoded = encoded.and_then(|encoded| decode_plain::<(GenesisId, Vec<NodeId>)>(encoded).ok());
-        let genesis = decoded.and_then(|(id, members)| Self::new(id, members).ok());
-        let damaged = || StoreError::Damaged {
-            file: format!("{}/{NAME}", disk.path()),
-            place: "the whole file".to_owned(),
-            reason: "it is no genesis; that of every other node of the cluster is the same, and can be copied"
-                .to_owned(),
-        };
-        genesis.map(Some).ok_or_else(damaged)
+        load_sealed(disk, FILE, "it is no genesis", |(id, members): (_, Vec<NodeId>)| {
+            Self::new(id, members).ok()
+        })
     }
 
     /// Writes the beginning to `disk`, durably. It replaces an earlier one.
@@ -72,10 +53,7 @@ impl Genesis {
     ///
     /// The medium fails. An earlier beginning is still there.
     pub fn save(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        let mut bytes = MAGIC.to_vec();
-        encode_plain(&(self.id, &self.first.members), &mut bytes);
-        bytes.extend(xxh3_64(&bytes).to_le_bytes());
-        write_whole(disk, NAME, &bytes)
+        save_sealed(disk, FILE, &(self.id, &self.first.members))
     }
 }
 

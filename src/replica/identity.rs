@@ -5,6 +5,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::codec::{Decode, Encode, decode_plain, encode_plain};
 use crate::id::{ClusterId, NodeId, StorageId};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
@@ -88,7 +89,7 @@ impl Identity {
 
 /// Writes a small file under another name and renames it, so that it exists completely or not at
 /// all.
-pub(super) fn write_whole(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
+fn write_whole(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
     let new = format!("{name}.new");
     let failed = |action| {
         let new = &new;
@@ -100,6 +101,44 @@ pub(super) fn write_whole(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(
     file.sync().map_err(failed("sync"))?;
     disk.rename(&new, name).map_err(failed("rename"))?;
     disk.sync().map_err(failed("sync the folder of"))
+}
+
+/// Writes a small file that is the same at all nodes: a mark of its kind, the content, a checksum.
+pub(super) fn save_sealed(
+    disk: &dyn Disk,
+    (name, magic): (&str, [u8; 8]),
+    content: &impl Encode,
+) -> Result<(), StoreError> {
+    let mut bytes = magic.to_vec();
+    encode_plain(content, &mut bytes);
+    bytes.extend(xxh3_64(&bytes).to_le_bytes());
+    write_whole(disk, name, &bytes)
+}
+
+/// Reads such a file, if it exists. If it is damaged or `check` refuses it, the error says `fault`.
+pub(super) fn load_sealed<C: Decode<()>, T>(
+    disk: &dyn Disk,
+    (name, magic): (&str, [u8; 8]),
+    fault: &str,
+    check: impl FnOnce(C) -> Option<T>,
+) -> Result<Option<T>, StoreError> {
+    let failed = |action| move |error| StoreError::of_medium(disk, name, action, error);
+    if !disk.names().map_err(failed("list"))?.iter().any(|found| found == name) {
+        return Ok(None);
+    }
+    let file = disk.open(name).map_err(failed("open"))?;
+    let mut bytes = vec![0; file.len().map_err(failed("look at"))? as usize];
+    file.read(0, &mut bytes).map_err(failed("read"))?;
+    let content = bytes.split_last_chunk::<8>();
+    let content = content.filter(|(content, sum)| xxh3_64(content).to_le_bytes() == **sum);
+    let encoded = content.and_then(|(content, _)| content.strip_prefix(&magic));
+    let decoded = encoded.and_then(|encoded| decode_plain(encoded).ok());
+    let damaged = || StoreError::Damaged {
+        file: format!("{}/{name}", disk.path()),
+        place: "the whole file".to_owned(),
+        reason: format!("{fault}; that of every other node of the cluster is the same, and can be copied"),
+    };
+    decoded.and_then(check).map(Some).ok_or_else(damaged)
 }
 
 #[cfg(test)]

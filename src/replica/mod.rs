@@ -9,6 +9,7 @@ mod genesis;
 mod identity;
 mod log;
 mod notes;
+mod partition;
 mod repair;
 mod state;
 
@@ -17,5 +18,6 @@ pub use genesis::Genesis;
 pub use identity::Identity;
 pub use log::ReplicaLog;
 pub use notes::Notes;
-pub use repair::{Repair, repair};
+pub use partition::Partition;
+pub use repair::{Repair, repair, repair_with_groups};
 pub use state::{DiskState, MemoryState, PieceReader, ReplicaState, StateOptions};

@@ -41,6 +41,21 @@ pub enum Repair {
 ///
 /// The medium fails, or the stores are of a later format.
 pub fn repair(disk: &Arc<dyn Disk>, segments: SegmentOptions, cache_bytes: usize) -> Result<Repair, StoreError> {
+    repair_with_groups(disk, &[], segments, cache_bytes)
+}
+
+/// As [`repair`], for a replica that has the versions of its groups on further disks. If any
+/// versions are deleted, all are: a group needs the contributions of the others once more.
+///
+/// # Errors
+///
+/// As for [`repair`].
+pub fn repair_with_groups(
+    disk: &Arc<dyn Disk>,
+    groups: &[Arc<dyn Disk>],
+    segments: SegmentOptions,
+    cache_bytes: usize,
+) -> Result<Repair, StoreError> {
     let lost = |error| match error {
         StoreError::Damaged { .. } => Ok(Repair::Replace(error)),
         error => Err(error),
@@ -56,10 +71,11 @@ pub fn repair(disk: &Arc<dyn Disk>, segments: SegmentOptions, cache_bytes: usize
         Ok((_, recovered)) => recovered,
         Err(error) => return lost(error),
     };
-    match verify_versions(disk, cache_bytes) {
+    let all = || groups.iter().chain([disk]);
+    match all().try_for_each(|disk| verify_versions(disk, cache_bytes)) {
         Ok(()) => Ok(Repair::Sound),
         Err(error @ StoreError::Damaged { .. }) if recovered.is_whole() => {
-            DiskState::discard_versions(&**disk)?;
+            all().try_for_each(|disk| DiskState::discard_versions(&**disk))?;
             Ok(Repair::Dropped(error))
         }
         Err(error) => lost(error),

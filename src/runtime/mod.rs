@@ -44,5 +44,5 @@ pub use open::failure::OpenError;
 pub use open::node::NodeBuilder;
 pub use open::repair::{Compacted, Repaired};
 
-pub use crate::driver::{Distant, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages};
+pub use crate::driver::{Distant, GroupStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages};
 pub use crate::protocol::Trace;

@@ -5,6 +5,7 @@
 //! clients, [`invariant`] the check, and [`report`] the output.
 
 mod cpu;
+mod groups;
 mod invariant;
 mod load;
 pub(crate) mod report;
@@ -15,11 +16,13 @@ use std::time::Duration;
 
 use plimsoll::protocol::ReadMode;
 use plimsoll_workload::history::History;
+use plimsoll_workload::random::Seed;
 use plimsoll_workload::record::Record;
-use plimsoll_workload::{ChoiceError, WorkloadConfig, build};
+use plimsoll_workload::{Call, ChoiceError, Workload, WorkloadConfig, build};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
+use groups::Touching;
 pub(crate) use invariant::Verdict;
 use invariant::{Sums, read_all};
 use load::{Ends, Load};
@@ -36,6 +39,9 @@ pub(crate) struct Plan {
     pub(crate) reads: f64,
     pub(crate) mode: ReadMode,
     pub(crate) clients: u32,
+    /// How many groups there are, and how many each transaction must touch.
+    pub(crate) groups: u32,
+    pub(crate) parts: Option<usize>,
     pub(crate) measured: Duration,
     pub(crate) warm_up: Duration,
     /// Calls per second of all clients together; `None` in a closed loop.
@@ -59,6 +65,8 @@ pub(crate) struct Outcome {
     /// The processor time of this process in the measured time: of the clients, and of the database
     /// if it is in this process.
     pub(crate) cpu: Duration,
+    /// Syncs of all logs in this process per second, over the whole run.
+    pub(crate) syncs_per_s: Option<f64>,
     /// The calls of the whole run, from the start of the warm-up to the last answer.
     pub(crate) whole: Ends,
     pub(crate) verdict: Verdict,
@@ -75,8 +83,26 @@ pub(crate) struct Outcome {
 pub(crate) async fn measure(plan: &Plan) -> Result<Outcome, Failure> {
     let interrupt = signal(SignalKind::interrupt());
     let mut interrupt = interrupt.map_err(|error| Failure::Failed(format!("signals cannot be waited for: {error}")))?;
-    let target = Target::open(&plan.place, plan.deadline).await?;
-    let result = measure_target(plan, &target, &mut interrupt).await;
+    let unusable = |error: ChoiceError| Failure::Usage(error.to_string());
+    let mut workload = build(&plan.workload).map_err(unusable)?;
+    let final_reads = workload.final_reads();
+    let groups = (
+        plan.groups,
+        groups::rules(plan.workload.kind, &final_reads, plan.groups),
+    );
+    if let Some(parts) = plan.parts {
+        let mut touching =
+            Touching::new(workload, groups.clone(), parts).map_err(|error| Failure::Usage(error.to_string()))?;
+        let none = || {
+            Failure::Usage(format!(
+                "--parts {parts}: hardly any transaction of this workload touches so many groups"
+            ))
+        };
+        touching.draw(&mut Seed(plan.seed).stream("parts")).ok_or_else(none)?;
+        workload = Box::new(touching);
+    }
+    let target = Target::open(&plan.place, groups, plan.deadline).await?;
+    let result = measure_target(plan, (workload, final_reads), &target, &mut interrupt).await;
     target.close().await;
     result
 }
@@ -89,10 +115,12 @@ async fn unless<T>(interrupt: &mut Signal, work: impl Future<Output = T>) -> Res
     }
 }
 
-async fn measure_target(plan: &Plan, target: &Target, interrupt: &mut Signal) -> Result<Outcome, Failure> {
-    let unusable = |error: ChoiceError| Failure::Usage(error.to_string());
-    let mut workload = build(&plan.workload).map_err(unusable)?;
-    let final_reads = workload.final_reads();
+async fn measure_target(
+    plan: &Plan,
+    (workload, final_reads): (Box<dyn Workload>, Vec<Call>),
+    target: &Target,
+    interrupt: &mut Signal,
+) -> Result<Outcome, Failure> {
     let found = unless(interrupt, read_all(target, &final_reads, None)).await?;
     let before = Sums::of(&found.map_err(|why| Failure::Failed(format!("before the load: {why}")))?);
     if plan.is_recorded && before.is_any_written {
@@ -108,7 +136,13 @@ async fn measure_target(plan: &Plan, target: &Target, interrupt: &mut Signal) ->
         target,
         record: record.clone(),
     };
+    let synced = target.syncs().await;
     let done = load.run(workload, interrupt).await?;
+    let syncs_per_s = target
+        .syncs()
+        .await
+        .zip(synced)
+        .map(|(after, before)| after.saturating_sub(before) as f64 / start.elapsed().as_secs_f64());
     let after = unless(interrupt, read_all(target, &final_reads, record.as_deref())).await?;
     let verdict = invariant::judge(plan.workload.kind, &before, after, &done.whole);
     Ok(Outcome {
@@ -116,6 +150,7 @@ async fn measure_target(plan: &Plan, target: &Target, interrupt: &mut Signal) ->
         measured: done.measured,
         measured_for: done.measured_for,
         cpu: done.cpu,
+        syncs_per_s,
         whole: done.whole,
         verdict,
         history: record.map(|record| record.history()),

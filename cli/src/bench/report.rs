@@ -19,6 +19,9 @@ pub(crate) struct Report {
     clients: u32,
     place: &'static str,
     replicas: u32,
+    groups: u32,
+    /// How many groups each transaction touched; `None` if that was left to the workload.
+    parts: Option<usize>,
     durability: &'static str,
     /// Calls that arrived per second; `None` in a closed loop.
     rate: Option<f64>,
@@ -44,6 +47,8 @@ pub(crate) struct Report {
     cpu_us_per_txn: Option<f64>,
     /// How many processors were busy on average.
     cpus_busy: f64,
+    /// Syncs of all replicas per second, over the whole run; `None` for a cluster elsewhere.
+    syncs_per_s: Option<f64>,
     /// `holds`, `broken`, `undecided`, or `none` for a workload without an invariant.
     invariant: &'static str,
     invariant_detail: String,
@@ -93,6 +98,7 @@ impl Report {
             whole,
             replicas,
             verdict,
+            syncs_per_s,
             history: _,
         } = outcome;
         let seconds = measured_for.as_secs_f64();
@@ -119,6 +125,9 @@ impl Report {
                 }) => "none",
                 Where::Here(_) | Where::There(_) => "fsync",
             },
+            groups: plan.groups,
+            parts: plan.parts,
+            syncs_per_s,
             rate: plan.rate,
             tick_ms: match &plan.place {
                 Where::Here(settings) => settings.tick.map(|tick| tick.as_secs_f64() * 1e3),
@@ -176,6 +185,10 @@ impl Report {
                 self.keys, self.distribution, self.clients, self.replicas, self.durability
             ),
         );
+        if self.groups > 1 {
+            let parts = self.parts.map(|parts| format!(", {parts} in each transaction"));
+            line("groups", format!("{}{}", self.groups, parts.unwrap_or_default()));
+        }
         let Self {
             seconds, throughput, ..
         } = self;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use plimsoll::Plimsoll;
+use plimsoll::groups::Rule;
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::protocol::config::Profile;
@@ -60,19 +61,24 @@ pub(crate) struct Target {
     replicas: u32,
     /// Removed when this is dropped.
     scratch: Option<TempDir>,
+    is_embedded: bool,
 }
 
 impl Target {
     /// Opens the database with the thunks of the workloads. `deadline` is how long a call waits for
     /// its answer.
-    pub(crate) async fn open(place: &Where, deadline: Duration) -> Result<Self, Failure> {
+    pub(crate) async fn open(place: &Where, groups: (u32, Vec<Rule>), deadline: Duration) -> Result<Self, Failure> {
         match place {
-            Where::Here(settings) => Self::open_embedded(settings, deadline).await,
+            Where::Here(settings) => Self::open_embedded(settings, groups, deadline).await,
             Where::There(settings) => Self::open_remote(settings, deadline).await,
         }
     }
 
-    async fn open_embedded(settings: &EmbeddedSettings, deadline: Duration) -> Result<Self, Failure> {
+    async fn open_embedded(
+        settings: &EmbeddedSettings,
+        (groups, rules): (u32, Vec<Rule>),
+        deadline: Duration,
+    ) -> Result<Self, Failure> {
         let mut scratch = None;
         let folder = match (settings.durability, &settings.folder) {
             (Durability::None, _) => None,
@@ -84,6 +90,8 @@ impl Target {
         };
         let mut builder = Plimsoll::builder()
             .replicas(settings.replicas)
+            .groups(groups)
+            .place(rules)
             .registry(plimsoll_workload::registry())
             .deadline(deadline);
         if let Some(active_tick) = settings.tick {
@@ -99,6 +107,7 @@ impl Target {
             database,
             replicas: settings.replicas,
             scratch,
+            is_embedded: true,
         })
     }
 
@@ -117,12 +126,19 @@ impl Target {
             database,
             replicas: members.members.len() as u32,
             scratch: None,
+            is_embedded: false,
         })
     }
 
     /// How many replicas it has.
     pub(crate) fn replicas(&self) -> u32 {
         self.replicas
+    }
+
+    /// How often all replicas have synced their logs; `None` if they are elsewhere.
+    pub(crate) async fn syncs(&self) -> Option<u64> {
+        let replicas = self.is_embedded.then(|| self.database.replicas())?.await;
+        Some(replicas.iter().map(|status| status.syncs.count()).sum())
     }
 
     /// Submits a transaction and waits for its outcome.
@@ -151,6 +167,7 @@ impl Target {
             database: self.database.clone(),
             replicas: self.replicas,
             scratch: None,
+            is_embedded: self.is_embedded,
         }
     }
 

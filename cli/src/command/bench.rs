@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use plimsoll::limits::GROUPS_MAX;
 use plimsoll::protocol::ReadMode;
 use plimsoll_workload::{Distribution, WorkloadConfig, WorkloadKind};
 
@@ -71,7 +72,7 @@ pub(crate) struct BenchArguments {
     warm_up: Duration,
     /// Measure a cluster that runs elsewhere, with the credentials of a client in this folder, in
     /// place of a database in this process. Its nodes sync what they answer.
-    #[arg(long, value_name = "DIR", requires = "nodes", conflicts_with_all = ["durability", "replicas", "folder", "tick"])]
+    #[arg(long, value_name = "DIR", requires = "nodes", conflicts_with_all = ["durability", "replicas", "folder", "tick", "groups", "parts"])]
     cluster: Option<PathBuf>,
     /// A node of that cluster and where it is, once for each.
     #[arg(
@@ -91,6 +92,13 @@ pub(crate) struct BenchArguments {
     /// How many replicas the database has, all within this process.
     #[arg(long, value_name = "1|3|5", default_value = "3", value_parser = replicas)]
     replicas: u32,
+    /// Among how many groups the keys are partitioned. Each pair of `put2` lies in one group, and the
+    /// keys of other workloads are hashed.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(GROUPS_MAX)))]
+    groups: u32,
+    /// Run only those transactions of the workload that touch exactly this many groups.
+    #[arg(long, value_name = "N", requires = "groups")]
+    parts: Option<usize>,
     /// Open loop: calls arrive by a Poisson process, this many a second for all clients together,
     /// and wait where no client is free. Latency counts from the arrival, so that slow answers hide
     /// nothing. Default: a closed loop.
@@ -259,6 +267,8 @@ fn plan(arguments: &BenchArguments) -> Result<Plan, Failure> {
         reads: f64::from(arguments.reads) / 100.0,
         mode: arguments.mode,
         clients: arguments.clients,
+        groups: arguments.groups,
+        parts: arguments.parts,
         measured: arguments.seconds,
         warm_up: arguments.warm_up,
         rate: arguments.rate,

@@ -530,6 +530,7 @@ mod tests {
             syncs: Default::default(),
             flushes: Default::default(),
             tables: Default::default(),
+            groups: Vec::new(),
             counters: plimsoll::protocol::node::Counters::default(),
         }
     }

@@ -550,6 +550,7 @@ pub(crate) fn is_passing(refusal: &Refusal) -> bool {
             | Refusal::NotCoordinator { .. }
             | Refusal::NotMember { .. }
             | Refusal::Unreachable { .. }
+            | Refusal::Unavailable { .. }
     )
 }
 
@@ -566,7 +567,10 @@ pub(crate) fn keep(last: &mut Option<Refusal>, refusal: Refusal) {
 pub(crate) fn is_final(refusal: &Refusal) -> bool {
     matches!(
         refusal,
-        Refusal::NotAllowed { .. } | Refusal::OutOfScope { .. } | Refusal::TooLarge { .. }
+        Refusal::NotAllowed { .. }
+            | Refusal::OutOfScope { .. }
+            | Refusal::TooLarge { .. }
+            | Refusal::NotWithGroups { .. }
     )
 }
 

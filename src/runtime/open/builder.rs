@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
+use crate::runtime::mail::calls::Caller;
 use crate::runtime::mail::code::Code;
 
 use super::failure::OpenError;
@@ -19,13 +20,15 @@ use crate::runtime::mail::transport::Channels;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
 
-use crate::driver::{Driver, LogWriter, Policy, Worker};
-use crate::id::{ClusterId, Epoch, NodeId, StorageId};
+use crate::driver::{Driver, Gate, LogWriter, Policy, Worker};
+use crate::groups::{GroupMap, Layout, Rule};
+use crate::id::{ClusterId, Epoch, GroupId, NodeId, StorageId};
 use crate::limits::MEMBERS_MAX;
 use crate::protocol::config::{Membership, NodeConfig, Profile, Start};
+use crate::protocol::host::Restart;
 use crate::protocol::node::Standing;
 use crate::protocol::{LogEntry, Query, ReadMode};
-use crate::replica::{MemoryState, ReplicaLog};
+use crate::replica::{MemoryState, Partition, ReplicaLog, ReplicaState};
 use crate::store::MemoryLog;
 use crate::thunk::{Registry, Thunk, ThunkList};
 
@@ -41,6 +44,8 @@ const SUSPECT_AFTER: Duration = Duration::from_secs(2);
 #[must_use = "nothing is opened before `open`"]
 pub struct Builder {
     replicas: u32,
+    groups: u32,
+    rules: Vec<Rule>,
     folder: Option<PathBuf>,
     profile: Profile,
     deadline: Duration,
@@ -81,6 +86,8 @@ impl Default for Builder {
         }
         Self {
             replicas: 1,
+            groups: 1,
+            rules: Vec::new(),
             folder: None,
             profile: Profile {
                 active_tick: TICK,
@@ -100,6 +107,21 @@ impl Builder {
     /// stop, and two of 5.
     pub fn replicas(mut self, count: u32) -> Self {
         self.replicas = count;
+        self
+    }
+
+    /// Partitions the keys among so many groups, 64 at most; the default is 1. Every replica holds
+    /// all groups. Transactions stay atomic and strictly serializable, and thunks do not change. A
+    /// folder keeps the groups with which it was made. See [the guide](crate::guide::groups).
+    pub fn groups(mut self, count: u32) -> Self {
+        self.groups = count;
+        self
+    }
+
+    /// Says in which [groups](Builder::groups) tables or ranges are kept. Where rules overlap, the
+    /// later one counts. Keys without a rule are spread over all groups by their hash.
+    pub fn place(mut self, rules: impl IntoIterator<Item = Rule>) -> Self {
+        self.rules.extend(rules);
         self
     }
 
@@ -195,6 +217,11 @@ impl Builder {
                 count: self.replicas,
                 limit: MEMBERS_MAX,
             })?;
+        let layout = Layout::new(GroupMap::new(self.groups, self.rules)?, |_| nodes.clone())?;
+        let shape = Shape {
+            membership,
+            layout: (self.groups > 1).then(|| Arc::new(layout)),
+        };
         let code = Code::new(self.thunks.into_registry()?);
         let registry = code.current();
         let clocks = Clocks::start();
@@ -204,8 +231,10 @@ impl Builder {
         if let Some(folder) = folder.clone() {
             let (nodes, registry) = (nodes.clone(), Arc::clone(&registry));
             let cache_bytes = self.cache_bytes / nodes.len();
-            let opening =
-                tokio::task::spawn_blocking(move || storage::open_all(&folder, &nodes, &registry, cache_bytes));
+            let partition = shape.layout.as_ref().map(|layout| Partition::of(layout.map()));
+            let opening = tokio::task::spawn_blocking(move || {
+                storage::open_all(&folder, &nodes, partition, &registry, cache_bytes)
+            });
             // The task is never cancelled, so it can only have panicked.
             (genesis, stores) = opening
                 .await
@@ -248,14 +277,27 @@ impl Builder {
                     state,
                     identity,
                     notes,
+                    groups,
                 }) => {
                     config.storage = identity.storage;
                     let now = clocks.now().monotonic;
-                    let found = (&recovered, state.flushed());
+                    let states = groups.iter().chain([(&GroupId::ROOT, &state)]);
+                    let (recovered, flushed) = (
+                        &recovered,
+                        &states.map(|(group, state)| (*group, state.flushed())).collect(),
+                    );
                     replica::start(Parts {
-                        driver: Driver::recover(config, membership.clone(), found, now, Policy::default(), gate),
+                        driver: shape.driver(
+                            config,
+                            Some(Restart {
+                                recovered,
+                                flushed,
+                                now,
+                            }),
+                            gate,
+                        ),
                         log: LogWriter::new(log),
-                        worker: Worker::noting(id, state, Policy::default(), notes),
+                        worker: shape.worker(Worker::noting(id, state, Policy::default(), notes), groups),
                         evaluation_threads: self.evaluation_threads,
                         transport,
                         clocks,
@@ -266,10 +308,12 @@ impl Builder {
                 }
                 None => {
                     let Ok((log, _)) = ReplicaLog::open(MemoryLog::<LogEntry>::default(), RUN_BYTES, &mut |_| {});
+                    let state = || MemoryState::new(Arc::clone(&registry));
+                    let groups = (1..=self.groups).map(|group| (GroupId::new(group), state()));
                     replica::start(Parts {
-                        driver: Driver::new(config, membership.clone(), Policy::default(), gate),
+                        driver: shape.driver(config, None, gate),
                         log: LogWriter::new(log),
-                        worker: Worker::new(id, MemoryState::new(Arc::clone(&registry)), Policy::default()),
+                        worker: shape.worker(Worker::new(id, state(), Policy::default()), groups),
                         evaluation_threads: self.evaluation_threads,
                         transport,
                         clocks,
@@ -282,18 +326,55 @@ impl Builder {
             shared.add_thread(thread?);
         }
         let database = Plimsoll::new(shared);
-        let ready = database.read(ReadMode::Strict, Query::default()).await;
-        if let Err(error) = ready {
-            // A transaction that ended earlier processes can be skipped while the database is open.
-            // A thunk that was not registered must be registered first.
-            let standings = database.replicas().await.into_iter().map(|status| status.standing);
-            let mut stops = standings.filter_map(|standing| match standing {
-                Standing::Blocked(stop) if stop.is_registered => Some(stop),
-                _ => None,
-            });
-            let stop = stops.next().ok_or(OpenError::NoAnswer(error))?;
-            tracing::error!(%stop, "the database is open, and takes no transactions");
-        }
+        until_ready(&database).await?;
         Ok(database)
+    }
+}
+
+/// Waits until the replicas answer.
+async fn until_ready(database: &Plimsoll) -> Result<(), OpenError> {
+    let ready = database.read(ReadMode::Strict, Query::default()).await;
+    if let Err(error) = ready {
+        // A transaction that ended earlier processes can be skipped while the database is open.
+        // A thunk that was not registered must be registered first.
+        let standings = database.replicas().await.into_iter().map(|status| status.standing);
+        let mut stops = standings.filter_map(|standing| match standing {
+            Standing::Blocked(stop) if stop.is_registered => Some(stop),
+            _ => None,
+        });
+        let stop = stops.next().ok_or(OpenError::NoAnswer(error))?;
+        tracing::error!(%stop, "the database is open, and takes no transactions");
+    }
+    Ok(())
+}
+
+/// The members of a database, and its groups if it has several.
+struct Shape {
+    membership: Membership,
+    layout: Option<Arc<Layout>>,
+}
+
+impl Shape {
+    fn driver(&self, config: NodeConfig, restart: Option<Restart<'_>>, gate: Arc<Gate>) -> Driver<Caller> {
+        let (first, policy) = (self.membership.clone(), Policy::default());
+        match (self.layout.clone(), restart) {
+            (Some(layout), _) => Driver::of_groups(&config, layout, restart, policy, gate),
+            (
+                None,
+                Some(Restart {
+                    recovered,
+                    flushed,
+                    now,
+                }),
+            ) => Driver::recover(config, first, (recovered, flushed[&GroupId::ROOT]), now, policy, gate),
+            (None, None) => Driver::new(config, first, policy, gate),
+        }
+    }
+
+    fn worker<S: ReplicaState>(&self, worker: Worker<S>, groups: impl IntoIterator<Item = (GroupId, S)>) -> Worker<S> {
+        match &self.layout {
+            Some(layout) => worker.with_groups(layout, groups.into_iter().collect()),
+            None => worker,
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use crate::groups::GroupsError;
 use crate::id::NodeId;
 use crate::net;
 use crate::protocol::config::InvalidProfile;
@@ -34,6 +35,21 @@ pub enum OpenError {
         found: usize,
         /// How many were asked for.
         asked: usize,
+    },
+    /// The groups or their rules are not possible.
+    #[error(transparent)]
+    Groups(#[from] GroupsError),
+    /// The folder was made with another number of groups, or with other rules.
+    #[error(
+"{} was made with `groups({found})` and keys placed otherwise than now: open it with the groups and rules of then. To change them, restore a \
+         backup into a new database",
+folder.display()
+)]
+    OtherGroups {
+        /// The folder of a replica.
+        folder: PathBuf,
+        /// How many groups it has.
+        found: u32,
     },
     /// The folder of a replica is gone. It may have held the only copy of acknowledged data.
     #[error(

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::failure::OpenError;
-use super::storage::{LOG_OPTIONS, folder_when_free, has_replica};
+use super::storage::{LOG_OPTIONS, folder_when_free, group_disks, has_replica};
 use crate::id::NodeId;
-use crate::replica::{DiskState, Identity, Repair, StateOptions, repair};
+use crate::replica::{DiskState, Identity, Repair, StateOptions, repair_with_groups};
 use crate::runtime::handle::database::Plimsoll;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
@@ -48,7 +48,12 @@ impl Plimsoll {
             Err(StoreError::Damaged { .. }) => None,
             Err(error) => return Err(error.into()),
         };
-        let repair = repair(&disk, LOG_OPTIONS, StateOptions::default().cache_bytes)?;
+        let repair = repair_with_groups(
+            &disk,
+            &group_disks(folder.as_ref(), &*disk)?,
+            LOG_OPTIONS,
+            StateOptions::default().cache_bytes,
+        )?;
         Ok(Repaired { node, repair })
     }
     /// Gives back all space that deleted data has left in the folder of a replica. A running
@@ -63,12 +68,16 @@ impl Plimsoll {
     /// damaged or have a later format.
     pub fn compact(folder: impl AsRef<Path>) -> Result<Compacted, OpenError> {
         let disk = open(folder.as_ref())?;
-        let bytes_before = bytes(&*disk)?;
-        DiskState::compact(&disk, StateOptions::default())?;
-        Ok(Compacted {
-            bytes_before,
-            bytes: bytes(&*disk)?,
-        })
+        let mut compacted = Compacted {
+            bytes_before: 0,
+            bytes: 0,
+        };
+        for disk in group_disks(folder.as_ref(), &*disk)?.iter().chain([&disk]) {
+            compacted.bytes_before += bytes(&**disk)?;
+            DiskState::compact(disk, StateOptions::default())?;
+            compacted.bytes += bytes(&**disk)?;
+        }
+        Ok(compacted)
     }
 }
 

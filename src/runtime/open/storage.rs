@@ -1,5 +1,6 @@
 //! The stores of the replicas in one folder: creates them, or opens them and replays their logs.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
@@ -8,10 +9,10 @@ use std::thread;
 use std::time::Duration;
 
 use super::failure::OpenError;
-use crate::id::{ClusterId, GenesisId, NodeId, StorageId};
+use crate::id::{ClusterId, GenesisId, GroupId, NodeId, StorageId};
 use crate::protocol::config::MembershipError;
 use crate::protocol::{LogEntry, Recovered};
-use crate::replica::{DiskState, Genesis, Identity, Notes, ReplicaLog, StateOptions};
+use crate::replica::{DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, StateOptions};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, FolderDisk};
 use crate::store::segments::{SegmentLog, SegmentOptions};
@@ -41,6 +42,8 @@ pub(crate) struct Opened {
     pub(crate) recovered: Recovered,
     pub(crate) state: DiskState,
     pub(crate) notes: Notes,
+    /// The versions of the groups that own keys. With these, `state` is the root group's.
+    pub(crate) groups: BTreeMap<GroupId, DiskState>,
 }
 
 /// How long the threads of a store may need to end after its last use.
@@ -51,6 +54,7 @@ const CLOSING: Duration = Duration::from_secs(2);
 pub(crate) fn open_all(
     folder: &Path,
     nodes: &[NodeId],
+    partition: Option<Partition>,
     registry: &Arc<Registry>,
     cache_bytes: usize,
 ) -> Result<(Genesis, Vec<Opened>), OpenError> {
@@ -78,7 +82,8 @@ pub(crate) fn open_all(
     for node in nodes {
         let disk = folder_when_free(folder_of(folder, *node))?;
         cluster = cluster.or(Identity::load(&disk)?.map(|identity| identity.cluster));
-        disks.push((*node, Arc::new(disk) as Arc<dyn Disk>));
+        let groups = open_groups(&folder_of(folder, *node), &disk, partition)?;
+        disks.push((*node, (Arc::new(disk) as Arc<dyn Disk>, groups)));
     }
     let cluster = cluster.unwrap_or_else(|| ClusterId::new(uuid::Uuid::new_v4().as_u128()));
     // Each reads its log and its versions, which takes long if they are large.
@@ -187,23 +192,47 @@ pub(crate) fn open_one(
     cluster: ClusterId,
     registry: &Arc<Registry>,
     cache_bytes: usize,
-) -> Result<Opened, StoreError> {
+) -> Result<Opened, OpenError> {
     let disk = folder_when_free(folder)?;
-    let opened = open(Arc::new(disk), node, cluster, registry, cache_bytes)?;
+    let groups = open_groups(folder, &disk, None)?;
+    let opened = open((Arc::new(disk), groups), node, cluster, registry, cache_bytes)?;
     let found = opened.identity.cluster;
     if found != cluster {
         return Err(StoreError::Foreign {
             folder: folder.display().to_string(),
             found: format!("cluster {found}"),
             expected: format!("cluster {cluster}"),
-        });
+        }
+        .into());
     }
     Ok(opened)
 }
 
-/// Opens the store of `node` on `disk`; a new store gets this cluster.
+/// Checks that the replica in `folder` has these groups, or gives them to a new one. Returns their
+/// folders.
+fn open_groups(folder: &Path, disk: &dyn Disk, asked: Option<Partition>) -> Result<Vec<Arc<dyn Disk>>, OpenError> {
+    match (Partition::load(disk)?, asked) {
+        (None, Some(asked)) if !has_replica(folder) => asked.save(disk)?,
+        (found, asked) if found == asked => {}
+        (found, _) => {
+            let (folder, found) = (folder.to_owned(), found.map_or(1, |found| found.groups));
+            return Err(OpenError::OtherGroups { folder, found });
+        }
+    }
+    Ok(group_disks(folder, disk)?)
+}
+
+/// Opens the folders in which the replica in `folder` has the versions of its groups, ascending.
+pub(super) fn group_disks(folder: &Path, disk: &dyn Disk) -> Result<Vec<Arc<dyn Disk>>, StoreError> {
+    let count = Partition::load(disk)?.map_or(0, |partition| partition.groups);
+    let open = |group| Ok(Arc::new(folder_when_free(folder.join(format!("group-{group}")))?) as Arc<dyn Disk>);
+    (1..=count).map(open).collect()
+}
+
+/// Opens the store of `node` on `disk`, with the versions of its groups; a new store gets this
+/// cluster.
 fn open(
-    disk: Arc<dyn Disk>,
+    (disk, group_disks): (Arc<dyn Disk>, Vec<Arc<dyn Disk>>),
     node: NodeId,
     cluster: ClusterId,
     registry: &Arc<Registry>,
@@ -225,8 +254,10 @@ fn open(
             expected: node.to_string(),
         });
     }
+    let shares = group_disks.len().max(1);
     let options = StateOptions {
-        cache_bytes,
+        cache_bytes: cache_bytes / shares,
+        retained_bytes: StateOptions::default().retained_bytes / shares as u64,
         ..StateOptions::default()
     };
     let state = DiskState::open(Arc::clone(&disk), Arc::clone(registry), options)?;
@@ -241,6 +272,12 @@ fn open(
         }
     })?;
     state.check_reach(log.needs_versions())?;
+    let mut groups = BTreeMap::new();
+    for (group, disk) in (1..).map(GroupId::new).zip(group_disks) {
+        let state = DiskState::open(disk, Arc::clone(registry), options)?;
+        state.check_reach(log.needs_versions_of(group))?;
+        groups.insert(group, state);
+    }
     recovered.note_reached(notes.reached());
     Ok(Opened {
         identity,
@@ -248,5 +285,6 @@ fn open(
         recovered,
         state,
         notes,
+        groups,
     })
 }

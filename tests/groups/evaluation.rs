@@ -1,0 +1,182 @@
+//! Groups come to what one serial executor comes to, whenever their contributions arrive.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use plimsoll::client;
+use plimsoll::executor::{Participant, SerialExecutor};
+use plimsoll::groups::{GroupId, GroupMap, Layout, Route};
+use plimsoll::handoff::Batch;
+use plimsoll::id::NodeId;
+use plimsoll::prelude::*;
+use plimsoll::store::MemoryVersions;
+use plimsoll::thunk::Registry;
+use plimsoll::time::Hlc;
+use plimsoll::transaction::{Record, Settlement, ThunkId, Transaction};
+use rand::{RngExt, SeedableRng};
+use rand_xoshiro::Xoshiro256PlusPlus;
+
+use super::{ACCOUNTS, Audit, Pay, audit, by_tens, pay};
+
+const NOW_MS: u64 = 1_800_000_000_000;
+const END: Hlc = Hlc::from_unix_millis(NOW_MS + 1_000);
+
+fn registry() -> Arc<Registry> {
+    let mut registry = Registry::with_builtins();
+    registry.register::<Pay>().unwrap();
+    registry.register::<Audit>().unwrap();
+    Arc::new(registry)
+}
+
+fn id(number: u8) -> TransactionId {
+    TransactionId::from_parts(NOW_MS, [number; 10])
+}
+
+fn admitted<T: Thunk>(number: u8, thunk: &T) -> Transaction {
+    client::admit(
+        &registry(),
+        id(number),
+        ThunkId::of::<T>(),
+        client::arguments(thunk).unwrap(),
+    )
+    .unwrap()
+}
+
+/// One replica of each of three groups.
+struct Groups {
+    layout: Arc<Layout>,
+    replicas: BTreeMap<GroupId, (Participant, SerialExecutor<MemoryVersions>)>,
+    ended: Vec<Settlement>,
+}
+
+impl Groups {
+    fn new() -> Self {
+        let map = GroupMap::new(3, by_tens(3)).unwrap();
+        let layout = Arc::new(Layout::new(map, |_| vec![NodeId::new(1)]).unwrap());
+        let replica = |group| {
+            (
+                Participant::new(group, Arc::clone(&layout)),
+                SerialExecutor::new(registry(), MemoryVersions::default()),
+            )
+        };
+        let replicas = layout.map().all().iter().map(|group| (group, replica(group))).collect();
+        Self {
+            layout,
+            replicas,
+            ended: Vec::new(),
+        }
+    }
+
+    /// Hands a record to its participants, but for `lost`. Returns it if all have it.
+    fn add(&mut self, place: u8, transaction: Transaction, lost: GroupId) -> Option<(Timestamp, Arc<Record>)> {
+        // Two records share each time.
+        let (hlc, node) = (
+            Hlc::from_unix_millis(NOW_MS + u64::from(place / 2)),
+            NodeId::new(place.into()),
+        );
+        let participants = Route::of(&transaction, self.layout.map()).participants;
+        let mut batch = Batch {
+            records: vec![(Timestamp { hlc, node }, Arc::new(Record { hlc, transaction }))],
+            upto: hlc,
+        };
+        for group in participants.without(lost).iter() {
+            self.replicas.get_mut(&group).unwrap().0.add(&batch, &[]);
+        }
+        batch.records.pop().filter(|_| !participants.contains(lost))
+    }
+
+    /// Lets each group evaluate, and ask for what it misses. `arrives` picks among the answers.
+    fn round(&mut self, mut arrives: impl FnMut() -> bool) {
+        for group in self.layout.map().all().iter() {
+            let (participant, executor) = self.replicas.get_mut(&group).unwrap();
+            let bound = Batch {
+                records: Vec::new(),
+                upto: END,
+            };
+            let mut run = executor.begin(&bound);
+            while let Some(computed) = participant.next(executor, END) {
+                executor.apply(&mut run, computed);
+            }
+            self.ended.extend(participant.take_ended());
+            for (giver, records) in participant.missing() {
+                let (asked, executor) = &self.replicas[&giver];
+                for (at, given) in asked.answer(executor, &records).into_iter().filter(|_| arrives()) {
+                    self.replicas.get_mut(&group).unwrap().0.receive(giver, at, given);
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn groups_agree_with_one_executor_over_the_records_that_all_participants_have() {
+    for seed in 0..100 {
+        let (mut random, mut groups) = (Xoshiro256PlusPlus::seed_from_u64(seed), Groups::new());
+        let draw = |number| match random.random_range(0..10) {
+            0 => client::resolve(id(number), id(random.random_range(0..40))),
+            1 => admitted(number, &audit(4)),
+            _ => admitted(
+                number,
+                &pay(random.random_range(2..8) * 5, random.random_range(2..8) * 5, 400),
+            ),
+        };
+        let transactions: Vec<_> = (0..40).map(draw).collect();
+        let add = |place| {
+            groups.add(
+                place,
+                transactions[random.random_range(0..40)].clone(),
+                GroupId::new(random.random_range(1..20)),
+            )
+        };
+        let records = (0..60).filter_map(add).collect();
+        let mut serial = SerialExecutor::new(registry(), MemoryVersions::default());
+        let expected = serial.evaluate(&Batch { records, upto: END }).settlements;
+
+        (0..1_000).for_each(|_| groups.round(|| random.random_bool(0.4)));
+        assert!(
+            groups
+                .replicas
+                .values()
+                .all(|(participant, _)| participant.first().is_none()),
+            "seed {seed}"
+        );
+        assert!(
+            expected.iter().all(|settlement| groups.ended.contains(settlement)),
+            "seed {seed}"
+        );
+        // A home may repeat an earlier outcome for a void record.
+        let is_known = |one: &Settlement| expected.contains(one) || one.effective < one.record;
+        assert!(groups.ended.iter().all(is_known), "seed {seed}");
+        for key in (10..40).map(|account| ACCOUNTS.key(account)) {
+            for (group, (_, executor)) in &groups.replicas {
+                let expected = serial
+                    .get(END, &key)
+                    .unwrap()
+                    .filter(|_| groups.layout.map().owner(&key) == *group);
+                assert_eq!(executor.get(END, &key).unwrap(), expected, "seed {seed}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_pending_record_holds_up_only_what_may_read_its_writes() {
+    let mut groups = Groups::new();
+    for (number, (from, to)) in (0..).zip([(10, 20), (10, 11), (12, 13)]) {
+        groups.add(number, admitted(number, &pay(from, to, 1)), GroupId::ROOT);
+    }
+    let reads = |groups: &Groups, account| {
+        let (participant, executor) = &groups.replicas[&GroupId::FIRST];
+        participant
+            .read(executor, END, &Query::keys([ACCOUNTS.key(account)]))
+            .is_some()
+    };
+    groups.round(|| false);
+    assert_eq!(
+        groups.ended.iter().map(|settlement| settlement.id).collect::<Vec<_>>(),
+        [id(2)]
+    );
+    assert!(reads(&groups, 13) && !reads(&groups, 11));
+    (0..2).for_each(|_| groups.round(|| true));
+    assert!(groups.ended.len() == 3 && reads(&groups, 11));
+}

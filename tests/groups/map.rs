@@ -1,0 +1,62 @@
+//! Which group owns a key.
+
+use plimsoll::groups::{GroupId, GroupMap, GroupsError, Rule};
+use plimsoll::prelude::*;
+use proptest::prelude::*;
+
+use super::ACCOUNTS;
+
+#[test]
+fn a_fifth_group_would_take_a_fifth_and_nothing_else_would_move() {
+    let [four, five] = [4, 5].map(|count| GroupMap::new(count, [ACCOUNTS.hashed(4_096)]).unwrap());
+    let keys = (0..20_000).map(|number| ACCOUNTS.key(number));
+    let moved: Vec<_> = keys.filter(|key| four.owner(key) != five.owner(key)).collect();
+    assert!((3_600..4_400).contains(&moved.len()), "{}", moved.len());
+    assert!(moved.iter().all(|key| five.owner(key) == GroupId::new(5)));
+}
+
+#[test]
+fn owners_stay_as_folders_have_them() {
+    let map = GroupMap::new(4, []).unwrap();
+    let owners: Vec<_> = (0..8).map(|number| map.owner(&ACCOUNTS.key(number)).number()).collect();
+    assert_eq!(
+        (owners, map.fingerprint()),
+        (vec![4, 1, 4, 3, 1, 1, 2, 3], 42709527955085913624090412138904983767)
+    );
+}
+
+#[test]
+fn impossible_maps_are_refused() {
+    assert_eq!(GroupMap::new(0, []), Err(GroupsError::Count(0)));
+    assert_eq!(GroupMap::new(65, []), Err(GroupsError::Count(65)));
+    assert_eq!(
+        GroupMap::new(64, []).unwrap().all().iter().last(),
+        Some(GroupId::new(64))
+    );
+    for group in [0, 3] {
+        assert!(matches!(
+            GroupMap::new(2, [ACCOUNTS.in_group(group)]),
+            Err(GroupsError::NoGroup { .. })
+        ));
+    }
+    assert!(matches!(
+        GroupMap::new(2, [ACCOUNTS.hashed(0)]),
+        Err(GroupsError::Empty(_))
+    ));
+}
+
+proptest! {
+    #[test]
+    fn the_last_rule_counts_and_a_range_has_the_owners_of_its_keys(
+        rules in prop::collection::vec((0..20_u8, 1..10_u8, 1..5_u32), 0..6),
+        (from, to) in (0..30_u8, 0..30_u8),
+    ) {
+        let range = |from, to| KeyRange::new(Key::new([from]), Key::new([to]));
+        let rest = Rule::in_group(KeyRange::from(Key::default()), 4);
+        let placed = rules.iter().map(|&(start, length, group)| Rule::in_group(range(start, start + length), group));
+        let map = GroupMap::new(4, [rest].into_iter().chain(placed)).unwrap();
+        let owner = |byte| GroupId::new(rules.iter().rfind(|rule| (rule.0..rule.0 + rule.1).contains(&byte)).map_or(4, |rule| rule.2));
+        prop_assert_eq!(map.owner(&Key::new([from])), owner(from));
+        prop_assert_eq!(map.owners(&range(from, to)), (from..to).map(owner).collect());
+    }
+}

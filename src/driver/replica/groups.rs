@@ -81,6 +81,12 @@ impl<C: Caller> Driver<C> {
         self.groups.as_ref().map(|groups| &groups.host)
     }
 
+    /// Whether the effects of the last inputs wait for an [`Input::Wake`](super::Input::Wake), which
+    /// is due now. A shell gives it when no more inputs wait, and before many more.
+    pub fn is_in_step(&self) -> bool {
+        self.host().is_some_and(Host::is_in_step)
+    }
+
     pub(super) fn step_host(
         &mut self,
         observer: &mut impl Observer,
@@ -96,6 +102,10 @@ impl<C: Caller> Driver<C> {
             watched,
         } = &mut *groups;
         host.step(&mut self.node, now, input, out, &mut |seen| observer.on_groups(seen));
+        if host.is_in_step() {
+            self.groups = Some(groups);
+            return;
+        }
         for effect in out.effects.drain(..) {
             self.route(now, effect, effects);
         }

@@ -1,7 +1,7 @@
 //! One group at one host: its node, and what the host notes about it.
 
 use super::super::node::Node;
-use super::super::{Effect, LogEntry, Refusal};
+use super::super::{Effect, LogEntry, Refusal, SyncMark};
 use crate::id::GroupId;
 use crate::lattice::Row;
 use crate::limits::CONTRIBUTIONS_KEPT_FOR;
@@ -18,6 +18,8 @@ pub(super) struct Group {
     /// The effects of that step so far.
     pub(super) effects: Vec<Effect>,
     pub(super) wake_at: Monotonic,
+    /// The last mark of the node, until that is durable.
+    pub(super) unsynced: Option<SyncMark>,
     /// The evaluated bound after the last step.
     pub(super) reached: Hlc,
     /// A root watermark that the group's watermark has yet to reach, and since when.
@@ -32,6 +34,7 @@ impl Group {
             is_stepping: false,
             effects: Vec::new(),
             wake_at: Monotonic(0),
+            unsynced: None,
             reached: Hlc::ZERO,
             chased: Default::default(),
         }

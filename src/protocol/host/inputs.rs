@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::super::message::{HostMessage, Message};
-use super::super::{Input, Refusal};
+use super::super::{Input, Refusal, SyncMark};
 use super::tasks::{News, Seen, Task};
 use super::{Leaving, Step};
 use crate::codec;
@@ -27,7 +27,8 @@ impl Step<'_> {
             }
             Input::Resign => self.host.leaving = self.host.leaving.max(Leaving::Finishing),
             Input::Declare { .. } => self.take_in_groups(&input),
-            Input::Persisted(_) | Input::Gone(_) => {
+            Input::Persisted(mark) => self.on_persisted(mark),
+            Input::Gone(_) => {
                 self.take_at_root(input.clone());
                 self.take_in_groups(&input);
             }
@@ -39,6 +40,21 @@ impl Step<'_> {
             | Input::Restored { .. } => {
                 self.take_at_root(input);
             }
+        }
+    }
+
+    /// Tells the groups that wait for the log. All wait for a higher ceiling.
+    fn on_persisted(&mut self, mark: SyncMark) {
+        let ceiling = self.root.ceiling();
+        self.take_at_root(Input::Persisted(mark));
+        let waiting = self
+            .host
+            .groups
+            .values()
+            .filter(|group| group.unsynced.is_some() || self.root.ceiling() > ceiling);
+        for group in waiting.map(|group| group.id).collect::<GroupSet>().iter() {
+            self.host.group_mut(group).unsynced.take_if(|last| *last <= mark);
+            self.take_in(group, Input::Persisted(mark));
         }
     }
 

@@ -4,7 +4,10 @@
 //! which `docs/protocol-groups.md` states and argues. Like a node it is a plain state machine. To
 //! its driver it shows one log, one frame for each peer, and one answer for each request.
 //!
-//! A step lets the nodes take the input. Then the root group's node decides which peers get a
+//! A step lets the nodes take all inputs up to the next wake, which the host asks for at once. So
+//! a busy process makes fewer and larger steps, and its peers cannot flood it.
+//!
+//! At the end of a step the root group's node decides which peers get a
 //! frame, and how far groups may evaluate. The other nodes end their steps, and the root group's
 //! node ends last, as it writes and sends for all. Tests: `tests/groups/`, and the simulator.
 
@@ -52,6 +55,9 @@ pub struct Host {
     /// What the groups send in this step, and the effects of the root group's node.
     frames: Frames,
     of_root: Vec<Effect>,
+    /// When the present step began, in which epoch of the root group, and its effects so far.
+    begun: Option<(Monotonic, Epoch)>,
+    effects: HostEffects,
 }
 
 /// How far a shutdown has come.
@@ -139,11 +145,14 @@ impl Host {
             release_at: Monotonic(0),
             frames: Frames::default(),
             of_root: Vec::new(),
+            begun: None,
+            effects: HostEffects::default(),
         };
         (host, root)
     }
 
-    /// The only entrance, see [`Node::step`]. `out` must be empty. `observe` is for checkers.
+    /// The only entrance, see [`Node::step`]. It adds to `out` only at an [`Input::Wake`], and
+    /// `out` must be empty then. `observe` is for checkers.
     pub fn step(
         &mut self,
         root: &mut Node,
@@ -152,16 +161,17 @@ impl Host {
         out: &mut HostEffects,
         observe: &mut dyn FnMut(Seen<'_>),
     ) {
-        assert!(out.effects.is_empty(), "the effects of the last step are carried out");
         observe(Seen::HostInput(root.id(), &input));
         root.note_step(raw.monotonic);
-        let epoch = root.membership().epoch;
+        let (_, epoch) = *self.begun.get_or_insert((raw.monotonic, root.membership().epoch));
+        let ends = matches!(input, HostInput::Node(Input::Wake));
+        let mut effects = std::mem::take(&mut self.effects);
         let mut step = Step {
             host: self,
             root,
             raw,
             now: raw,
-            out,
+            out: &mut effects,
             observe,
         };
         step.keep_time();
@@ -169,16 +179,34 @@ impl Host {
             HostInput::Node(input) => step.on_input(input),
             HostInput::News(news) => news.into_iter().for_each(|(group, news)| step.on_news(group, news)),
         }
-        step.on_time();
-        step.end();
-        if step.root.membership().epoch > epoch {
-            step.on_root_epoch();
+        if ends {
+            step.on_time();
+            step.end();
+            if step.root.membership().epoch > epoch {
+                step.on_root_epoch();
+            }
+            assert_eq!(
+                *out,
+                HostEffects::default(),
+                "the effects of the last step are carried out"
+            );
+            std::mem::swap(out, &mut effects);
+            self.begun = None;
+            observe(Seen::HostStep(root.id(), out));
         }
-        observe(Seen::HostStep(root.id(), out));
+        self.effects = effects;
+    }
+
+    /// Whether inputs were taken whose effects wait for the next wake.
+    pub fn is_in_step(&self) -> bool {
+        self.begun.is_some()
     }
 
     /// When the next [`Input::Wake`] is due; [`Monotonic::NEVER`] if nothing is.
     pub fn wake_at(&self, root: &Node) -> Monotonic {
+        if let Some((since, _)) = self.begun {
+            return since;
+        }
         let is_evaluating = |group: &Group| group.node.handed() > Some(group.node.evaluated());
         let waits = !self.issuing.is_idle() || !self.reading.is_idle() || self.groups.values().any(is_evaluating);
         let own = [
@@ -225,6 +253,10 @@ impl Host {
 
     /// [`Node::log_floor`] and [`Node::restate`] for the log that all groups share.
     pub fn restate(&self, root: &Node) -> (Hlc, Vec<LogEntry>) {
+        assert!(
+            !self.is_in_step(),
+            "what is restated must follow the entries of the step"
+        );
         let members = self
             .nodes()
             .map(|(_, node)| node)
@@ -358,7 +390,8 @@ impl Step<'_> {
             for effect in effects.drain(..) {
                 match effect {
                     Effect::Send { to, messages } => frames.add_group(to, group.id, messages),
-                    Effect::Persist { entries, .. } => {
+                    Effect::Persist { mark, entries } => {
+                        group.unsynced = Some(mark);
                         entries
                             .into_iter()
                             .filter_map(|entry| group.logged(entry))

@@ -155,6 +155,11 @@ impl Node {
         self.hosted.as_ref().map_or(Hlc::ZERO, |hosted| hosted.started)
     }
 
+    /// The durable bound of the clock.
+    pub(crate) fn ceiling(&self) -> Hlc {
+        self.clock.ceiling()
+    }
+
     /// Notes that an epoch of some group has begun at `start`.
     pub(crate) fn on_started(&mut self, start: Hlc) {
         self.hosted().started = self.started().max(start);

@@ -252,6 +252,9 @@ impl<T: Transport> Replica<T> {
                 None => self.step(Input::Wake),
             }
             self.take_in(&mut inlets);
+            if self.driver.is_in_step() && !self.has_halted {
+                self.step(Input::Wake);
+            }
             self.driver.write_out(&mut self.effects);
             self.carry_out();
         }

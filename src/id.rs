@@ -43,7 +43,7 @@ impl fmt::Display for NodeId {
 pub struct GroupId(u32);
 
 impl GroupId {
-    /// The root group, which decides who may issue timestamps.
+    /// The root group, which decides which nodes may issue timestamps.
     pub const ROOT: Self = Self(0);
     /// The first group that owns keys.
     pub const FIRST: Self = Self(1);

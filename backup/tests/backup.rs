@@ -321,3 +321,14 @@ async fn damage_and_other_clusters_are_refused() {
     let refused = archive.restore(&database().await, None).await.unwrap_err();
     assert!(matches!(refused, BackupError::Damaged { .. }), "{refused}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_takes_a_database_to_other_groups() {
+    let ((_, archive), grouped) = (memory(), |count| Plimsoll::builder().groups(count).open());
+    let (shop, again) = (grouped(3).await.unwrap(), grouped(5).await.unwrap());
+    write(&shop, &mut 1, 200).await;
+    archive.backup(&shop).await.unwrap();
+    archive.restore(&again, None).await.unwrap();
+    assert!(state(&shop).await.len() > 50);
+    assert_eq!(state(&again).await, state(&shop).await);
+}

@@ -96,8 +96,8 @@ pub struct ReplicaStatus {
     pub flushes: Latencies,
     /// How much of the disk each table takes, as of the last flush. The driver sets it.
     pub tables: TableSizes,
-    /// The groups that own keys, ascending; empty without groups. With groups, the epoch, the bounds
-    /// and the counters above are those of the root group.
+    /// The groups that own keys, ascending; empty without groups. With groups, the epoch, the
+    /// bounds and the counters above are those of the root group.
     pub groups: Vec<GroupStatus>,
 }
 

@@ -191,8 +191,8 @@ impl Search {
         }
     }
 
-    /// Takes a search over several groups one step further. `seek` does that in one of them. Changes
-    /// are final up to the place that all groups have reached.
+    /// Takes a search over several groups one step further. `seek` does that in one of them.
+    /// Changes are final up to the place that all groups have reached.
     pub(crate) fn among<G>(
         mut self,
         groups: impl Iterator<Item = G>,

@@ -311,7 +311,8 @@ pub enum HostMessage {
     /// The messages up to the next one of this type belong to this group. All other messages of a
     /// frame belong to the root group.
     Group(GroupId),
-    /// An epoch of some group has begun here, ahead of the time. A clock that shows as much is sound.
+    /// An epoch of some group has begun here, ahead of the time. A clock that shows as much is
+    /// sound.
     Started(Hlc),
     /// "This is what my group says of these records." Every replica of it says the same.
     Give {

@@ -242,7 +242,8 @@ impl Pacing {
         self.peers.iter().filter(|(_, pace)| pace.urgent).map(|(peer, _)| *peer)
     }
 
-    /// Whether this node has something for a frame that another node of the process sends to `peer`.
+    /// Whether this node has something for a frame that another node of the process sends to
+    /// `peer`.
     pub(crate) fn rides_to(&self, peer: NodeId, now: Monotonic, profile: &Profile) -> bool {
         self.peers
             .get(&peer)

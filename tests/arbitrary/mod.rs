@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
+use plimsoll::groups::{Contribution, Given, GroupId, Values};
 use plimsoll::id::{ClusterId, Epoch, NodeId, RequestId, StorageId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::lattice::{Digest, Row};
 use plimsoll::limits::BALLOT_ROUND_MAX;
-use plimsoll::protocol::SyncMark;
 use plimsoll::protocol::decree::{Answer, Ballot, Decree};
 use plimsoll::protocol::frame::Frame;
 use plimsoll::protocol::hello::{Acquaintance, Chain, Hello, Reception, Run, Unwelcome};
 use plimsoll::protocol::message::{
-    Accept, Accepted, Acquainted, Append, Ask, Decided, Declaration, Declared, Fetch, Forward, Gone, Message, Outbid,
-    Prepare, Promise, Promised, SnapshotChunk, SnapshotRequest,
+    Accept, Accepted, Acquainted, Append, Ask, Decided, Declaration, Declared, Fetch, Forward, Gone, HostMessage,
+    Message, Outbid, Prepare, Promise, Promised, ReadId, SnapshotChunk, SnapshotRequest,
 };
-use plimsoll::time::{Hlc, Monotonic, WallTime};
-use plimsoll::transaction::{Footprint, Record, ThunkId, Transaction};
+use plimsoll::protocol::{Query, SyncMark};
+use plimsoll::time::{Hlc, Monotonic, Timestamp, WallTime};
+use plimsoll::transaction::{Footprint, Record, ThunkId, Transaction, Versioned};
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
 
@@ -279,6 +280,7 @@ fn message() -> impl Strategy<Value = Message> {
         1 => hello().prop_map(Message::Hello),
         1 => acquainted().prop_map(Message::Acquainted),
         1 => gone().prop_map(Message::Gone),
+        2 => of_hosts().prop_map(Message::Host),
         1 => snapshot_request().prop_map(Message::SnapshotRequest),
         1 => snapshot_chunk().prop_map(Message::SnapshotChunk),
         1 => declared().prop_map(Message::Declared),
@@ -290,6 +292,51 @@ fn message() -> impl Strategy<Value = Message> {
             Message::Promised(Promised { epoch, run, request: RequestId(request), at })
         }),
     ]
+}
+
+/// A message between hosts. The keys and arguments of a transaction serve as its rows.
+fn of_hosts() -> impl Strategy<Value = HostMessage> {
+    (any::<[u32; 2]>(), hlc(), node(), transaction()).prop_flat_map(|(groups, hlc, node, transaction)| {
+        let ([giver, receiver], timestamp) = (groups.map(GroupId::new), Timestamp { hlc, node });
+        let (keys, value) = (transaction.footprint.writes, transaction.arguments);
+        let values = Values::new(
+            keys.iter()
+                .cloned()
+                .zip(std::iter::repeat(Versioned { timestamp, value }))
+                .collect(),
+        );
+        let present = Given::Present(Arc::new(Contribution::Values(values.clone())));
+        let id = ReadId {
+            at: hlc,
+            front: node,
+            run: 1,
+            request: RequestId(2),
+        };
+        proptest::sample::select(vec![
+            HostMessage::Group(giver),
+            HostMessage::Started(hlc),
+            HostMessage::Give {
+                giver,
+                receiver,
+                given: vec![(timestamp, present), (timestamp, Given::Absent)],
+            },
+            HostMessage::Want {
+                giver,
+                receiver,
+                records: vec![timestamp],
+            },
+            HostMessage::Read {
+                group: giver,
+                id,
+                query: Box::new(Query::keys(keys)),
+            },
+            HostMessage::Found {
+                group: giver,
+                id,
+                values: Ok(values),
+            },
+        ])
+    })
 }
 
 /// A frame that an honest node could send.

@@ -92,8 +92,8 @@ pub(crate) struct BenchArguments {
     /// How many replicas the database has, all within this process.
     #[arg(long, value_name = "1|3|5", default_value = "3", value_parser = replicas)]
     replicas: u32,
-    /// Among how many groups the keys are partitioned. Each pair of `put2` lies in one group, and the
-    /// keys of other workloads are hashed.
+    /// Among how many groups the keys are partitioned. Each pair of `put2` lies in one group, and
+    /// the keys of other workloads are hashed.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(GROUPS_MAX)))]
     groups: u32,
     /// Run only those transactions of the workload that touch exactly this many groups.

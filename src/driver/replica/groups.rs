@@ -81,8 +81,8 @@ impl<C: Caller> Driver<C> {
         self.groups.as_ref().map(|groups| &groups.host)
     }
 
-    /// Whether the effects of the last inputs wait for an [`Input::Wake`](super::Input::Wake), which
-    /// is due now. A shell gives it when no more inputs wait, and before many more.
+    /// Whether the effects of the last inputs wait for an [`Input::Wake`](super::Input::Wake),
+    /// which is due now. A shell gives it when no more inputs wait, and before many more.
     pub fn is_in_step(&self) -> bool {
         self.host().is_some_and(Host::is_in_step)
     }

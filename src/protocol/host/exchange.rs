@@ -2,7 +2,8 @@
 //!
 //! Each member gets them unasked from its neighbour in the other group. If its evaluation stands
 //! still, it asks for what is missing, one member after the other. The member that was asked also
-//! sends its next contributions for a while, so a dead neighbour costs a time-out only now and then.
+//! sends its next contributions for a while, so a dead neighbour costs a time-out only now and
+//! then.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use crate::handoff::Gift;
 use crate::id::{GroupId, NodeId};
 use crate::time::{Hlc, Monotonic, Timestamp};
 
-/// Whom the groups of a host ask, and who has asked them.
+/// Which members the groups of a host ask, and which have asked them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Exchange {
     /// By receiver and giver.

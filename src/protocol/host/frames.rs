@@ -64,7 +64,7 @@ impl Frames {
         let place = place.unwrap_or_else(|| {
             self.0.push(Frame {
                 to,
-                messages: Vec::new(),
+                messages: Vec::with_capacity(16),
                 bytes: 0,
             });
             self.0.len() - 1

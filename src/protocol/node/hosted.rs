@@ -18,7 +18,7 @@ use crate::transaction::{Record, ThunkId, Transaction};
 /// What a node knows of its host.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Hosted {
-    /// The nodes that get frames, whoever coordinates.
+    /// The nodes that get frames, in every epoch.
     pub(super) peers: Vec<NodeId>,
     /// The latest start of an epoch in any group. Clocks may have followed it.
     pub(super) started: Hlc,

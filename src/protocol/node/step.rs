@@ -1,5 +1,5 @@
-//! The course of a step: the input, what is due, and what leaves. A host takes these parts one by one
-//! for all its nodes.
+//! The course of a step: the input, what is due, and what leaves. A host takes these parts one by
+//! one for all its nodes.
 
 use super::super::{Effect, Input, Reply};
 use super::{Node, frames};

@@ -357,6 +357,14 @@ pub enum HostMessage {
         /// A key of the group that is not among them has no value, unless a scan ended before it.
         values: Result<Values, Unread>,
     },
+    /// "I have restarted, and will not continue my stream: end the epoch." The sender coordinates
+    /// in it and is no member, so it cannot propose that itself.
+    Stranded {
+        /// The receiver's group.
+        group: GroupId,
+        /// The epoch that must end.
+        epoch: Epoch,
+    },
 }
 
 /// One read of one front.

@@ -127,6 +127,10 @@ impl Step<'_> {
                 self.on_asked(group, id, *query);
             }
             HostMessage::Found { group, id, values } if speaks_for(group) => self.on_found(group, id, values),
+            HostMessage::Stranded { group, epoch } if speaks_for(GroupId::ROOT) && holds(group) => {
+                let now = self.now.monotonic;
+                self.with(group, |node, _| node.on_stranded(epoch, now));
+            }
             _ => self.root.count_stranger(),
         }
     }

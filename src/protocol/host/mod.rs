@@ -25,7 +25,7 @@ use std::sync::Arc;
 pub use tasks::{Gathered, HostEffects, HostInput, News, Seen, Task};
 
 use super::config::{Membership, NodeConfig, Start};
-use super::message::Message;
+use super::message::{HostMessage, Message};
 use super::node::Node;
 use super::{Effect, Input, LogEntry, Placement, Recovered, Refusal};
 use crate::groups::{GroupBug, Layout};
@@ -389,7 +389,14 @@ impl Step<'_> {
             (self.observe)(Seen::Step(group.id, &group.node, &effects));
             for effect in effects.drain(..) {
                 match effect {
-                    Effect::Send { to, messages } => frames.add_group(to, group.id, messages),
+                    Effect::Send { to, messages } => {
+                        frames.add_group(to, group.id, messages);
+                        if let Some(epoch) = group.node.stranded_in()
+                            && group.node.membership().is_member(to)
+                        {
+                            frames.add(to, HostMessage::Stranded { group: group.id, epoch }, 0);
+                        }
+                    }
                     Effect::Persist { mark, entries } => {
                         group.unsynced = Some(mark);
                         entries

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::super::config::Profile;
 use super::super::{Effect, LogEntry, Refusal, SyncMark};
 use super::Node;
-use crate::id::NodeId;
+use crate::id::{Epoch, NodeId};
 use crate::lattice::Row;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::{Record, ThunkId, Transaction};
@@ -267,6 +267,20 @@ impl Node {
             // A member that is further behind asks the other members.
             self.period
                 .drop_oldest(usize::MAX, self.watermark().minus(self.profile.suspect_after));
+        }
+    }
+
+    /// The epoch that the members must end before this node can issue again, if there is one. They
+    /// cannot tell by themselves: the silence of a coordinator that has resigned means nothing.
+    pub(crate) fn stranded_in(&self) -> Option<Epoch> {
+        let is_stranded = self.period.is_resumed() && !self.is_member() && self.check_coordinates().is_ok();
+        is_stranded.then_some(self.membership().epoch)
+    }
+
+    /// Notes that a front is [stranded](Node::stranded_in) in `epoch`.
+    pub(crate) fn on_stranded(&mut self, epoch: Epoch, now: Monotonic) {
+        if epoch == self.membership().epoch {
+            self.succession.on_stranded(now);
         }
     }
 

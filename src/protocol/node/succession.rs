@@ -35,6 +35,8 @@ pub(super) struct Succession {
     detector: Detector,
     /// This node has restarted in the epoch. The epoch must end before this node coordinates again.
     is_resumed: bool,
+    /// The same holds for a coordinator that is no member.
+    has_stranded: bool,
     /// What the next epoch must bring, because it was requested here.
     aim: Option<Aim>,
     /// What this node may say once the mark has come back.
@@ -122,6 +124,7 @@ impl Succession {
             proposer: Proposer::new(config.id),
             detector,
             is_resumed: false,
+            has_stranded: false,
             aim: None,
             attempts: 0,
             held: VecDeque::new(),
@@ -155,6 +158,13 @@ impl Succession {
     /// Notes the coordinators of the root group.
     pub(super) fn follow(&mut self, seated: &[NodeId], now: Monotonic) {
         if self.detector.follow(seated, now) {
+            self.look_at = now;
+        }
+    }
+
+    /// Notes that a coordinator that is no member has restarted in the epoch.
+    pub(super) fn on_stranded(&mut self, now: Monotonic) {
+        if !std::mem::replace(&mut self.has_stranded, true) {
             self.look_at = now;
         }
     }
@@ -491,7 +501,7 @@ impl Succession {
 
     /// The members and coordinators that the next epoch should have; none if this epoch should go
     /// on. There are four reasons to end it: other nodes are alive than its coordinators, it is
-    /// fenced, this node can do nothing in it, or another epoch was requested here.
+    /// fenced, a coordinator has restarted in it, or another epoch was requested here.
     fn wish(&self, now: Monotonic, profile: &Profile) -> Option<Goal> {
         if let Some(Aim {
             members,
@@ -518,7 +528,7 @@ impl Succession {
             });
         }
         let wish = self.detector.wish(&self.ending, self.is_fenced(), now, profile);
-        let must_end = self.is_fenced() || self.is_resumed && self.ending.is_coordinator(self.own);
+        let must_end = self.is_fenced() || self.has_stranded || self.is_resumed && self.ending.is_coordinator(self.own);
         let coordinators = wish.or_else(|| must_end.then(|| self.ending.coordinators.clone()))?;
         let members = self.ending.members.clone();
         Some(Goal {
@@ -576,6 +586,7 @@ impl Hash for Succession {
             proposer,
             detector,
             is_resumed,
+            has_stranded,
             aim,
             held,
             asked,
@@ -587,7 +598,7 @@ impl Hash for Succession {
             random: _,
         } = self;
         (ending, acceptor, proposer, detector, is_resumed, aim, held, asked).hash(state);
-        votes.hash(state);
+        (votes, has_stranded).hash(state);
         (look_at, try_at, say_at, attempts).hash(state);
     }
 }

@@ -4,9 +4,12 @@
 //! the model is two or three of them, their logs, the frames in flight, and what must be remembered
 //! for the properties. `stateright` goes through every order of deliveries, syncs, crashes and
 //! submissions, up to the bounds of [`Settings`](settings::Settings). What is bounded, what is
-//! abstracted and what was found stands in `docs/model.md`.
+//! abstracted and what was found stands in `docs/model.md`. Clusters of several [`groups`] are too
+//! large for that, and get random walks.
 
 pub mod action;
+mod dice;
+pub mod groups;
 pub mod history;
 pub mod host;
 pub mod logs;

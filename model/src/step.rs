@@ -42,6 +42,14 @@ pub fn is_stepping() -> bool {
     STEPPING.get()
 }
 
+/// Runs the core. If an assertion fails, this returns its words.
+pub(crate) fn catch<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+    STEPPING.set(true);
+    let result = catch_unwind(AssertUnwindSafe(run));
+    STEPPING.set(false);
+    result.map_err(|panic| words(&*panic))
+}
+
 /// The nodes have started, and what they need before they can issue anything is durable; nothing is
 /// in flight.
 pub fn genesis(settings: &Settings) -> State {
@@ -211,12 +219,9 @@ fn run(settings: &Settings, state: &mut State, place: usize, input: Input) {
         let node = host.node.as_mut().expect("only running nodes act");
         let before = (node.watermark(), node.evaluated());
         let mut effects = Vec::new();
-        STEPPING.set(true);
-        let stepped = catch_unwind(AssertUnwindSafe(|| node.step(now, input, &mut effects)));
-        STEPPING.set(false);
-        if let Err(panic) = stepped {
+        if let Err(words) = catch(|| node.step(now, input, &mut effects)) {
             broken.add(Invariant::Sound);
-            state.failed = Some(words(&*panic).into());
+            state.failed = Some(words.into());
             break;
         }
         let (epoch, watermark, evaluated) = (node.membership().epoch, node.watermark(), node.evaluated());

@@ -7,6 +7,7 @@
 use std::fmt;
 
 use crate::action;
+use crate::dice::Dice;
 use crate::property::{Invariant, Milestone, Reached};
 use crate::report::describe;
 use crate::search::Trace;
@@ -53,7 +54,7 @@ pub fn walk(settings: &Settings, seeds: impl IntoIterator<Item = u64>) -> Walked
 }
 
 fn one(settings: &Settings, seed: u64) -> Trace {
-    let mut random = seed;
+    let mut dice = Dice(seed);
     let mut trace: Trace = Vec::new();
     let mut state = settings.first_state();
     let mut actions = Vec::new();
@@ -63,7 +64,7 @@ fn one(settings: &Settings, seed: u64) -> Trace {
         if actions.is_empty() {
             break;
         }
-        let action = actions[(draw(&mut random) % actions.len() as u64) as usize];
+        let action = dice.pick(&actions);
         let next = step::after(settings, &state, action);
         trace.push((state, Some(action)));
         state = next;
@@ -76,15 +77,6 @@ fn count(counts: &mut [u64], reached: Reached) {
     for (count, milestone) in counts.iter_mut().zip(Milestone::ALL) {
         *count += u64::from(reached.has(milestone));
     }
-}
-
-/// The next number of SplitMix64.
-fn draw(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut mixed = *state;
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }
 
 /// Shows the figures, how often each milestone was reached, and the way of the walk that failed.

@@ -1,0 +1,57 @@
+//! Random walks through a cluster of groups, over the production driver and worker.
+//!
+//! A seed draws a layout, clocks, calls and faults. At the end everything heals, and the history is
+//! compared with a serial execution over one store. `docs/model.md` says what is left out. Tests:
+//! `tests/groups.rs`.
+
+mod calls;
+mod cast;
+mod journal;
+mod machine;
+mod world;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use plimsoll::groups::GroupBug;
+
+pub use journal::{Check, Violation};
+use world::World;
+
+/// What came of the walks with some seeds.
+#[derive(Clone, Debug, Default)]
+pub struct Sweep {
+    /// How often things happened, in all walks together.
+    pub counts: BTreeMap<&'static str, u64>,
+    /// The walk that failed: its seed, its nodes at the end, and what is wrong.
+    pub failed: Option<(u64, String, Violation)>,
+}
+
+/// Walks with one seed after another, until a check fails.
+pub fn sweep(seeds: impl IntoIterator<Item = u64>, bug: Option<GroupBug>) -> Sweep {
+    let mut sweep = Sweep::default();
+    for seed in seeds {
+        let mut world = World::new(seed, bug);
+        let walked = crate::step::catch(|| world.walk()).unwrap_or_else(|words| Check::Assertion.fail(words));
+        for (what, count) in &world.journal.counts {
+            *sweep.counts.entry(what).or_default() += count;
+        }
+        if let Err(violation) = walked {
+            sweep.failed = Some((seed, world.to_string(), violation));
+            break;
+        }
+    }
+    sweep
+}
+
+impl fmt::Display for Sweep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (what, count) in &self.counts {
+            writeln!(f, "{count:>10} {what}")?;
+        }
+        match &self.failed {
+            Some((seed, world, Violation { check, what })) => writeln!(f, "{world}seed {seed} fails {check:?}: {what}"),
+            None => writeln!(f, "all checks hold"),
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! Walks through clusters of groups: all checks hold, and each rule that is left out breaks one.
+
+use plimsoll::groups::GroupBug;
+use plimsoll_model::groups::sweep;
+
+#[test]
+fn walks_through_groups_break_nothing_and_see_void_records_and_snapshots() {
+    let swept = sweep(0..16, None);
+    assert!(swept.failed.is_none(), "{swept}");
+    for what in [
+        "records absent from a participant",
+        "records outside their tenure",
+        "resignations",
+        "snapshots installed",
+    ] {
+        assert!(swept.counts.contains_key(what), "no {what}:\n{swept}");
+    }
+}
+
+#[test]
+fn every_rule_that_is_left_out_breaks_a_check() {
+    for bug in GroupBug::ALL {
+        // A few seeds are enough, but a change of the protocol changes which ones.
+        let (seed, ..) = sweep(0..500, Some(*bug))
+            .failed
+            .unwrap_or_else(|| panic!("{bug} is not found"));
+        let sound = sweep([seed], None);
+        assert!(sound.failed.is_none(), "{sound}");
+    }
+}

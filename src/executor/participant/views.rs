@@ -9,7 +9,7 @@ use crate::key::{Direction, Key, KeyRange};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES};
 use crate::query::Scan;
 use crate::store::{Portion, Versions};
-use crate::thunk::View;
+use crate::thunk::{Reservations, View};
 use crate::time::Timestamp;
 use crate::transaction::{Footprint, Versioned};
 
@@ -24,6 +24,10 @@ pub(super) struct Own<'a, V> {
 
 impl<V: Versions> Own<'_, V> {
     fn get(&self, key: &Key) -> Option<Versioned> {
+        // No record declares the rows of its contribution, so no reader would wait for them.
+        if key.is_system() && *key != Reservations::key() {
+            return None;
+        }
         match self.schedule.written(key, self.at) {
             Some((timestamp, value)) => value.map(|value| Versioned { timestamp, value }),
             None => self.versions.get(key, self.at),

@@ -11,7 +11,7 @@ use crate::key::{Key, KeyRange};
 use crate::net::Caller;
 use crate::protocol::{Query, Refusal};
 use crate::role::{Role, Scope};
-use crate::thunk::{Guarded, Refuse, Reserve, Resolve};
+use crate::thunk::{Guarded, Refuse, Reservations, Reserve, Resolve};
 use crate::transaction::{ThunkId, Transaction};
 
 /// The log target of administrative requests, both answered and refused.
@@ -120,15 +120,15 @@ pub(crate) fn check_found(caller: &Caller, tried: &Tried) -> Result<(), Refusal>
     check_touched(caller, keys, run.found.ranges.iter())
 }
 
-/// Checks whether all of this lies in the scope of a caller. Keys of the system are allowed to
-/// every caller, for its staged transactions.
+/// Checks whether all of this lies in the scope of a caller. The reservations are allowed to every
+/// caller, for its staged transactions. Other keys of the system may hold copies of any row.
 fn check_touched<'a>(
     caller: &Caller,
     mut keys: impl Iterator<Item = &'a Key>,
     mut ranges: impl Iterator<Item = &'a KeyRange>,
 ) -> Result<(), Refusal> {
     let Some(client) = caller.client() else { return Ok(()) };
-    if let Some(key) = keys.find(|key| !key.is_system() && !client.scope.has_key(key)) {
+    if let Some(key) = keys.find(|key| !client.scope.has_key(key) && **key != Reservations::key()) {
         return Err(out_of_scope(caller, format!("key {key}")));
     }
     match ranges.find(|range| !client.scope.has_range(range)) {

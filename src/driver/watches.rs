@@ -8,6 +8,7 @@
 use super::call::Caller;
 use super::shared::Shared;
 use crate::executor::{Changes, ChangesQuery, Place, Search, SnapshotError, Sought};
+use crate::key::{Key, KeyRange};
 use crate::limits::{CHANGES_WALKS_MAX, WATCHES_WAITING_MAX};
 use crate::replica::ReplicaState;
 use crate::time::{Hlc, Timestamp};
@@ -34,12 +35,14 @@ impl<S: ReplicaState> Watched for Shared<S> {
     }
 
     fn search(&self, search: Search) -> Result<Sought, SnapshotError> {
-        let Some(owners) = self.owners(&search.query().range) else {
+        // A question for no keys announces a watch, and all groups keep their changes for it.
+        let (range, all) = (&search.query().range, KeyRange::from(Key::default()));
+        let Some(owners) = self.owners(if range.is_empty() { &all } else { range }) else {
             return self.read().seek(search);
         };
         let end = |bound| Place::after(Timestamp::last_at(bound));
         let bound = self.bound();
-        search.among(owners.into_iter(), |owner, search| {
+        let seek = |owner: &Self, search| {
             let state = owner.read();
             let mut sought = state.seek(search)?;
             // A state does not learn of a bound that its group has reached without records.
@@ -49,6 +52,9 @@ impl<S: ReplicaState> Watched for Shared<S> {
                 found.upto = end(bound);
             }
             Ok(sought)
+        };
+        search.among(owners.into_iter(), seek, |owner, query, found| {
+            owner.read().executor().keep_answer(query, found)
         })
     }
 }

@@ -44,6 +44,8 @@ pub struct Worker<S> {
     flush_begun: Hlc,
     /// The news of the last step, for [`Worker::follow_up`].
     news: News,
+    /// These log entries were written before the last batch.
+    behind: SyncMark,
     /// The groups here that own keys, and the group that is being flushed.
     parts: BTreeMap<GroupId, groups::Part<S>>,
     flushing: Option<GroupId>,
@@ -53,8 +55,8 @@ pub struct Worker<S> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum News {
     None,
-    /// A batch was evaluated. These log entries were written before it.
-    Evaluated(SyncMark),
+    /// A batch was evaluated.
+    Evaluated,
     /// A snapshot has replaced the versions.
     Restored,
 }
@@ -77,6 +79,7 @@ impl<S: ReplicaState> Worker<S> {
             stands_before: None,
             flush_begun: Hlc::ZERO,
             news: News::None,
+            behind: SyncMark::default(),
             parts: BTreeMap::new(),
             flushing: None,
         };
@@ -140,7 +143,7 @@ impl<S: ReplicaState> Worker<S> {
                     batch.upto
                 );
                 self.recent.note(&batch, evaluated.upto);
-                self.news = News::Evaluated(behind);
+                (self.news, self.behind) = (News::Evaluated, behind);
                 done.push(Done::Report(Report::Evaluated(evaluated, prices)));
             }
             Work::AddChunk(bytes) => {
@@ -162,16 +165,13 @@ impl<S: ReplicaState> Worker<S> {
                 self.shared.write().set_registry(registry);
             }
             Work::Dump(divergence) => done.push(Done::Dump(self.dump(&divergence))),
-            Work::EndFlush(flushed) => match self.flushing.take().and_then(|group| self.parts.get_mut(&group)) {
-                Some(part) => {
-                    part.worker.end_flush(flushed)?;
-                    self.note_table_sizes();
-                }
+            Work::EndFlush(flushed) => match self.flushing.take() {
+                Some(group) => self.end_flush_of(group, flushed)?,
                 None => self.end_flush(flushed)?,
             },
             Work::Groups { tasks, behind } => {
                 self.work_in_groups(tasks, done)?;
-                self.news = News::Evaluated(behind);
+                (self.news, self.behind) = (News::Evaluated, behind);
             }
         }
         Ok(())
@@ -268,7 +268,8 @@ impl<S: ReplicaState> Worker<S> {
     /// one is due, and lets the reader check its watches.
     pub fn follow_up<C>(&mut self, done: &mut Vec<Done<C>>) {
         let news = std::mem::replace(&mut self.news, News::None);
-        if let News::Evaluated(behind) = news {
+        if news == News::Evaluated {
+            let behind = self.behind;
             let report = match self.shared.has_groups() {
                 true => self.flush_a_group(behind),
                 false => self.flush_if_due((1, self.policy.flush_bytes), behind),

@@ -192,14 +192,16 @@ impl Search {
     }
 
     /// Takes a search over several groups one step further. `seek` does that in one of them.
-    /// Changes are final up to the place that all groups have reached.
+    /// Changes are final up to the place that all groups have reached. `keep` gets the answers that
+    /// reach further.
     pub(crate) fn among<G>(
         mut self,
-        groups: impl Iterator<Item = G>,
+        groups: impl Iterator<Item = G> + Clone,
         seek: impl Fn(G, Self) -> Result<Sought, SnapshotError>,
+        keep: impl Fn(G, &ChangesQuery, Changes),
     ) -> Result<Sought, SnapshotError> {
         let (query, mut parts) = (self.query.clone(), std::mem::take(&mut self.parts));
-        for group in groups.skip(parts.len()) {
+        for group in groups.clone().skip(parts.len()) {
             match seek(group, std::mem::replace(&mut self, Self::new(query.clone())))? {
                 Sought::Found(changes) => parts.push(changes),
                 Sought::Searching(search) => return Ok(Sought::Searching(Self { parts, ..search })),
@@ -218,6 +220,10 @@ impl Search {
             .collect();
         changes.sort_by_key(|change| (change.timestamp, &change.key));
         let found = page(changes.into_iter(), query.limit, upto);
+        groups
+            .zip(parts)
+            .filter(|(_, part)| part.upto > found.upto)
+            .for_each(|(group, part)| keep(group, &query, part));
         // An answer ends within a transaction only if no transaction ends in it.
         Ok(Sought::Found(match found.upto.key {
             Some(_) if !found.changes.is_empty() => cut(found.changes, found.upto.timestamp),
@@ -398,6 +404,19 @@ impl<V: Versions> SerialExecutor<V> {
             self.recent().keep(backlog);
         }
         Ok(Sought::Found(answer))
+    }
+
+    /// Keeps an answer that was not passed on whole, so that the next question needs no walk.
+    pub(crate) fn keep_answer(&self, query: &ChangesQuery, Changes { changes, upto }: Changes) {
+        let mut recent = self.recent();
+        if !recent.serves(query) {
+            recent.keep(Backlog {
+                range: query.range.clone(),
+                from: query.after.clone(),
+                upto,
+                changes: changes.into(),
+            });
+        }
     }
 
     /// Returns the answer, if no version need be read for it.

@@ -25,7 +25,9 @@ pub(super) struct Recent {
 impl Recent {
     /// Notes that a transaction writes a key.
     pub(super) fn note(&mut self, timestamp: Timestamp, key: &Key, value: Option<&Value>) {
-        let Some(ring) = &mut self.ring else { return };
+        let Some(ring) = self.ring.as_mut().filter(|_| !key.is_system()) else {
+            return;
+        };
         ring.push(KeyChange {
             timestamp,
             key: key.clone(),
@@ -48,6 +50,12 @@ impl Recent {
     pub(super) fn answer(&mut self, query: &ChangesQuery, evaluated: Hlc) -> Option<Changes> {
         let from_ring = self.ring.as_ref().and_then(|ring| ring.answer(query, evaluated));
         from_ring.or_else(|| self.answer_from_backlog(query))
+    }
+
+    /// Whether the answer to a query is at hand.
+    pub(super) fn serves(&self, query: &ChangesQuery) -> bool {
+        self.ring.as_ref().is_some_and(|ring| ring.from <= query.after)
+            || self.backlogs.iter().any(|backlog| backlog.serves(query))
     }
 
     fn answer_from_backlog(&mut self, query: &ChangesQuery) -> Option<Changes> {

@@ -72,13 +72,17 @@ pub fn repair_with_groups(
         Err(error) => return lost(error),
     };
     let all = || groups.iter().chain([disk]);
-    match all().try_for_each(|disk| verify_versions(disk, cache_bytes)) {
+    match all().try_for_each(|disk| verify_versions(disk, cache_bytes).map_err(|error| (disk, error))) {
         Ok(()) => Ok(Repair::Sound),
-        Err(error @ StoreError::Damaged { .. }) if recovered.is_whole() => {
-            all().try_for_each(|disk| DiskState::discard_versions(&**disk))?;
+        Err((damaged, error @ StoreError::Damaged { .. })) if recovered.is_whole() => {
+            // The damaged ones go last, so that a repair that was interrupted is done again.
+            let others = all().filter(|disk| !Arc::ptr_eq(disk, damaged));
+            others
+                .chain([damaged])
+                .try_for_each(|disk| DiskState::discard_versions(&**disk))?;
             Ok(Repair::Dropped(error))
         }
-        Err(error) => lost(error),
+        Err((_, error)) => lost(error),
     }
 }
 

@@ -315,6 +315,10 @@ fn of_hosts() -> impl Strategy<Value = HostMessage> {
         proptest::sample::select(vec![
             HostMessage::Group(giver),
             HostMessage::Started(hlc),
+            HostMessage::Stranded {
+                group: giver,
+                epoch: Epoch::FIRST,
+            },
             HostMessage::Give {
                 giver,
                 receiver,

@@ -8,7 +8,7 @@ use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::prelude::*;
 use plimsoll::protocol::{Change, Placement, Refusal};
 use plimsoll::replica::Repair;
-use plimsoll::runtime::{Builder, ChangeMembersError, OpenError};
+use plimsoll::runtime::{Builder, ChangeMembersError, OpenError, ReadError};
 use plimsoll::thunk::Resolution;
 use tokio::task::JoinSet;
 
@@ -248,4 +248,72 @@ async fn a_folder_without_groups_gets_none() {
         .unwrap()
         .shutdown()
         .await;
+}
+
+/// The key under which the first group keeps what it gave for a transaction.
+fn kept_at(at: Timestamp) -> Key {
+    Key::new(
+        [
+            &b"\xff\xffg"[..],
+            &at.hlc.bits().to_be_bytes(),
+            &at.node.number().to_be_bytes(),
+            &[0],
+        ]
+        .concat(),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_with_a_scope_cannot_read_contributions() {
+    let database = builder(1).open().await.unwrap();
+    let mut shop: plimsoll::role::Client = "shop".parse().unwrap();
+    shop.scope.keys.push("orders/".into());
+    let kept = kept_at(database.submit(&pay(10, 20, 1)).await.unwrap().timestamp);
+    assert!(matches!(
+        database.limited_to(shop).get(kept).await,
+        Err(ReadError::Refused(Refusal::OutOfScope { .. }))
+    ));
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_database_deletes_the_contributions_of_a_burst() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = builder(1).folder(folder.path()).open().await.unwrap();
+    let burst = std::iter::repeat_n(database.clone(), 4_000)
+        .map(|database| async move { database.submit(&pay(10, 20, 0)).await.unwrap().timestamp });
+    let last = burst
+        .collect::<JoinSet<_>>()
+        .join_all()
+        .await
+        .into_iter()
+        .max()
+        .unwrap();
+    let is_kept = async |mode| {
+        database
+            .read(mode, Query::keys([kept_at(last)]))
+            .await
+            .unwrap()
+            .answer
+            .keys[0]
+            .is_some()
+    };
+    assert!(is_kept(ReadMode::At(last.hlc)).await);
+    // A snapshot read does not wake the replica.
+    let deleted = async {
+        while is_kept(ReadMode::After(last)).await {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), deleted).await.unwrap();
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lost_folder_of_a_group_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    builder(1).folder(folder.path()).open().await.unwrap().shutdown().await;
+    std::fs::remove_dir_all(folder.path().join("replica-1/group-2")).unwrap();
+    let error = builder(1).folder(folder.path()).open().await.unwrap_err();
+    assert!(error.to_string().contains("group-2"), "{error}");
 }

@@ -14,13 +14,14 @@ use crate::groups::{Given, GroupSet, Layout};
 use crate::handoff::{Batch, Gift};
 use crate::id::GroupId;
 use crate::lattice::Digest;
-use crate::limits::READS_WAITING_MAX;
+use crate::limits::{AHEAD_BYTES_MAX, READS_WAITING_MAX};
 use crate::protocol::host::{News, Task};
 use crate::protocol::message::ReadId;
 use crate::protocol::{Effect, Input, SyncMark};
 use crate::query::Query;
 use crate::replica::ReplicaState;
-use crate::store::{History, StoreError};
+use crate::store::versions::Flushed;
+use crate::store::{History, StoreError, Versions};
 use crate::thunk::Registry;
 use crate::time::Hlc;
 use crate::transaction::Settlement;
@@ -42,6 +43,8 @@ pub(super) struct Part<S> {
     /// What the host has not been told yet.
     gifts: Vec<Gift>,
     news: Vec<News>,
+    /// How many bytes of contributions had been made at the last report.
+    reported_bytes: u64,
     /// Whether the host was told of a missing thunk.
     is_blocked: bool,
     is_quarantined: bool,
@@ -73,6 +76,7 @@ impl<S: ReplicaState> Worker<S> {
                 reads: BTreeMap::new(),
                 gifts: Vec::new(),
                 news: Vec::new(),
+                reported_bytes: 0,
                 is_blocked: false,
                 is_quarantined: false,
             };
@@ -151,10 +155,27 @@ impl<S: ReplicaState> Worker<S> {
         for part in self.parts.values_mut().filter(|part| touched.contains(part.group)) {
             part.report(&mut news)?;
         }
-        // Nothing is reported if any store has failed, because the groups have read each other.
         if !news.is_empty() {
             done.push(Done::Report(Report::Groups(news)));
         }
+        Ok(())
+    }
+
+    fn flushed(&self) -> Hlc {
+        self.state().executor().versions().flushed()
+    }
+
+    /// Ends the flush of a group. If it has succeeded, the next group gets its turn.
+    pub(super) fn end_flush_of(&mut self, group: GroupId, flushed: Flushed) -> Result<(), StoreError> {
+        let worker = match self.parts.get_mut(&group) {
+            Some(part) => &mut part.worker,
+            None => &mut *self,
+        };
+        worker.end_flush(flushed)?;
+        if worker.flushed() >= worker.flush_begun {
+            self.news = super::News::Evaluated;
+        }
+        self.note_table_sizes();
         Ok(())
     }
 
@@ -166,7 +187,7 @@ impl<S: ReplicaState> Worker<S> {
         }
         let mut order: Vec<_> = self
             .workers()
-            .map(|(group, worker)| (worker.flush_begun, group))
+            .map(|(group, worker)| (worker.flush_begun.max(worker.flushed()), group))
             .collect();
         order.sort_unstable();
         let bytes = (0, (self.policy.flush_bytes / self.parts.len().max(1) as u64).max(1));
@@ -232,6 +253,7 @@ impl<S: ReplicaState> Part<S> {
             Effect::Restore { bound } => {
                 shared.write().restore(bound)?;
                 self.participant = Participant::new(self.group, Arc::clone(&self.layout));
+                self.reported_bytes = 0;
                 (self.batches, self.settled, self.digests, self.reads) = Default::default();
                 Some(Input::Restored { bound })
             }
@@ -244,7 +266,8 @@ impl<S: ReplicaState> Part<S> {
         })
     }
 
-    /// Evaluates as far as possible. Returns the new contributions.
+    /// Evaluates as far as possible. Returns the new contributions. If these are large it stops
+    /// early, so that they can be sent and flushed, and goes on at the next task.
     fn evaluate(&mut self) -> Result<Vec<Gift>, StoreError> {
         let shared = self.worker.shared();
         while let Some(upto) = self
@@ -260,7 +283,10 @@ impl<S: ReplicaState> Part<S> {
             let mut run = shared.read().executor().begin(&bound);
             std::mem::swap(run.settled(), &mut self.settled);
             // The state is shared while a thunk runs.
-            let mut next = || self.participant.next(shared.read().executor(), upto);
+            let mut next = || {
+                let has_room = self.participant.made_bytes() - self.reported_bytes < AHEAD_BYTES_MAX as u64;
+                has_room.then(|| self.participant.next(shared.read().executor(), upto))?
+            };
             while let Some(computed) = next() {
                 shared.write().apply(&mut run, computed);
             }
@@ -274,23 +300,34 @@ impl<S: ReplicaState> Part<S> {
             self.worker.recent.note(&batch, upto);
             self.news.push(News::Node(Input::Evaluated(evaluated)));
         }
+        self.check()?;
         let gifts = self.participant.take_gifts();
         self.gifts.extend_from_slice(&gifts);
         Ok(gifts)
     }
 
+    /// Checks that no read has failed. What rests on such a read must not leave the group.
+    fn check(&self) -> Result<(), StoreError> {
+        self.worker
+            .state()
+            .executor()
+            .versions()
+            .failure()
+            .map_or(Ok(()), |error| Err(error.clone()))
+    }
+
     /// Raises the bound of the state to just below the record that waits, so that the state can be
-    /// flushed. It fails if a read has failed.
+    /// flushed.
     fn pause(&mut self) -> Result<(), StoreError> {
         let applied = self.settled.last().map(|(settlement, _)| settlement.record.hlc);
         let below = self.participant.first().map(|first| first.hlc.prev());
         // A bound covers all records of its time, or none.
         let upto = below.filter(|below| applied.is_some_and(|applied| applied <= *below));
         let mut state = self.worker.shared.write();
-        if upto > Some(state.evaluated()) || state.executor().versions().failure().is_some() {
+        if let Some(upto) = upto.filter(|upto| *upto > state.evaluated()) {
             let bound = Batch {
                 records: Vec::new(),
-                upto: upto.unwrap_or(Hlc::ZERO),
+                upto,
             };
             let run = state.executor().begin(&bound);
             self.digests.extend(state.finish(run)?.digests);
@@ -303,7 +340,9 @@ impl<S: ReplicaState> Part<S> {
             let found = self.participant.read(self.worker.state().executor(), id.at, query);
             found.map(|found| self.news.push(News::Found(*id, found))).is_none()
         });
+        self.check()?;
         self.pause()?;
+        self.reported_bytes = self.participant.made_bytes();
         let (gifts, ended, lacks) = (
             std::mem::take(&mut self.gifts),
             self.participant.take_ended(),

@@ -46,6 +46,8 @@ pub struct Participant {
     received_bytes: usize,
     /// The size of the contributions in the slots.
     given_bytes: usize,
+    /// The size of all contributions so far.
+    made_bytes: u64,
     gifts: Vec<Gift>,
     ended: Vec<Settlement>,
 }
@@ -83,6 +85,7 @@ impl Participant {
             received: BTreeMap::new(),
             received_bytes: 0,
             given_bytes: 0,
+            made_bytes: 0,
             gifts: Vec::new(),
             ended: Vec::new(),
         }
@@ -136,6 +139,11 @@ impl Participant {
         self.slots.front().map(|slot| slot.at)
     }
 
+    /// The size of all contributions that were made so far.
+    pub fn made_bytes(&self) -> u64 {
+        self.made_bytes
+    }
+
     /// The thunk that the first record needs, and that is not registered.
     pub fn lacks(&self) -> Option<&ThunkId> {
         self.slots.front()?.lacks.as_ref()
@@ -156,7 +164,7 @@ impl Participant {
     }
 
     /// Removes and returns the ends of the transactions whose home this group is. They need not be
-    /// applied yet.
+    /// applied yet. A [`Forget`] is among them if more may be left to delete.
     pub fn take_ended(&mut self) -> Vec<Settlement> {
         std::mem::take(&mut self.ended)
     }
@@ -241,8 +249,12 @@ impl Participant {
         let route = match *kind {
             Kind::Routed(route) => route,
             Kind::Void => return Some(passed()),
+            Kind::Forget(_) if place > 0 => return None,
             Kind::Forget(forget) => {
-                return (place == 0).then(|| passed().writing(kept::forget(executor.versions(), forget)));
+                let deleted = kept::forget(executor.versions(), forget);
+                self.ended
+                    .extend((!deleted.is_empty()).then(|| passed().settlement().clone()));
+                return Some(passed().writing(deleted));
             }
         };
         let (group, layout) = (self.group, &*self.layout);
@@ -280,6 +292,7 @@ impl Participant {
                 case.contribution()
             });
             self.given_bytes += contribution.weight();
+            self.made_bytes += contribution.weight() as u64;
             *given = Some(Arc::clone(&contribution));
             self.gifts.push(Gift {
                 at,

@@ -58,6 +58,7 @@ impl<V: Versions> Case<'_, V> {
             .iter()
             .filter(|key| !footprint.may_write(key))
             .chain(&footprint.writes);
+        let keys = keys.filter(|key| key.is_system() || !footprint.ranges.iter().any(|range| range.contains(key)));
         let scans = footprint
             .ranges
             .iter()

@@ -47,6 +47,8 @@ struct Litter {
     /// The bound of that one, and when the next is due.
     forgotten: Hlc,
     due_at: Monotonic,
+    /// The timestamp of that one.
+    issued: Hlc,
 }
 
 impl Issuing {
@@ -170,12 +172,17 @@ impl Step<'_> {
         }
     }
 
-    /// Answers the client of a transaction that its home has evaluated.
+    /// Answers the client of a transaction that its home has evaluated. The end of a [`Forget`]
+    /// says that another one is needed.
     pub(super) fn on_ended(&mut self, settlement: Settlement) {
-        if settlement.record.node == self.root.id()
-            && let Some((submission, _)) = self.host.issuing.issued.remove(&settlement.record.hlc)
-        {
+        let (Timestamp { hlc, node }, issuing) = (settlement.record, &mut self.host.issuing);
+        if node != self.root.id() {
+            return;
+        }
+        if let Some((submission, _)) = issuing.issued.remove(&hlc) {
             self.reply(submission.request, Reply::Settled(settlement));
+        } else if let Some((&group, &litter)) = issuing.litter.iter().find(|(_, litter)| litter.issued == hlc) {
+            self.forget(group, litter.forgotten);
         }
     }
 
@@ -272,6 +279,7 @@ impl Step<'_> {
             *litter = Litter {
                 count: 0,
                 forgotten: upto,
+                issued: hlc,
                 due_at: now.monotonic.plus(FORGET_EVERY),
                 ..*litter
             };

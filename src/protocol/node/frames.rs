@@ -116,8 +116,12 @@ impl Node {
     /// evaluated bound rises, it removes old versions that can no longer be read. After the last
     /// transaction, nothing else raises that bound. None if the last transaction was long ago.
     pub(super) fn next_tidying(&self) -> Option<Hlc> {
-        let promised = self.period.promised().filter(|_| self.pacing.is_alone())?;
-        let is_fresh = promised < self.period.last_record().plus(TIDIED_FOR);
+        let promised = self
+            .period
+            .promised()
+            .filter(|_| self.pacing.is_alone() && self.leads())?;
+        let in_groups = self.hosted.as_ref().map_or(Hlc::ZERO, |hosted| hosted.stamped);
+        let is_fresh = promised < self.period.last_record().max(in_groups).plus(TIDIED_FOR);
         is_fresh.then(|| promised.plus(TIDIED_EVERY))
     }
 

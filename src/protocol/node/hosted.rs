@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::super::config::Profile;
 use super::super::{Effect, LogEntry, Refusal, SyncMark};
@@ -15,6 +16,10 @@ use crate::lattice::Row;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::{Record, ThunkId, Transaction};
 
+/// How often promises are logged while no request waits for them, unless ticks are longer. Each of
+/// their syncs may delay that of a record.
+const UNWANTED_FOR: Duration = Duration::from_millis(2);
+
 /// What a node knows of its host.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Hosted {
@@ -22,6 +27,8 @@ pub(super) struct Hosted {
     pub(super) peers: Vec<NodeId>,
     /// The latest start of an epoch in any group. Clocks may have followed it.
     pub(super) started: Hlc,
+    /// The last timestamp that was drawn here for other groups.
+    pub(super) stamped: Hlc,
     /// The root watermark, above which nothing is evaluated. None in the root group.
     pub(super) limit: Option<Hlc>,
     /// This node's own records that a decree has cut off. The host issues them again.
@@ -36,6 +43,7 @@ pub(super) struct Hosted {
 pub(super) struct Promises {
     durable: Vec<(NodeId, Hlc)>,
     pending: VecDeque<(SyncMark, Vec<(NodeId, Hlc)>)>,
+    written_at: Monotonic,
 }
 
 impl Promises {
@@ -170,6 +178,7 @@ impl Node {
     pub(crate) fn stamp(&mut self, now: Now) -> Option<Hlc> {
         assert!(self.is_seated(), "I-22: {self:?} issues outside its tenure");
         let hlc = self.clock.issue(now.wall)?;
+        self.hosted().stamped = hlc;
         self.counters.submitted += 1;
         self.want(hlc, now);
         self.pacing.on_records(1, now.monotonic, &self.config.profile);
@@ -188,31 +197,38 @@ impl Node {
         }
     }
 
-    /// Makes the promise that is due, logs all new promises, and computes the watermark. Returns
+    /// Makes the promise that is due, logs new promises, and computes the watermark. Returns
     /// the peers that get a frame in this step.
     pub(crate) fn lead(&mut self, now: Now) -> Vec<NodeId> {
         self.promise_if_due(now);
-        if let Some(promises) = self.hosted.as_mut().and_then(|hosted| hosted.promises.as_mut()) {
-            let written = promises
-                .pending
-                .back()
-                .map_or(&promises.durable, |(_, positions)| positions);
-            let held = self
-                .period
-                .streams()
-                .iter()
-                .map(|(node, stream)| (*node, stream.received()));
-            if !held.eq(written.iter().copied()) {
-                let (epoch, positions) = (self.period.membership().epoch, self.period.positions());
-                promises.pending.push_back((self.mark, positions.clone()));
-                self.log.push(LogEntry::Promised { epoch, positions });
-            }
-        }
+        self.log_promises(now.monotonic);
         self.period.advance(now.monotonic);
         if self.door.is_open() {
             self.due.clone()
         } else {
             Vec::new()
+        }
+    }
+
+    fn log_promises(&mut self, now: Monotonic) {
+        let Some(promises) = self.hosted.as_mut().and_then(|hosted| hosted.promises.as_mut()) else {
+            return;
+        };
+        let written = promises
+            .pending
+            .back()
+            .map_or(&promises.durable, |(_, positions)| positions);
+        let is_time =
+            self.pacing.is_alone() || now.since(promises.written_at) + self.profile.active_tick >= UNWANTED_FOR;
+        let wanted = self.period.watermark().matrix().wanted();
+        let mut streams = self.period.streams().values().zip(written);
+        if written.is_empty()
+            || streams.any(|(stream, (_, written))| stream.received() > *written && (is_time || *written < wanted))
+        {
+            let (epoch, positions) = (self.period.membership().epoch, self.period.positions());
+            promises.pending.push_back((self.mark, positions.clone()));
+            promises.written_at = now;
+            self.log.push(LogEntry::Promised { epoch, positions });
         }
     }
 

@@ -101,7 +101,7 @@ impl Node {
     }
 
     /// Whether the clock and the frames of the process are this node's own.
-    fn leads(&self) -> bool {
+    pub(super) fn leads(&self) -> bool {
         self.limit().is_none()
     }
 

@@ -225,7 +225,17 @@ fn open_groups(folder: &Path, disk: &dyn Disk, asked: Option<Partition>) -> Resu
 /// Opens the folders in which the replica in `folder` has the versions of its groups, ascending.
 pub(super) fn group_disks(folder: &Path, disk: &dyn Disk) -> Result<Vec<Arc<dyn Disk>>, StoreError> {
     let count = Partition::load(disk)?.map_or(0, |partition| partition.groups);
-    let open = |group| Ok(Arc::new(folder_when_free(folder.join(format!("group-{group}")))?) as Arc<dyn Disk>);
+    let open = |group| {
+        let own = folder.join(format!("group-{group}"));
+        if has_replica(folder) && !own.exists() {
+            return Err(StoreError::Damaged {
+                file: own.display().to_string(),
+                place: "the whole folder".to_owned(),
+                reason: "it is gone, and with it the rows of its group".to_owned(),
+            });
+        }
+        Ok(Arc::new(folder_when_free(own)?) as Arc<dyn Disk>)
+    };
     (1..=count).map(open).collect()
 }
 

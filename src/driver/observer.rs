@@ -36,6 +36,10 @@ impl Observer for Watcher {
     fn on_step(&mut self, node: &Node, effects: &[Effect]) {
         Watcher::on_step(self, node, effects);
     }
+
+    fn on_groups(&mut self, seen: Seen<'_>) {
+        Watcher::on_groups(self, seen);
+    }
 }
 
 impl<O: Observer> Observer for Option<&mut O> {

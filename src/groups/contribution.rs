@@ -76,6 +76,11 @@ impl Values {
         Self(entries)
     }
 
+    /// The entries.
+    pub(crate) fn entries(&self) -> &[(Key, Versioned)] {
+        &self.0
+    }
+
     /// The entries of both.
     pub(crate) fn and(mut self, other: Self) -> Self {
         self.0.extend(other.0);

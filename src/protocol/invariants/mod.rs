@@ -1,4 +1,4 @@
-//! The invariants I-1 to I-14, as an observer outside all nodes checks them.
+//! The invariants I-1 to I-14 and I-20 to I-30, as an observer outside all nodes checks them.
 //!
 //! Realises section 3.9 of the design. A [`Watcher`] is told of every step of every node, of what
 //! the disks have really synced, and of crashes and restarts. It believes no node. It keeps its own
@@ -18,6 +18,7 @@
 //! invariant. The argument behind each one is in `docs/protocol.md`.
 
 mod decrees;
+mod groups;
 mod order;
 mod seen;
 mod stability;
@@ -71,6 +72,26 @@ pub enum Invariant {
     Complete,
     /// I-14: no record is dropped that some member still needs, unless a snapshot covers it.
     Kept,
+    /// I-20: a host issues nothing at or below anything it has promised in any group.
+    OneClock,
+    /// I-21: a cut of the root group lies at or above every root watermark of its epoch.
+    RootCut,
+    /// I-22: nothing is evaluated above the root watermark, or outside the tenure of its front.
+    Tenure,
+    /// I-23: all groups that may be written run a thunk with the same outcome, or none does.
+    Verdict,
+    /// I-24: a group calls a record present or absent only at or below its bound.
+    Present,
+    /// I-25: a contribution is a function of the group's records below the timestamp.
+    Below,
+    /// I-27: an id has at most one effect in all groups, and a void record leaves no outcome.
+    OneHome,
+    /// I-28: each key has one owner.
+    Owner,
+    /// I-29: a contribution is kept until a majority of every group has flushed past its record.
+    Inputs,
+    /// I-30: a read sees all its groups at one timestamp, up to which each is final.
+    OneSnapshot,
 }
 
 impl fmt::Display for Invariant {
@@ -90,6 +111,16 @@ impl fmt::Display for Invariant {
             Self::Monotone => "I-12 monotone",
             Self::Complete => "I-13 complete",
             Self::Kept => "I-14 kept",
+            Self::OneClock => "I-20 one clock",
+            Self::RootCut => "I-21 root cut",
+            Self::Tenure => "I-22 tenure",
+            Self::Verdict => "I-23 verdict",
+            Self::Present => "I-24 present",
+            Self::Below => "I-25 below",
+            Self::OneHome => "I-27 one home",
+            Self::Owner => "I-28 owner",
+            Self::Inputs => "I-29 inputs",
+            Self::OneSnapshot => "I-30 one snapshot",
         };
         f.write_str(name)
     }
@@ -143,6 +174,8 @@ pub struct Watcher {
     places: BTreeMap<NodeId, usize>,
     order: Order,
     found: Found,
+    /// The other groups, if this is the observer of a root group.
+    groups: Option<Box<groups::Groups>>,
 }
 
 /// The violations that were found and are not taken yet.
@@ -173,6 +206,7 @@ impl Watcher {
             places: BTreeMap::new(),
             order: Order::default(),
             found: Found::default(),
+            groups: None,
         };
         watcher.begin_epoch(genesis.clone(), Hlc::ZERO);
         watcher
@@ -191,8 +225,12 @@ impl Watcher {
             | Input::Change { .. }
             | Input::ChunkTaken(_)
             | Input::ChunkServed { .. }
-            | Input::Restored { .. }
             | Input::Resign => {}
+            Input::Restored { .. } => {
+                // With groups, a snapshot takes the place of the batches that are out.
+                let place = self.place_of(node);
+                self.nodes[place].run.batches.clear();
+            }
             Input::Submit { transaction, .. } => self.order.on_submit(transaction.id),
             Input::Read { request, mode, .. } => self.on_read(node, *request, *mode),
             Input::Settled { settlements, reads } => {
@@ -242,12 +280,16 @@ impl Watcher {
     /// their writing.
     pub fn on_durable(&mut self, node: NodeId, entries: &[LogEntry]) {
         let place = self.place_of(node);
-        entries.iter().for_each(|entry| self.on_synced(place, entry));
+        for entry in entries {
+            self.on_synced(place, entry);
+            self.on_synced_in_groups(node, entry);
+        }
     }
 
     /// Must be called when a node has stopped. What its disk had not synced is lost, and the
     /// callers that waited for it get no answer.
     pub fn on_crash(&mut self, node: NodeId) {
+        self.on_crash_in_groups(node);
         let place = self.place_of(node);
         self.nodes[place].run = Run::default();
     }
@@ -297,6 +339,7 @@ impl Watcher {
     pub fn on_gone(&mut self, node: NodeId) {
         let place = self.place_of(node);
         self.nodes[place].flushed = Hlc::MAX;
+        self.in_groups(|watcher| watcher.on_gone(node));
     }
 
     /// Must be called when a node also runs from a copy of its disk. The observer is told nothing
@@ -305,6 +348,7 @@ impl Watcher {
     pub fn on_copied(&mut self, node: NodeId) {
         let place = self.place_of(node);
         self.nodes[place].is_copied = true;
+        self.in_groups(|watcher| watcher.on_copied(node));
     }
 
     /// Whether there are violations that were not taken yet.
@@ -331,6 +375,11 @@ impl Watcher {
             epoch.on_node(node, place);
         }
         place
+    }
+
+    /// The account of a node that has made a step.
+    fn seen(&self, node: NodeId) -> &NodeSeen {
+        &self.nodes[self.places[&node]]
     }
 
     fn begin_epoch(&mut self, membership: Membership, start: Hlc) {

@@ -87,6 +87,11 @@ impl Order {
         self.transactions.partition_point(|it| it.timestamp.hlc <= bound)
     }
 
+    /// Whether a record at `timestamp` is final.
+    pub(super) fn has(&self, timestamp: Timestamp) -> bool {
+        self.find(timestamp).is_some()
+    }
+
     fn find(&self, timestamp: Timestamp) -> Option<&Final> {
         let place = self.transactions.binary_search_by_key(&timestamp, |it| it.timestamp);
         Some(&self.transactions[place.ok()?])
@@ -409,7 +414,7 @@ impl Order {
 
 /// A hash of where a transaction took effect, and with which outcome. Like the digests, it leaves
 /// out the wording of errors.
-fn print(settlement: &Settlement) -> u64 {
+pub(super) fn print(settlement: &Settlement) -> u64 {
     let Timestamp { hlc, node } = settlement.effective;
     let seed = hlc.bits() ^ u64::from(node.number()).rotate_left(48);
     match &settlement.outcome {

@@ -302,7 +302,7 @@ impl Watcher {
                 });
             }
             let believed = seen.count_to(durable);
-            if believed > holding.durable {
+            if believed > holding.durable && node.logs_records() {
                 let durable = holding.durable;
                 found.add(Invariant::Stable, node.id(), || {
                     format!("believes that {believed} records of {coordinator} in {epoch} are durable; its disk holds {durable}")

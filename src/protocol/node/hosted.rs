@@ -93,6 +93,11 @@ impl Node {
         self.membership().is_member(self.config.id)
     }
 
+    /// Whether records go into the log. A host leaves out those of groups that it does not store.
+    pub(crate) fn logs_records(&self) -> bool {
+        self.hosted.is_none() || self.is_member()
+    }
+
     /// The time constants that hold now.
     pub(crate) fn profile(&self) -> &Profile {
         &self.config.profile

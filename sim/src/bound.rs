@@ -4,20 +4,30 @@
 //! It includes only delays: no tick, disk, processor or clock error. A measured latency above it
 //! shows the cost of those.
 
+use plimsoll::id::GroupId;
 use plimsoll::quorum::majority;
 
 use crate::topology::Topology;
 
-/// The commit latency at a node, in milliseconds, when every node is a member and coordinates.
+/// The commit latency at a front, in milliseconds, of a transaction over all groups.
+pub fn commit_ms(topology: &Topology, node: usize) -> f64 {
+    topology
+        .groups()
+        .map(|group| group_ms(topology, group, node))
+        .fold(0.0, f64::max)
+}
+
+/// How long until a front can know that its record is final in one group, when all fronts coordinate.
+/// A transaction waits for this in its participants and in the root group.
 ///
 /// It is the later of two moments. The first is when a majority, the node included, has
 /// acknowledged the node's own record. The second is when the node has seen every other coordinator
 /// past the record's timestamp at a majority: the promise of that coordinator, made at the same
 /// moment, goes to each member, and the member's row to the node.
-pub fn commit_ms(topology: &Topology, node: usize) -> f64 {
-    let members: Vec<usize> = (0..topology.node_count()).collect();
+pub fn group_ms(topology: &Topology, group: GroupId, node: usize) -> f64 {
+    let (members, fronts) = (topology.nodes_of(group), topology.nodes_of(GroupId::ROOT));
     let quorum = majority(members.len());
-    let seen = members
+    let seen = fronts
         .iter()
         .map(|coordinator| seen_ms(topology, (&members, quorum), *coordinator, node));
     seen.fold(0.0, f64::max)

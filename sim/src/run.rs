@@ -7,6 +7,7 @@
 
 mod busy;
 pub(crate) mod judge;
+mod spans;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,22 +15,20 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use plimsoll::id::NodeId;
-use plimsoll::protocol::{LogEntry, Query, Scan};
-use plimsoll::replica::{DiskState, ReplicaState};
-use plimsoll::store::History as _;
+use plimsoll::protocol::LogEntry;
 use plimsoll_workload::check::{FinalCounters, WatermarkSample};
 use plimsoll_workload::history::{History, Phase};
 use plimsoll_workload::random::Seed;
-use plimsoll_workload::{Arrivals, counter_of, counter_range, registry};
+use plimsoll_workload::{Arrivals, build, counter_of, registry_for};
 
 use crate::bound::commit_ms;
-use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, Spread, scripts};
+use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, Scripts, Spanning, Spread, scripts};
 use crate::clock::START_UNIX_MS;
 use crate::report::{Report, RunFacts};
 use crate::scenario::{CutConfig, Planted, Problem, Scenario};
 use crate::swarm;
 use crate::topology::Topology;
-use crate::world::{Breach, Crash, DiskSample, NodeSummary, Progress, Run, TraceEntry, World};
+use crate::world::{Breach, Content, Crash, DiskSample, MessageCounts, NodeSummary, Progress, Run, TraceEntry, World};
 
 /// A finished run.
 #[derive(Clone, Debug)]
@@ -57,6 +56,8 @@ pub struct Finished {
     pub disks: Vec<DiskSample>,
     /// What each node did, by its place.
     pub nodes: Vec<NodeSummary>,
+    /// What the nodes sent.
+    pub messages: MessageCounts,
     /// How long the run was, in virtual microseconds.
     pub virtual_us: u64,
     /// The last events of the world, oldest first.
@@ -90,7 +91,7 @@ pub fn run(
         on_progress(progress);
     };
     let mut finals = Vec::new();
-    let mut on_end = |node, state: &DiskState| finals.extend(counters(node, state));
+    let mut on_end = |node, content: &Content| finals.extend(counters(node, content));
     let (outcome, fleet) = world.run(&mut on_progress, &mut on_end);
     let wall_seconds = begin.elapsed().as_secs_f64();
 
@@ -106,6 +107,7 @@ pub fn run(
         events: outcome.events,
         busiest: busy::busiest(&outcome, &scenario.world),
         regions: bounds(&topology),
+        spans: spans::spans(&scenario.world, &topology, &recorder.history),
         faults: faults(scenario, &outcome),
     };
     Ok(Finished {
@@ -117,6 +119,7 @@ pub fn run(
         first_breach: outcome.breaches.into_iter().next(),
         crashes: outcome.crashes,
         nodes: outcome.nodes,
+        messages: outcome.messages,
         disks: outcome.disks,
         virtual_us,
         report: Report::new(facts, &recorder, &verdicts),
@@ -147,7 +150,13 @@ pub fn logs_at_epoch_end(
 /// Makes the cluster of a scenario with its clients, at the first moment. The scenario's faults
 /// must already be drawn.
 pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Result<World<Fleet>, Vec<Problem>> {
-    let scripts = scripts(&scenario.workload).map_err(|error| {
+    let groups = scenario.world.groups.as_ref().filter(|groups| !groups.spans.is_empty());
+    let scripts = match groups.zip(topology.layout()) {
+        Some((groups, layout)) => build(&scenario.workload)
+            .map(|workload| -> Box<dyn Scripts> { Box::new(Spanning::over(workload, layout, &groups.spans)) }),
+        None => scripts(&scenario.workload),
+    };
+    let scripts = scripts.map_err(|error| {
         vec![Problem {
             line: None,
             key: "workload.distribution".to_owned(),
@@ -155,16 +164,16 @@ pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Res
         }]
     })?;
     let fleet = Fleet::new(settings(scenario, topology, seed), scripts);
-    World::new(scenario, seed, fleet, &Arc::new(registry()))
+    World::new(scenario, seed, fleet, &Arc::new(registry_for(&scenario.workload)))
 }
 
 /// Returns the counters of a replica. Returns `None` if a value does not have the form of a
 /// counter. Then the other checks judge: the agreement of replicas, and the answers to clients.
-fn counters(node: NodeId, state: &DiskState) -> Option<FinalCounters> {
-    let query = Query::scan(Scan::forward(counter_range(), usize::MAX));
-    let answer = state.read(state.executor().versions().evaluated(), &query).ok()?;
-    let entries = answer.ranges.iter().flatten();
-    let values = entries.filter_map(|(key, versioned)| counter_of(key.as_bytes(), &versioned.value));
+fn counters(node: NodeId, content: &Content) -> Option<FinalCounters> {
+    let values = content
+        .entries
+        .iter()
+        .filter_map(|(key, versioned)| counter_of(key.as_bytes(), &versioned.value));
     let values = values.collect::<Result<_, _>>().ok()?;
     Some(FinalCounters { node, values })
 }
@@ -186,7 +195,7 @@ pub(crate) fn settings(scenario: &Scenario, topology: &Topology, seed: Seed) -> 
             .clone()
             .map(|region| {
                 topology
-                    .nodes_in(region)
+                    .fronts_in(region)
                     .filter(|node| serves(scenario, *node))
                     .collect()
             })
@@ -240,9 +249,9 @@ fn bounds(topology: &Topology) -> Vec<(String, f64)> {
     let bound = |region| {
         let mut nearest = topology.nearest_regions(region).into_iter();
         let asked = nearest
-            .find(|asked| topology.nodes_in(*asked).next().is_some())
+            .find(|asked| topology.fronts_in(*asked).next().is_some())
             .unwrap_or(region);
-        let commits_ms = topology.nodes_in(asked).map(|node| commit_ms(topology, node));
+        let commits_ms = topology.fronts_in(asked).map(|node| commit_ms(topology, node));
         commits_ms.fold(0.0, f64::max) + topology.distance_ms(region, asked)
     };
     regions.map(|(region, name)| (name.clone(), bound(region))).collect()

@@ -249,7 +249,21 @@ fn rare_states(outcomes: &[Outcome]) -> BTreeMap<&'static str, u64> {
         all += node.counters;
     }
     let contested = outcomes.iter().map(|outcome| outcome.finished.contested_epochs).sum();
-    BTreeMap::from([
+    let mut of_groups = BTreeMap::new();
+    for messages in outcomes
+        .iter()
+        .map(|outcome| outcome.finished.messages)
+        .filter(|messages| messages.contributions > 0)
+    {
+        for (state, times) in [
+            ("contributions-asked-for", messages.wanted),
+            ("contributions-absent", messages.absent),
+            ("contributions-forgotten", messages.forgotten),
+        ] {
+            *of_groups.entry(state).or_default() += times;
+        }
+    }
+    let of_nodes = [
         ("epochs-with-rival-proposers", contested),
         ("appends-after-the-fence", all.fenced),
         ("answered-ahead", all.answered_ahead),
@@ -262,7 +276,8 @@ fn rare_states(outcomes: &[Outcome]) -> BTreeMap<&'static str, u64> {
         ("snapshot-pieces", all.chunks_served),
         ("snapshots-installed", all.snapshots_installed),
         ("bytes-dropped-for-room", all.bytes_dropped_for_room),
-    ])
+    ];
+    of_groups.into_iter().chain(of_nodes).collect()
 }
 
 impl Summary {

@@ -1,6 +1,9 @@
 //! The nodes of a scenario, and the delays between them.
 
-use plimsoll::id::NodeId;
+use std::sync::Arc;
+
+use plimsoll::groups::Layout;
+use plimsoll::id::{GroupId, NodeId};
 
 use crate::scenario::Place;
 
@@ -12,6 +15,7 @@ pub struct Topology {
     nodes: Vec<usize>,
     /// By row, then by column, in the order of `regions`.
     rtt_ms: Vec<f64>,
+    layout: Option<Arc<Layout>>,
 }
 
 impl Topology {
@@ -28,7 +32,53 @@ impl Topology {
             nodes.iter().all(|region| *region < regions.len()),
             "{nodes:?} in {regions:?}"
         );
-        Self { regions, nodes, rtt_ms }
+        Self {
+            regions,
+            nodes,
+            rtt_ms,
+            layout: None,
+        }
+    }
+
+    /// The same with groups, whose members must be among the nodes.
+    pub(crate) fn with_layout(self, layout: Option<Layout>) -> Self {
+        Self {
+            layout: layout.map(Arc::new),
+            ..self
+        }
+    }
+
+    /// The keys and members of the groups; `None` without groups.
+    pub fn layout(&self) -> Option<&Arc<Layout>> {
+        self.layout.as_ref()
+    }
+
+    /// All groups, from the root group on. A cluster without groups is its root group.
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> {
+        std::iter::once(GroupId::ROOT).chain(self.layout.iter().flat_map(|layout| layout.map().all().iter()))
+    }
+
+    /// The nodes of a group, by their places.
+    pub fn nodes_of(&self, group: GroupId) -> Vec<usize> {
+        match &self.layout {
+            Some(layout) => layout
+                .members(group)
+                .iter()
+                .filter_map(|id| self.node_of(*id))
+                .collect(),
+            None => (0..self.node_count()).collect(),
+        }
+    }
+
+    /// Whether a node serves clients. Without groups, all do.
+    pub fn is_front(&self, node: usize) -> bool {
+        self.layout()
+            .is_none_or(|layout| layout.fronts().contains(&self.id_of(node)))
+    }
+
+    /// The nodes of a region that serve clients, ascending.
+    pub fn fronts_in(&self, region: usize) -> impl Iterator<Item = usize> {
+        self.nodes_in(region).filter(|node| self.is_front(*node))
     }
 
     /// The names of the regions, in the order of the scenario.

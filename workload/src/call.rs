@@ -5,6 +5,7 @@
 
 use plimsoll::codec;
 use plimsoll::executor::Answer;
+use plimsoll::groups::{GroupMap, GroupSet};
 use plimsoll::key::{Key, Value};
 use plimsoll::protocol::Query;
 use plimsoll::transaction::ThunkId;
@@ -193,6 +194,11 @@ impl Call {
             }),
         }
     }
+}
+
+/// The groups that own the data of these steps.
+pub fn groups_of(steps: &[MicroOperation], map: &GroupMap) -> GroupSet {
+    steps.iter().map(|step| map.owner(&key_of(step))).collect()
 }
 
 /// The key at which the data of a step is stored.

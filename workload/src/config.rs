@@ -125,6 +125,11 @@ pub enum WorkloadKind {
     /// Turn a ring piece by piece, in stages: three reads that depend on each other, and three
     /// writes.
     Cycle,
+    /// Increment three counters, each by a read and a write.
+    #[serde(rename = "micro-3")]
+    Micro3,
+    /// Write new registers, and read the newest ones: for the order of writes to different groups.
+    CausalReverse,
 }
 
 /// How the `counter` workload increments.
@@ -184,9 +189,9 @@ impl WorkloadKind {
     /// What it stores.
     pub fn data(self) -> Data {
         match self {
-            Self::Transfer | Self::Counter | Self::Cycle => Data::Counters,
+            Self::Transfer | Self::Counter | Self::Cycle | Self::Micro3 => Data::Counters,
             Self::ListAppend => Data::Lists,
-            Self::Retwis | Self::YcsbT | Self::Put2 => Data::Registers,
+            Self::Retwis | Self::YcsbT | Self::Put2 | Self::CausalReverse => Data::Registers,
         }
     }
 }

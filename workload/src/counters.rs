@@ -2,7 +2,7 @@
 
 use crate::history::MicroOperation;
 use crate::random::Stream;
-use crate::thunks::{Increment, IncrementRead, ReadCounters, Transfer, transaction};
+use crate::thunks::{Increment, IncrementEach, IncrementRead, ReadCounters, Transfer, transaction};
 use crate::{Call, Choice, ChoiceError, CounterMode, READ_KEYS_MAX, Workload};
 
 /// The share of the transactions that read accounts and change none.
@@ -109,6 +109,28 @@ impl Workload for Increments {
 
     fn final_reads(&mut self) -> Vec<Call> {
         all(&self.choice, 0)
+    }
+}
+
+/// Every transaction reads three counters, and writes each plus 1.
+///
+/// *Source*: the micro-benchmark of Tiga (Geng et al., SOSP 2025).
+pub(crate) struct Triples(pub(crate) Choice);
+
+impl Workload for Triples {
+    fn transaction(&mut self, random: &mut Stream) -> Call {
+        let keys = self.0.draw_distinct(3, random);
+        let mut steps = reads(&keys);
+        steps.extend(keys.iter().map(|key| MicroOperation::Add { key: *key, amount: 1 }));
+        transaction("increment-three", steps, &IncrementEach { keys }, 0)
+    }
+
+    fn read(&mut self, random: &mut Stream) -> Call {
+        Call::read(reads(&some_or_all(&self.0, random)), 0)
+    }
+
+    fn final_reads(&mut self) -> Vec<Call> {
+        all(&self.0, 0)
     }
 }
 

@@ -30,14 +30,14 @@ mod versions;
 
 use std::collections::BTreeMap;
 
-pub use call::{AnswerError, Call, Seen, Work};
+pub use call::{AnswerError, Call, Seen, Work, groups_of};
 pub use choice::{Choice, ChoiceError};
 pub use config::{
     Arrivals, CounterMode, Data, Distribution, FurtherWorkload, REGISTER_BYTES, WorkloadConfig, WorkloadKind,
 };
 use random::Stream;
-pub use stored::{counter_of, counter_range};
-pub use thunks::{SetCounters, registry};
+pub use stored::{counter_of, counter_range, ranges_of};
+pub use thunks::{SetCounters, registry, registry_for};
 pub use versions::{ListCode, in_second_version};
 
 /// How many keys one read asks for, where a workload reads all keys.
@@ -75,6 +75,8 @@ pub fn build(config: &WorkloadConfig) -> Result<Box<dyn Workload>, ChoiceError> 
         WorkloadKind::YcsbT => Box::new(registers::YcsbT::new(choice, config.value_bytes)),
         WorkloadKind::Put2 => Box::new(registers::PutTwo::new(choice, config.value_bytes)?),
         WorkloadKind::ListAppend => Box::new(lists::ListAppend::new(choice, config.operations_max)?),
+        WorkloadKind::Micro3 => Box::new(counters::Triples(choice)),
+        WorkloadKind::CausalReverse => Box::new(registers::Inserts::new(config.keys)),
         WorkloadKind::Cycle => panic!("the transactions of a cycle are staged: no single request carries one out"),
     })
 }
@@ -101,10 +103,11 @@ pub fn judged_as(config: &WorkloadConfig) -> check::Workload {
                 .map(|account| (account, config.initial_balance as i64))
                 .collect(),
         },
-        WorkloadKind::Counter => check::Workload::Counters {
+        WorkloadKind::Counter | WorkloadKind::Micro3 => check::Workload::Counters {
             initial: BTreeMap::new(),
         },
         WorkloadKind::Retwis | WorkloadKind::YcsbT | WorkloadKind::Put2 => check::Workload::Registers,
+        WorkloadKind::CausalReverse => check::Workload::Inserts,
         WorkloadKind::ListAppend => check::Workload::ListAppend,
         WorkloadKind::Cycle => check::Workload::Ring { places: config.keys },
     }

@@ -189,6 +189,54 @@ impl Workload for PutTwo {
     }
 }
 
+/// Writes one new register after the other. A quarter of the transactions read instead.
+///
+/// *Source*: Jepsen's workload `causal-reverse`.
+pub(crate) struct Inserts {
+    values: Values,
+    /// How many registers a read asks for.
+    width: u64,
+}
+
+impl Inserts {
+    pub(crate) fn new(width: u64) -> Self {
+        Self {
+            values: Values::new(None),
+            width: width.min(READ_KEYS_MAX as u64),
+        }
+    }
+
+    /// The newest registers, and some that will be written while a read is under way.
+    fn newest(&self) -> Vec<u64> {
+        let end = self.values.last + self.width.div_ceil(4);
+        (end.saturating_sub(self.width)..end).collect()
+    }
+}
+
+impl Workload for Inserts {
+    fn transaction(&mut self, random: &mut Stream) -> Call {
+        match random.chance(0.25) {
+            true => transaction_of(
+                "read-newest",
+                self.newest()
+                    .into_iter()
+                    .map(|key| RegisterStep::Read { key })
+                    .collect(),
+            ),
+            false => transaction_of("insert", vec![self.values.write(self.values.last)]),
+        }
+    }
+
+    fn read(&mut self, _: &mut Stream) -> Call {
+        read_of(&self.newest())
+    }
+
+    fn final_reads(&mut self) -> Vec<Call> {
+        let keys: Vec<u64> = (0..self.values.last).collect();
+        keys.chunks(READ_KEYS_MAX).map(read_of).collect()
+    }
+}
+
 fn transaction_of(function: &'static str, steps: Vec<RegisterStep>) -> Call {
     let told = steps.iter().map(|step| match *step {
         RegisterStep::Read { key } => MicroOperation::ReadRegister { key, value: None },

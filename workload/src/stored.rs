@@ -34,6 +34,11 @@ fn key(kind: u8, number: u64) -> Key {
     Key::new(bytes)
 }
 
+/// The ranges of the registers, the lists and the counters with these numbers.
+pub fn ranges_of(numbers: std::ops::Range<u64>) -> [KeyRange; 3] {
+    [REGISTER, LIST, COUNTER].map(|kind| KeyRange::new(key(kind, numbers.start), key(kind, numbers.end)))
+}
+
 /// The range of all counters.
 pub fn counter_range() -> KeyRange {
     KeyRange::prefix(Key::new(vec![COUNTER]))

@@ -11,12 +11,24 @@ use plimsoll::transaction::{Abort, Footprint, ThunkId};
 use serde::{Deserialize, Serialize};
 
 use crate::history::MicroOperation;
-use crate::{Call, Seen, Work, stored};
+use crate::{Call, Seen, Work, WorkloadConfig, WorkloadKind, stored};
 
-/// Every thunk of the workloads, and the built-in ones.
+/// The thunks of all workloads but `micro-3`, and the built-in ones.
 pub fn registry() -> Registry {
     let mut registry = Registry::with_builtins();
     register(&mut registry).expect("the names are short, distinct and not those of built-in thunks");
+    registry
+}
+
+/// The same with all that `config` needs. Nodes tell each other the names of their thunks, so one
+/// more in every run would change the traces of all kept seeds.
+pub fn registry_for(config: &WorkloadConfig) -> Registry {
+    let mut registry = registry();
+    if config.parts().iter().any(|(_, part)| part.kind == WorkloadKind::Micro3) {
+        registry
+            .register::<IncrementEach>()
+            .expect("its name is short and distinct");
+    }
     registry
 }
 
@@ -276,6 +288,30 @@ impl Thunk for IncrementRead {
             .ok_or_else(|| Abort::Refused("the sum is out of range".into()))?;
         evaluation.put(&stored::counter_key(self.key), stored::encode_counter(after))?;
         Ok(vec![Seen::Counter(before)])
+    }
+}
+
+/// Adds 1 to several counters, as [`IncrementRead`] does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct IncrementEach {
+    pub(crate) keys: Vec<u64>,
+}
+
+impl Thunk for IncrementEach {
+    const NAME: &'static str = "workload.increment-each";
+    const VERSION: u32 = 1;
+    type Output = Vec<Seen>;
+
+    fn footprint(&self) -> Footprint {
+        Footprint::new().write_all(self.keys.iter().map(|key| stored::counter_key(*key)))
+    }
+
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Vec<Seen>, Abort> {
+        let each = self
+            .keys
+            .iter()
+            .map(|key| IncrementRead { key: *key, amount: 1 }.evaluate(evaluation));
+        Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
     }
 }
 

@@ -167,7 +167,12 @@ pub(super) fn judge(kind: WorkloadKind, before: &Sums, after: Result<Vec<ReadBac
         WorkloadKind::Transfer => transfer(before, &after),
         WorkloadKind::Counter => counter(after.counters - before.counters, whole),
         WorkloadKind::Put2 => pairs(&after),
-        WorkloadKind::Retwis | WorkloadKind::YcsbT | WorkloadKind::ListAppend | WorkloadKind::Cycle => Verdict::None,
+        WorkloadKind::Retwis
+        | WorkloadKind::YcsbT
+        | WorkloadKind::ListAppend
+        | WorkloadKind::Cycle
+        | WorkloadKind::Micro3
+        | WorkloadKind::CausalReverse => Verdict::None,
     }
 }
 

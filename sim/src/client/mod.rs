@@ -23,6 +23,7 @@ mod script;
 #[cfg(test)]
 mod script_tests;
 mod slot;
+mod spanning;
 mod spread;
 mod staged;
 #[cfg(test)]
@@ -39,6 +40,7 @@ use doubt::Ended;
 pub use recorder::{CallKind, Counts, End, Latencies, Recorder, RegionMeasures};
 pub use script::{Ask, Ending, Event, Next, Reply, Script, Scripts, Turn};
 use slot::{Role, Slot, State};
+pub(crate) use spanning::Spanning;
 pub use spread::Spread;
 pub(crate) use staged::{Noted, StagedScript};
 

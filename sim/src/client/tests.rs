@@ -138,7 +138,12 @@ fn a_cluster_that_forgets_a_few_transactions_is_found_out_by_every_workload() {
                 WorkloadKind::Retwis | WorkloadKind::YcsbT => "registers",
                 // The total stays the same without a whole transfer. The balances and the claimed
                 // order show the error.
-                WorkloadKind::Transfer | WorkloadKind::Counter | WorkloadKind::Put2 | WorkloadKind::Cycle => "witness",
+                WorkloadKind::Transfer
+                | WorkloadKind::Counter
+                | WorkloadKind::Put2
+                | WorkloadKind::Cycle
+                | WorkloadKind::Micro3
+                | WorkloadKind::CausalReverse => "witness",
             };
             assert!(
                 verdicts[own].is_fail(),

@@ -26,6 +26,25 @@ pub(crate) const UNUSABLE: u8 = 64;
 /// The run came to its end, but a file or standard output could not be written.
 pub(crate) const NOT_WRITTEN: u8 = 74;
 
+/// What the command line changes in a scenario.
+#[derive(clap::Args)]
+pub(crate) struct Settings {
+    /// Set a key of the scenario, whatever the file says; may be given several times.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Plant this bug in every node, to see a check fail: it sets faults.bug.
+    #[arg(long, value_name = "NAME")]
+    bug: Option<String>,
+}
+
+impl Settings {
+    /// All of them, as `key.path=value`.
+    pub(crate) fn all(&self) -> Vec<String> {
+        let bug = self.bug.as_ref().map(|bug| format!("faults.bug={bug:?}"));
+        self.set.iter().cloned().chain(bug).collect()
+    }
+}
+
 /// What all commands of many runs take.
 #[derive(clap::Args)]
 pub(crate) struct ManyRuns {

@@ -14,7 +14,7 @@ use plimsoll_sim::swarm::draw;
 use plimsoll_sim::world::Progress;
 use plimsoll_sim::{bundled, page};
 
-use super::{FAILED, INCONCLUSIVE, NOT_WRITTEN, PASSED, UNUSABLE, print, replay, write_file, write_json};
+use super::{FAILED, INCONCLUSIVE, NOT_WRITTEN, PASSED, Settings, UNUSABLE, print, replay, write_file, write_json};
 
 /// How many of the last events are shown for a failed run.
 const EVENTS_SHOWN_MAX: usize = 20;
@@ -50,9 +50,8 @@ pub(crate) struct RunArguments {
     /// Run it twice and compare: two runs of one seed must be the same.
     #[arg(long)]
     twice: bool,
-    /// Set a key of the scenario, whatever the file says; may be given several times.
-    #[arg(long = "set", value_name = "KEY=VALUE")]
-    settings: Vec<String>,
+    #[command(flatten)]
+    settings: Settings,
 }
 
 /// Runs one scenario and prints the result. Returns the exit status.
@@ -65,7 +64,7 @@ pub(crate) fn run_scenario(arguments: &RunArguments) -> u8 {
         let lines = tracing_subscriber::fmt().without_time().with_writer(std::io::stderr);
         lines.with_max_level(level).with_ansi(false).init();
     }
-    let loaded = bundled::load(&arguments.scenario, &arguments.settings);
+    let loaded = bundled::load(&arguments.scenario, &arguments.settings.all());
     if let Some(message) = loaded
         .as_ref()
         .ok()
@@ -165,7 +164,7 @@ fn write_files(arguments: &RunArguments, scenario: &Scenario, finished: &Finishe
         write_json(path, &finished.report)?;
     }
     if let Some(path) = &arguments.html {
-        let replay = replay(&arguments.scenario, arguments.seed, &arguments.settings);
+        let replay = replay(&arguments.scenario, arguments.seed, &arguments.settings.all());
         let drawn = draw(scenario, arguments.seed);
         let recording = Recording::of(finished, &drawn, arguments.around.as_ref())
             .map_err(|why| format!("{} is not written: --around: {why}", path.display()))?;
@@ -203,7 +202,7 @@ fn conclude(arguments: &RunArguments, finished: &Finished) -> u8 {
             eprintln!(
                 "\nseed {}; replay with:\n  {}",
                 arguments.seed,
-                replay(&arguments.scenario, arguments.seed, &arguments.settings)
+                replay(&arguments.scenario, arguments.seed, &arguments.settings.all())
             );
             FAILED
         }

@@ -11,7 +11,7 @@ use plimsoll_sim::swarm::draw;
 use plimsoll_sim::sweep::sweep;
 use plimsoll_sim::{bundled, page};
 
-use super::{ManyRuns, UNUSABLE, command, conclude, print, replay};
+use super::{ManyRuns, Settings, UNUSABLE, command, conclude, print, replay};
 
 /// How many of the failures are made smaller.
 const SHRUNK_MAX: usize = 3;
@@ -28,9 +28,8 @@ pub(crate) struct SweepArguments {
     /// Write the first failures, made as small as they get, as scenario files into this folder.
     #[arg(long, value_name = "FOLDER")]
     shrink_to: Option<PathBuf>,
-    /// Set a key of the scenario, whatever the file says; may be given several times.
-    #[arg(long = "set", value_name = "KEY=VALUE")]
-    settings: Vec<String>,
+    #[command(flatten)]
+    settings: Settings,
 }
 
 /// Parses `A..B`.
@@ -56,7 +55,7 @@ pub(super) fn style_of_runs(template: &str) -> ProgressStyle {
 
 /// Makes a sweep and prints the result. Returns the exit status.
 pub(crate) fn run_sweep(arguments: &SweepArguments) -> u8 {
-    let scenario = match bundled::load(&arguments.scenario, &arguments.settings) {
+    let scenario = match bundled::load(&arguments.scenario, &arguments.settings.all()) {
         Ok(scenario) => scenario,
         Err(error) => {
             eprintln!("{error}");
@@ -73,7 +72,7 @@ pub(crate) fn run_sweep(arguments: &SweepArguments) -> u8 {
         bar.set_message((before + u64::from(has_failed)).to_string());
         bar.inc(1);
     };
-    let replay = |seed| replay(&arguments.scenario, seed, &arguments.settings);
+    let replay = |seed| replay(&arguments.scenario, seed, &arguments.settings.all());
     let result = sweep(
         &arguments.scenario,
         &scenario,
@@ -104,7 +103,7 @@ pub(crate) fn run_sweep(arguments: &SweepArguments) -> u8 {
     }
     let page = || {
         let seeds = format!("--seeds {first}..{end}");
-        let again = command("sweep", &arguments.scenario, &seeds, &arguments.settings);
+        let again = command("sweep", &arguments.scenario, &seeds, &arguments.settings.all());
         page::of_sweep(&summary, &scenario, &shrunk, &again)
     };
     conclude(summary.judgement(), written.and(arguments.runs.write(&summary, page)))

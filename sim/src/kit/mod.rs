@@ -32,6 +32,7 @@ use std::rc::Rc;
 
 use plimsoll::client::arguments;
 use plimsoll::client::staged::{Stage, Staging};
+use plimsoll::groups::Rule;
 use plimsoll::table::{Table, TableKey};
 use plimsoll::thunk::Thunk;
 use plimsoll::transaction::{Abort, ThunkId};
@@ -55,7 +56,7 @@ pub use told::{Call, CallEnd, Told};
 
 use crate::client::Latencies;
 use crate::report::Percentiles;
-use crate::scenario::{FaultsConfig, Problem, Scenario, SwarmConfig};
+use crate::scenario::{FaultsConfig, GroupsConfig, Problem, Scenario, SwarmConfig};
 use crate::swarm;
 
 /// The share of the clients' calls that read everything, for each of three kinds of reads.
@@ -87,6 +88,7 @@ pub struct Kit {
     name: Option<String>,
     nodes: usize,
     spares: usize,
+    groups: Option<GroupsConfig>,
     clients: usize,
     load_s: f64,
     kinds: Kinds,
@@ -115,6 +117,7 @@ impl Kit {
             name: None,
             nodes: 3,
             spares: 0,
+            groups: None,
             clients: 6,
             load_s: 6.0,
             kinds: Kinds::default(),
@@ -150,6 +153,22 @@ impl Kit {
     #[must_use]
     pub fn spares(mut self, spares: usize) -> Self {
         self.spares = spares;
+        self
+    }
+
+    /// Divides the keys among so many groups, each with a replica on every node. Keys are hashed,
+    /// unless [`Kit::place`] says otherwise.
+    #[must_use]
+    pub fn groups(mut self, count: u32) -> Self {
+        self.groups.get_or_insert_default().count = count;
+        self
+    }
+
+    /// Places a table or a range in the [groups](Kit::groups). Where rules overlap, the later one
+    /// counts.
+    #[must_use]
+    pub fn place(mut self, rule: Rule) -> Self {
+        self.groups.get_or_insert_default().rules.push(rule);
         self
     }
 
@@ -493,6 +512,7 @@ impl Kit {
         );
         let scenario = Scenario::parse("the kit", &text, &[]);
         let mut scenario = scenario.unwrap_or_else(|error| panic!("the kit cannot be run: {error}"));
+        scenario.world.groups.clone_from(&self.groups);
         scenario.faults = self.faults.clone();
         scenario.swarm.clone_from(&self.swarm);
         for adjust in &self.adjust {

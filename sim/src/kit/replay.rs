@@ -15,6 +15,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::client::admit;
+use plimsoll::groups::{GroupId, GroupMap, Route};
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::{Effects, Registry, View as _};
@@ -73,6 +74,8 @@ pub(super) struct Replay<'a> {
     pub(super) kinds: &'a Kinds,
     pub(super) seen: &'a Seen,
     pub(super) replicas: &'a [ReplicaTrace],
+    /// The owners of the keys, if there are groups.
+    pub(super) map: Option<&'a GroupMap>,
 }
 
 impl Replay<'_> {
@@ -134,13 +137,28 @@ impl Replay<'_> {
         records
     }
 
-    /// The bound up to which no replica has evaluated anything itself.
+    /// The bound up to which no replica of some group has evaluated anything itself.
     fn known_from(&self) -> Hlc {
+        let of_group = |group| {
+            self.replicas
+                .iter()
+                .filter(move |replica| replica.group == group)
+                .map(|replica| replica.start)
+        };
         self.replicas
             .iter()
-            .map(|replica| replica.start)
-            .min()
+            .filter_map(|replica| of_group(replica.group).min())
+            .max()
             .unwrap_or_default()
+    }
+
+    /// The group whose replicas tell of a transaction; `None` without groups.
+    fn home(&self, id: TransactionId) -> Option<GroupId> {
+        let (map, Submitted::Thunk { thunk, arguments }) = (self.map?, self.seen.submitted.get(&id)?) else {
+            return Some(GroupId::FIRST);
+        };
+        let transaction = admit(self.registry, id, thunk.clone(), arguments.clone()).ok()?;
+        Some(Route::of(&transaction, map).home)
     }
 
     fn unplaced(&self, records: &BTreeMap<Timestamp, TransactionId>) -> usize {
@@ -160,7 +178,8 @@ impl Replay<'_> {
                 replica.evaluated.iter().map(|one| (one.timestamp, one.id)).collect();
             for (id, reply) in &self.seen.replies {
                 let Reply::Committed { at, .. } = reply else { continue };
-                let is_there = evaluated.get(at) == Some(id);
+                let is_there =
+                    evaluated.get(at) == Some(id) || self.home(*id).is_some_and(|home| home != replica.group);
                 if at.hlc > replica.start && at.hlc <= replica.end && !is_there && misplaced.len() < NAMED_MAX {
                     misplaced.push(format!(
                         "a client was told that {} took effect, and {} has evaluated {} there",

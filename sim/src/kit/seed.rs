@@ -7,8 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use plimsoll::id::NodeId;
-use plimsoll::replica::{DiskState, ReplicaState};
-use plimsoll::store::History as _;
+
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::ThunkId;
 use plimsoll_workload::check::{self, Checks, Verdict, Violation};
@@ -19,7 +18,7 @@ use super::invariant::{Invariants, guarded};
 use super::prepared::Prepared;
 use super::replay::{Outcomes, Replay};
 use super::scripts::{FINAL_READ, KitScripts, Setting};
-use super::seen::{Seen, Sight, entries_of, everything};
+use super::seen::{Seen, Sight};
 use super::state::State;
 use super::timetable::Departure;
 use super::told::Told;
@@ -29,7 +28,7 @@ use crate::page::{Story, faults_of};
 use crate::run::judge::{fail_if_any, judge_by};
 use crate::run::{faults, settings};
 use crate::scenario::{Problem, Scenario};
-use crate::world::World;
+use crate::world::{Content, World};
 
 /// The result of one run.
 #[derive(Default)]
@@ -109,7 +108,7 @@ impl Kit {
         let clients = Prepared::new(fleet, Rc::clone(&seen), &self.setup, members, random);
         let world = World::new(scenario, Seed(seed), clients, &registry)?;
         let mut ends = Vec::new();
-        let mut on_end = |node, state: &DiskState| ends.extend(sight_of(node, state));
+        let mut on_end = |node, content: &Content| ends.push(sight_of(node, content));
         let mut virtual_us = 0;
         let (run, clients) = world.run(&mut |progress| virtual_us = progress.time_us, &mut on_end);
 
@@ -131,6 +130,7 @@ impl Kit {
             kinds: &self.kinds,
             seen: &seen,
             replicas: &run.replicas,
+            map: topology.layout().map(|layout| layout.map()),
         };
         let (outcomes, by_invariant) = self.judge(&replay);
         verdicts.extend(of_replay(&outcomes));
@@ -211,14 +211,11 @@ fn in_words(violation: &Violation) -> String {
     }
 }
 
-/// Returns all that a replica holds at the end; `None` if its disk cannot be read, which the checks
-/// of stores report.
-fn sight_of(node: NodeId, state: &DiskState) -> Option<Sight> {
-    let at = state.executor().versions().evaluated();
-    let answer = state.read(at, &everything()).ok()?;
-    Some(Sight {
+/// All that a replica holds at the end.
+fn sight_of(node: NodeId, content: &Content) -> Sight {
+    Sight {
         whose: format!("replica {node}, in the end,"),
-        at,
-        entries: entries_of(answer),
-    })
+        at: content.at,
+        entries: content.entries.iter().cloned().collect(),
+    }
 }

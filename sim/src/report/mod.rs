@@ -46,6 +46,9 @@ pub struct Report {
     /// The regions in the order of the scenario.
     #[serde(serialize_with = "as_map")]
     pub regions: Vec<(String, RegionReport)>,
+    /// The commits of each region by their number of groups; empty without groups.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub spans: Vec<Span>,
     /// How many times each kind of fault happened.
     pub faults: BTreeMap<String, u64>,
     /// The verdict of each checker.
@@ -110,6 +113,23 @@ pub struct RegionReport {
     /// Committed transactions per virtual second.
     #[serde(skip)]
     pub throughput: f64,
+}
+
+/// The measured commits of one region that touched the same number of groups.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Span {
+    /// The region of their clients.
+    pub region: String,
+    /// How many groups each touched.
+    pub groups: usize,
+    /// How many there were.
+    pub committed: usize,
+    /// Their median latency.
+    pub p50_ms: f64,
+    /// At most this for 99 of 100.
+    pub p99_ms: f64,
+    /// The median of their bounds. Each is over the participants and the root group.
+    pub bound_ms: f64,
 }
 
 /// Latencies in milliseconds; `None` where nothing was measured.
@@ -192,6 +212,8 @@ pub struct RunFacts {
     pub busiest: Vec<Busy>,
     /// Each region with its latency bound in milliseconds.
     pub regions: Vec<(String, f64)>,
+    /// The commits by their number of groups.
+    pub spans: Vec<Span>,
     /// How many times each kind of fault happened.
     pub faults: BTreeMap<String, u64>,
 }
@@ -244,6 +266,7 @@ impl Report {
             busiest: facts.busiest,
             throughput_per_virtual_second: rate(recorder.regions.iter().map(|region| region.committed).sum()),
             regions: regions.collect(),
+            spans: facts.spans,
             faults: facts.faults,
             checks: verdicts
                 .iter()

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::{Busy, Judgement, RegionReport, Report};
+use super::{Busy, Judgement, RegionReport, Report, Span};
 
 /// The columns after the name of the region.
 const COLUMNS: [&str; 10] = [
@@ -40,6 +40,7 @@ impl Report {
         text.push_str(
             "(latencies in ms, from the intended start; bound: what the delays between the nodes allow at least)\n\n",
         );
+        text.push_str(&spans(&self.spans, name_width));
         for (label, value) in self.lines() {
             for (place, line) in wrapped(&value).into_iter().enumerate() {
                 let label = if place == 0 { label } else { "" };
@@ -123,6 +124,33 @@ impl Report {
         lines.extend(checks.into_iter().filter(|(_, names)| !names.is_empty()));
         lines
     }
+}
+
+/// The commits by their number of groups, as a table; nothing without groups.
+fn spans(spans: &[Span], width: usize) -> String {
+    if spans.is_empty() {
+        return String::new();
+    }
+    let mut text = format!(
+        "{:width$}  groups  commits      p50      p99    bound  p50/bound\n",
+        "region"
+    );
+    for Span {
+        region,
+        groups,
+        committed,
+        p50_ms,
+        p99_ms,
+        bound_ms,
+    } in spans
+    {
+        let ratio = p50_ms / bound_ms;
+        let _ = writeln!(
+            text,
+            "{region:width$}  {groups:6}  {committed:7}  {p50_ms:7.2}  {p99_ms:7.2}  {bound_ms:7.2}  {ratio:9.2}"
+        );
+    }
+    text + "\n"
 }
 
 /// The busiest parts of the nodes, and what is full.

@@ -52,6 +52,7 @@ fn report(verdicts: &BTreeMap<&'static str, Verdict>) -> Report {
         virtual_us: 1_500_000,
         wall_seconds: 0.25,
         events: 1_000,
+        spans: Vec::new(),
         busiest: vec![Busy {
             part: "disk",
             node: "n2".to_owned(),

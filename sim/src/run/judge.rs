@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll_workload::check::{Checks, FinalCounters, Observed, Verdict, Violation, list_append, registers};
+use plimsoll_workload::check::{
+    Checks, FinalCounters, Observed, Verdict, Violation, causal_reverse, list_append, registers,
+};
 use plimsoll_workload::history::{Entry, Phase};
-use plimsoll_workload::{Data, WorkloadConfig, WorkloadKind, judged_as};
+use plimsoll_workload::{Data, WorkloadConfig, WorkloadKind, groups_of, judged_as};
 
 use crate::client::Recorder;
 use crate::scenario::{CutConfig, GapConfig, Scenario, ThroughputConfig};
@@ -93,6 +95,9 @@ fn checks_of(workload: &WorkloadConfig) -> Checks {
         .iter()
         .fold(first, |checks, (_, part)| match part.kind.data() {
             Data::Lists => checks.with("list-append", |observed| list_append(observed.history)),
+            Data::Registers if part.kind == WorkloadKind::CausalReverse => {
+                checks.with("causal-reverse", |observed| causal_reverse(observed.history))
+            }
             Data::Registers => checks.with("registers", |observed| registers(observed.history)),
             Data::Counters => unreachable!("a valid scenario has one workload of counters at most"),
         })
@@ -184,9 +189,16 @@ fn final_reads(unanswered: Option<usize>) -> Verdict {
 
 /// Checks whether transactions were committed as fast in one part of the load as in another.
 fn kept(expected: &ThroughputConfig, scenario: &Scenario, recorder: &Recorder) -> Verdict {
+    let layout = scenario.check().ok().and_then(|topology| topology.layout().cloned());
+    let is_left_out = |entry: &Entry| {
+        let mut groups = layout
+            .iter()
+            .flat_map(|layout| groups_of(&entry.value, layout.map()).iter());
+        groups.any(|group| expected.without_groups.contains(&group.number()))
+    };
     let counts = |entry: &&Entry| {
         let region = &scenario.world.regions[entry.region];
-        entry.phase == Phase::Ok && entry.id.is_some() && !expected.without.contains(region)
+        entry.phase == Phase::Ok && entry.id.is_some() && !expected.without.contains(region) && !is_left_out(entry)
     };
     let rate = |[from_s, until_s]: [f64; 2]| {
         let entries = recorder.history.entries.iter().filter(counts);

@@ -27,6 +27,9 @@ pub struct ThroughputConfig {
     /// Regions whose clients do not count: those near the machines with faults.
     #[serde(default)]
     pub without: Vec<String>,
+    /// Groups whose transactions do not count, by their numbers.
+    #[serde(default)]
+    pub without_groups: Vec<u32>,
 }
 
 /// The longest time in which no client of a region gets a commit, while there is load.

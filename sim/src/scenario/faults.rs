@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use plimsoll::groups::GroupBug;
 use plimsoll::protocol::Bug;
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +68,11 @@ impl FaultsConfig {
     pub fn core_bug(&self) -> Option<Bug> {
         let name = self.bug.as_deref()?;
         Bug::ALL.into_iter().find(|bug| bug.name() == name)
+    }
+
+    /// The bug in the rules between groups that is planted.
+    pub fn group_bug(&self) -> Option<GroupBug> {
+        self.bug.as_deref()?.parse().ok()
     }
 }
 

@@ -8,6 +8,7 @@
 
 mod expect;
 mod faults;
+mod groups;
 mod machine;
 mod matrix;
 mod problem;
@@ -26,6 +27,7 @@ pub use faults::{
     ChangeConfig, ClockStepConfig, CopyDiskConfig, CrashConfig, CutConfig, DiskFault, DiskFaultConfig, FaultsConfig,
     LinkConfig, LoseDiskConfig, PauseConfig, Place, Planted, PoisonConfig, SlowConfig, SlowPart, StrangerConfig,
 };
+pub use groups::{GroupsConfig, PlacedKeys};
 pub use machine::{ClientKind, Layout, MachineConfig, NamedCalibration};
 pub use problem::{Problem, ScenarioError};
 pub use swarm::{FaultClass, SwarmConfig, SwarmMode, SwarmWorld};

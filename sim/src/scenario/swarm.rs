@@ -159,7 +159,11 @@ impl FaultClass {
 
     /// Whether this class is possible in the scenario's world.
     pub fn is_possible(self, scenario: &Scenario) -> bool {
-        !matches!(self, Self::MembershipChange | Self::NumberReused) || !scenario.spares().is_empty()
+        match self {
+            Self::MembershipChange | Self::NumberReused => !scenario.spares().is_empty(),
+            Self::OtherGenesis | Self::Placement | Self::Poison => scenario.world.groups.is_none(),
+            _ => true,
+        }
     }
 
     /// The name under which a fault of this class is counted when it has happened.

@@ -1,8 +1,9 @@
 //! Checks whether a scenario can be run. Finds all problems at once, and says where the nodes are.
 
 mod deployment;
+mod groups;
 
-use plimsoll::limits::MEMBERS_MAX;
+use plimsoll::groups::GroupBug;
 use plimsoll::protocol::{Bug, Placement};
 use plimsoll_workload::{Arrivals, Distribution, WorkloadKind};
 
@@ -28,8 +29,11 @@ pub(super) fn validate(scenario: &Scenario) -> Result<Topology, Vec<Problem>> {
         problems.share("swarm.share", swarm.share);
     }
     let topology = lay_out(&scenario.world, &mut problems);
+    let layout = topology
+        .as_ref()
+        .and_then(|topology| groups::lay_out(scenario, topology, &mut problems));
     match topology {
-        Some(topology) if problems.0.is_empty() => Ok(topology),
+        Some(topology) if problems.0.is_empty() => Ok(topology.with_layout(layout)),
         _ => Err(problems.0),
     }
 }
@@ -339,8 +343,9 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
         problems.seconds(format!("{key}.at_s"), step.at_s);
         problems.number(format!("{key}.by_ms"), step.by_ms, -CLOCK_MS_MAX, CLOCK_MS_MAX);
     }
-    if faults.bug.is_some() && faults.core_bug().is_none() {
-        let names: Vec<&str> = Bug::ALL.iter().map(|bug| bug.name()).collect();
+    if faults.bug.is_some() && faults.core_bug().is_none() && faults.group_bug().is_none() {
+        let of_groups = GroupBug::ALL.iter().map(ToString::to_string);
+        let names: Vec<String> = Bug::ALL.iter().map(ToString::to_string).chain(of_groups).collect();
         problems.add("faults.bug", format!("no such bug; there are {}", names.join(", ")));
     }
     for (number, change) in faults.change.iter().enumerate() {
@@ -535,7 +540,7 @@ fn check_regions(world: &WorldConfig, problems: &mut Problems) {
 }
 
 fn place_nodes(world: &WorldConfig, problems: &mut Problems) -> Vec<usize> {
-    let mut nodes = Vec::new();
+    let (mut nodes, nodes_max) = (Vec::new(), world.nodes_max());
     if world.node.is_empty() {
         let each = world.nodes_per_region.unwrap_or(1);
         if each == 0 {
@@ -544,8 +549,7 @@ fn place_nodes(world: &WorldConfig, problems: &mut Problems) -> Vec<usize> {
                 "there must be at least 1 node: for regions without one, list the nodes in world.node",
             );
         }
-        nodes
-            .extend((0..world.regions.len()).flat_map(|region| std::iter::repeat_n(region, each.min(MEMBERS_MAX + 1))));
+        nodes.extend((0..world.regions.len()).flat_map(|region| std::iter::repeat_n(region, each.min(nodes_max + 1))));
     } else {
         if world.nodes_per_region.is_some() {
             problems.add(
@@ -566,7 +570,7 @@ fn place_nodes(world: &WorldConfig, problems: &mut Problems) -> Vec<usize> {
             }
         }
     }
-    if nodes.len() > MEMBERS_MAX {
+    if nodes.len() > nodes_max {
         let key = if world.node.is_empty() {
             "world.nodes_per_region"
         } else {
@@ -574,7 +578,7 @@ fn place_nodes(world: &WorldConfig, problems: &mut Problems) -> Vec<usize> {
         };
         problems.add(
             key,
-            format!("{} nodes are more than a cluster's {MEMBERS_MAX}", nodes.len()),
+            format!("{} nodes are more than a cluster's {nodes_max}", nodes.len()),
         );
     }
     nodes

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use plimsoll::limits::MEMBERS_MAX;
 use plimsoll::protocol::config::Profile;
 use plimsoll::protocol::invariants::Thoroughness;
 use serde::{Deserialize, Serialize};
 
+use super::groups::GroupsConfig;
 use super::machine::{ClientKind, MachineConfig};
 
 /// Where the nodes are, and their properties.
@@ -22,6 +24,8 @@ pub struct WorldConfig {
     /// The nodes one by one, instead of `nodes_per_region`. A region may have none.
     #[serde(default)]
     pub node: Vec<NodePlace>,
+    /// The groups; `None` if every node stores all keys in one.
+    pub groups: Option<GroupsConfig>,
     /// The table of measured delays.
     pub delays: Option<DelayTable>,
     /// A file of round trips, which override the table. Reading the scenario moves them to `rtt_ms`.
@@ -95,6 +99,15 @@ impl WorldConfig {
     /// node.
     pub fn has_client_distances(&self) -> bool {
         self.network.client_distances || self.regions.iter().any(|region| self.lacks_nodes(region))
+    }
+
+    /// How many nodes there may be. With groups, the limit is that of the checks of the simulator.
+    pub(super) fn nodes_max(&self) -> usize {
+        if self.groups.is_some() {
+            u128::BITS as usize
+        } else {
+            MEMBERS_MAX
+        }
     }
 
     /// How many nodes there are.

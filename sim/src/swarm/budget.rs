@@ -15,7 +15,15 @@
 //! goes on once they are back. All links may have random loss, repetition, reordering and lateness
 //! up to stated rates. All faults end before the load ends.
 //!
+//! With groups, the minority is that of each group. Only wrong clocks and lasting faults count
+//! then, so a group may be without its majority for a while. But all faults count if a disk is
+//! copied: other nodes must be there to notice it.
+//!
 //! This module looks only at scenarios, and not at how they were drawn.
+
+use std::collections::BTreeSet;
+
+use plimsoll::id::GroupId;
 
 use crate::scenario::{CutConfig, DiskFault, LoseDiskConfig, Place, Problem, Scenario, SlowPart};
 use crate::topology::Topology;
@@ -102,26 +110,9 @@ impl Ledger {
             }
         }
         let impaired = self.impaired(scenario);
-        for moment_s in impaired.iter().map(|one| one.from_s) {
-            let now = || {
-                impaired
-                    .iter()
-                    .filter(|one| one.from_s <= moment_s && moment_s < one.until_s)
-            };
-            let mut nodes: Vec<usize> = now().map(|one| one.node).collect();
-            nodes.sort_unstable();
-            nodes.dedup();
-            if 2 * nodes.len() < self.members || now().all(|one| one.is_restart) {
-                continue;
-            }
-            return Err(problem(
-                "faults",
-                format!(
-                    "at {moment_s:.3} s {} of {} members are impaired",
-                    nodes.len(),
-                    self.members
-                ),
-            ));
+        for group in self.topology.groups() {
+            self.check_minority(scenario, group, &impaired)
+                .map_err(|message| problem("faults", message))?;
         }
         if let Some(loss) = faults.lose_disk.iter().find(|loss| self.is_unheard(loss, scenario)) {
             let message = format!("{} is cut off, so no node can know what its copy lacks", loss.place);
@@ -145,6 +136,30 @@ impl Ledger {
             )),
             None => Ok(()),
         }
+    }
+
+    /// Checks that at most a minority of a group is impaired at a time.
+    fn check_minority(&self, scenario: &Scenario, group: GroupId, impaired: &[Impaired]) -> Result<(), String> {
+        let (faults, of_group) = (&scenario.faults, self.topology.nodes_of(group));
+        let members = self.members.min(of_group.len());
+        let has_copies = !faults.copy_disk.is_empty() || faults.lose_disk.iter().any(|loss| loss.copied_s.is_some());
+        let all_count = self.topology.layout().is_none() || has_copies;
+        let is_clock = |one: &Impaired| faults.clock_step.iter().any(|step| step.at_s == one.from_s);
+        let counts =
+            |one: &&Impaired| of_group.contains(&one.node) && (all_count || one.until_s.is_infinite() || is_clock(one));
+        for moment_s in impaired.iter().map(|one| one.from_s) {
+            let now = || {
+                impaired
+                    .iter()
+                    .filter(|one| one.from_s <= moment_s && moment_s < one.until_s)
+                    .filter(counts)
+            };
+            let nodes = now().map(|one| one.node).collect::<BTreeSet<_>>().len();
+            if 2 * nodes >= members && !now().all(|one| one.is_restart) {
+                return Err(format!("at {moment_s:.3} s {nodes} of {members} members are impaired"));
+            }
+        }
+        Ok(())
     }
 
     /// Whether a node that loses its disk also runs a second time from a copy of it. Then only the

@@ -7,6 +7,7 @@
 //! bound.
 
 pub mod budget;
+mod groups;
 mod world;
 
 use std::ops::Range;
@@ -47,14 +48,18 @@ pub fn draw(scenario: &Scenario, seed: u64) -> Scenario {
     let mut random = Seed(seed).stream("swarm");
     if swarm.world == SwarmWorld::Drawn {
         world::draw(&mut drawn, &mut random);
+        if drawn.world.groups.is_some() {
+            groups::draw(&mut drawn, &mut random);
+        }
     }
     draw_conditions(&mut drawn, &mut random);
-    let classes = draw_classes(swarm, &mut random);
+    let mut classes = draw_classes(swarm, &mut random);
+    classes.retain(|class| drawn.world.groups.is_none() || class.is_possible(&drawn));
     let mut draw = Draw {
         ledger: Ledger::new(&drawn),
         nodes: drawn.first_members(),
         spares: drawn.spares(),
-        last_s: (scenario.world.load_s - END_BEFORE_S).max(BEGIN_S + 0.1),
+        last_s: (drawn.world.load_s - END_BEFORE_S).max(BEGIN_S + 0.1),
         scenario: drawn,
         random,
     };
@@ -75,7 +80,7 @@ fn draw_ways(scenario: &mut Scenario, random: &mut Stream) {
         scenario.world.network.transport = Transport::Stream;
     }
     scenario.faults.hosts_live = random.chance(0.5);
-    if random.chance(0.25) {
+    if random.chance(0.25) && scenario.world.groups.is_none() {
         let (last_s, nodes) = (
             scenario.faults.until_s.unwrap_or(scenario.world.load_s),
             scenario.first_members(),
@@ -101,12 +106,16 @@ fn draw_conditions(scenario: &mut Scenario, random: &mut Stream) {
     // From 0.1 to 10 ms, where small values are as likely as large ones.
     world.disk.sync_us = 100.0 * libm::exp(random.unit() * libm::log(100.0));
     // From 16 KiB to 4 MiB. With a small value, a node that is behind for long needs a snapshot.
-    let kept_bytes = 16_384.0 * libm::exp(random.unit() * libm::log(256.0));
+    // Groups share the records of a shorter load, so each keeps less.
+    let least_bytes = if world.groups.is_some() { 1_024.0 } else { 16_384.0 };
+    let kept_bytes = least_bytes * libm::exp(random.unit() * libm::log(256.0));
     let profile = &mut world.profile;
     profile.records_kept_bytes = Some(kept_bytes as usize);
     profile.suspect_after_ms = Some(600.0 + random.unit() * 900.0);
     profile.ceiling_ahead_ms = Some(200.0 + random.unit() * 1_800.0);
-    profile.active_tick_ms = Some(2.0 + random.unit() * 8.0);
+    // With groups a tick costs several times as much to simulate.
+    let ticks_ms = if world.groups.is_some() { 10.0..30.0 } else { 2.0..10.0 };
+    profile.active_tick_ms = Some(ticks_ms.start + random.unit() * (ticks_ms.end - ticks_ms.start));
     scenario.workload.keys = 3 + random.below(28);
     scenario.workload.arrivals = Arrivals::Closed {
         think_ms: 20.0 + random.unit() * 180.0,

@@ -12,7 +12,12 @@ const SPARES: usize = 2;
 
 /// Draws the nodes, the delays between them, the profile and the behaviour of the clients.
 pub(super) fn draw(scenario: &mut Scenario, random: &mut Stream) {
-    let nodes = [3, 3, 3, 4, 5, 5, 5, 7][random.below(8) as usize];
+    let has_groups = scenario.world.groups.is_some();
+    let (sizes, spares) = match has_groups {
+        true => ([5, 5, 5, 6, 6, 7, 8, 9], 0),
+        false => ([3, 3, 3, 4, 5, 5, 5, 7], SPARES),
+    };
+    let nodes = sizes[random.below(8) as usize];
     let is_lan = random.chance(0.25);
     let table = if random.chance(0.5) {
         DelayTable::Aws
@@ -27,10 +32,15 @@ pub(super) fn draw(scenario: &mut Scenario, random: &mut Stream) {
     let world = &mut scenario.world;
     world.nodes_per_region = None;
     world.node = (0..nodes).map(|number| place(number, false)).collect();
-    world.node.extend((0..SPARES).map(|number| place(nodes + number, true)));
+    world.node.extend((0..spares).map(|number| place(nodes + number, true)));
     world.delays = Some(table);
     world.rtt_ms.clear();
-    world.profile.base = if is_lan { ProfileBase::Lan } else { ProfileBase::Wan };
+    // The ticks of a swarm with groups are too long for the time-outs of a LAN.
+    world.profile.base = if is_lan && !has_groups {
+        ProfileBase::Lan
+    } else {
+        ProfileBase::Wan
+    };
     let workload = &mut scenario.workload;
     // Three times as many clients as nodes.
     workload.clients_per_region = 3 * nodes / regions.len();

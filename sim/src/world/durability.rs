@@ -3,34 +3,58 @@
 //! This module looks at disks, memberships and answers, and knows nothing of how nodes reach them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use plimsoll::id::{Epoch, TransactionId};
+use plimsoll::groups::{Layout, Route};
+use plimsoll::id::{Epoch, GroupId, TransactionId};
+use plimsoll::transaction::{Outcome, Transaction};
 
 /// Nodes by their places, one bit each.
-type Nodes = u64;
+type Nodes = u128;
+
+/// An epoch of one group.
+type Part = (GroupId, Epoch);
 
 /// For every transaction, the nodes whose disks have synced it, by the epoch of the record.
 #[derive(Default)]
 pub(super) struct Durability {
     /// There is nearly always only one epoch.
-    held: BTreeMap<TransactionId, Vec<(Epoch, Nodes)>>,
+    held: BTreeMap<TransactionId, Vec<(Part, Nodes)>>,
     members: BTreeMap<Epoch, Nodes>,
+    /// With groups: their fixed members, and the groups of each transaction.
+    layout: Option<Arc<Layout>>,
+    routes: BTreeMap<TransactionId, Route>,
 }
 
 impl Durability {
-    /// Notes the members of an epoch. Panics beyond 64 nodes.
+    pub(super) fn new(layout: Option<Arc<Layout>>) -> Self {
+        Self {
+            layout,
+            ..Self::default()
+        }
+    }
+
+    /// Notes the members of an epoch. Panics beyond 128 nodes.
     pub(super) fn on_epoch(&mut self, epoch: Epoch, members: impl Iterator<Item = usize>) {
         let members = || members.fold(0, |nodes, node| nodes | 1 << node);
         self.members.entry(epoch).or_insert_with(members);
     }
 
-    /// Notes that the disk of `node` has synced a record of the transaction. Panics beyond 64
-    /// nodes.
-    pub(super) fn on_synced(&mut self, node: usize, epoch: Epoch, id: TransactionId) {
+    /// Notes that the disk of `node` has synced a record of the transaction.
+    pub(super) fn on_record(&mut self, node: usize, part: Part, transaction: &Transaction) {
+        if let Some(layout) = &self.layout {
+            self.routes
+                .entry(transaction.id)
+                .or_insert_with(|| Route::of(transaction, layout.map()));
+        }
+        self.on_synced(node, part, transaction.id);
+    }
+
+    fn on_synced(&mut self, node: usize, part: Part, id: TransactionId) {
         let held = self.held.entry(id).or_default();
-        match held.iter_mut().find(|(of, _)| *of == epoch) {
+        match held.iter_mut().find(|(of, _)| *of == part) {
             Some((_, nodes)) => *nodes |= 1 << node,
-            None => held.push((epoch, 1 << node)),
+            None => held.push((part, 1 << node)),
         }
     }
 
@@ -49,12 +73,39 @@ impl Durability {
         held.fold(0, |all, (_, nodes)| all | nodes)
     }
 
-    /// Checks a transaction that is being answered. Returns an error if there is no epoch in which
-    /// a majority of the members holds a record of it. The error says how many disks hold it.
-    pub(super) fn check(&self, id: TransactionId) -> Result<(), String> {
+    /// Checks a transaction that is being answered, in all groups on which its outcome rests. The
+    /// home alone may abort it for its id.
+    pub(super) fn check(&self, id: TransactionId, outcome: &Outcome) -> Result<(), String> {
+        let Some(route) = self.routes.get(&id) else {
+            return self.check_in(GroupId::ROOT, id);
+        };
+        let counts = |group: &GroupId| *group == route.home || matches!(outcome, Outcome::Committed(_));
+        route
+            .participants
+            .iter()
+            .filter(counts)
+            .try_for_each(|group| self.check_in(group, id).map_err(|what| format!("in {group}: {what}")))
+    }
+
+    /// Returns an error if there is no epoch in which a majority of the group's members holds a
+    /// record of the transaction. The error says how many disks hold it.
+    fn check_in(&self, group: GroupId, id: TransactionId) -> Result<(), String> {
         let mut counts = Vec::new();
-        for (epoch, nodes) in self.held.get(&id).into_iter().flatten() {
-            let members = self.members.get(epoch).copied().unwrap_or_default();
+        for ((_, epoch), nodes) in self
+            .held
+            .get(&id)
+            .into_iter()
+            .flatten()
+            .filter(|((of, _), _)| *of == group)
+        {
+            let members: Nodes = match &self.layout {
+                Some(layout) => layout
+                    .members(group)
+                    .iter()
+                    .map(|member| 1 << (member.number() - 1))
+                    .sum(),
+                None => self.members.get(epoch).copied().unwrap_or_default(),
+            };
             let (disks, of) = ((nodes & members).count_ones(), members.count_ones());
             if 2 * disks > of {
                 return Ok(());
@@ -79,13 +130,13 @@ mod tests {
     fn an_answer_rests_on_a_majority_of_disks() {
         let mut durability = Durability::default();
         durability.on_epoch(Epoch::FIRST, 0..3);
-        assert!(durability.check(ID).is_err());
-        durability.on_synced(1, Epoch::FIRST, ID);
-        durability.on_synced(1, Epoch::FIRST, ID);
+        assert!(durability.check_in(GroupId::ROOT, ID).is_err());
+        durability.on_synced(1, (GroupId::ROOT, Epoch::FIRST), ID);
+        durability.on_synced(1, (GroupId::ROOT, Epoch::FIRST), ID);
         let counts = format!("answers {ID} while 1 of 3 disks hold it in {}", Epoch::FIRST);
-        assert_eq!(durability.check(ID), Err(counts));
-        durability.on_synced(0, Epoch::FIRST, ID);
-        assert_eq!(durability.check(ID), Ok(()));
+        assert_eq!(durability.check_in(GroupId::ROOT, ID), Err(counts));
+        durability.on_synced(0, (GroupId::ROOT, Epoch::FIRST), ID);
+        assert_eq!(durability.check_in(GroupId::ROOT, ID), Ok(()));
     }
 
     #[test]
@@ -94,12 +145,12 @@ mod tests {
         let mut durability = Durability::default();
         durability.on_epoch(Epoch::FIRST, 0..3);
         durability.on_epoch(second, 1..4);
-        durability.on_synced(0, Epoch::FIRST, ID);
-        durability.on_synced(3, Epoch::FIRST, ID);
-        durability.on_synced(1, second, ID);
-        assert!(durability.check(ID).is_err());
-        durability.on_synced(3, second, ID);
-        assert_eq!(durability.check(ID), Ok(()));
+        durability.on_synced(0, (GroupId::ROOT, Epoch::FIRST), ID);
+        durability.on_synced(3, (GroupId::ROOT, Epoch::FIRST), ID);
+        durability.on_synced(1, (GroupId::ROOT, second), ID);
+        assert!(durability.check_in(GroupId::ROOT, ID).is_err());
+        durability.on_synced(3, (GroupId::ROOT, second), ID);
+        assert_eq!(durability.check_in(GroupId::ROOT, ID), Ok(()));
         assert_eq!((durability.holders(ID), durability.is_on(2, ID)), (3, false));
     }
 }

@@ -13,31 +13,30 @@ mod faults;
 mod glance;
 mod log;
 mod poison;
+mod replicas;
 mod stores;
 mod threads;
 mod thunks;
 mod worker;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use plimsoll::driver::{Driver, Effect, Gate, Input, Write};
-use plimsoll::id::NodeId;
-use plimsoll::key::{Key, KeyRange};
+use plimsoll::id::{GroupId, NodeId};
 use plimsoll::protocol::config::{Membership, NodeConfig};
 use plimsoll::protocol::invariants::Violation;
 use plimsoll::protocol::message::Message;
 use plimsoll::protocol::node::Counters;
-use plimsoll::protocol::{Query, Scan};
-use plimsoll::replica::{DiskState, ReplicaState};
 use plimsoll::store::versions::Flush;
 use plimsoll::time::Hlc;
 
 pub(crate) use glance::Glance;
+use replicas::Trail;
 use worker::{Desk, Task};
 
 use super::caller::Caller;
-use super::event::{Event, content_of};
+use super::event::Event;
 use super::faults::Trigger;
 use super::machines::Job;
 use super::outcome::{Breach, NodeSummary, Rule};
@@ -47,7 +46,7 @@ use super::stranger::{STRANGER, forged};
 use crate::calibration::Effort;
 use crate::clock::Clock;
 use crate::cost::{Cpu, Disk, bytes_ns};
-use plimsoll_workload::check::{EvaluatedTransaction, FinalEntry, ReplicaTrace, WatermarkSample};
+use plimsoll_workload::check::WatermarkSample;
 use plimsoll_workload::trial::Thread;
 
 /// A machine that runs at most one node.
@@ -77,11 +76,8 @@ pub(super) struct Host {
     copied: Option<Storage>,
     /// Whether another machine runs the same node.
     is_twice: bool,
-    /// What its replica has evaluated, beyond what it got by a snapshot. While no node runs, some
-    /// of it may be lost.
-    evaluated: Vec<EvaluatedTransaction>,
-    /// The replica got everything at or below this bound by a snapshot.
-    start: Hlc,
+    /// What its replicas have evaluated.
+    trails: BTreeMap<GroupId, Trail>,
     /// The crash that waits for its moment, and the time after which the node starts again.
     armed: Option<(Trigger, Option<u64>)>,
     /// Until when the process is paused.
@@ -149,9 +145,12 @@ impl Host {
         disk: Disk,
         mut storage: Storage,
     ) -> Self {
-        let running = genesis.is_member(config.id).then(|| {
+        let running = (genesis.is_member(config.id) || storage.layout().is_some()).then(|| {
             let gate = Gate::new(config.profile.submissions_max);
-            let driver = Driver::new(config.clone(), genesis.clone(), POLICY, Arc::clone(&gate));
+            let driver = match storage.layout().cloned() {
+                Some(layout) => Driver::of_groups(&config, layout, None, POLICY, Arc::clone(&gate)),
+                None => Driver::new(config.clone(), genesis.clone(), POLICY, Arc::clone(&gate)),
+            };
             let found = storage
                 .open()
                 .unwrap_or_else(|_| unreachable!("the disk is empty and sound"));
@@ -174,8 +173,7 @@ impl Host {
             is_twice: false,
             config,
             genesis,
-            evaluated: Vec::new(),
-            start: Hlc::ZERO,
+            trails: BTreeMap::new(),
             armed: None,
             paused_until_us: 0,
             is_deadly: false,
@@ -223,9 +221,9 @@ impl Host {
         !self.has_lost_disk && !self.is_twice
     }
 
-    /// How far the replica has evaluated; `None` if no node runs.
+    /// How far all its replicas have evaluated; `None` if no node runs.
     pub(super) fn evaluated(&self) -> Option<Hlc> {
-        self.running.as_ref().map(|running| running.driver.node().evaluated())
+        self.bounds().map(|(_, bound)| bound).min()
     }
 
     /// The nodes that its node calls silent; none if it cannot say so.
@@ -236,12 +234,11 @@ impl Host {
         running.map_or_else(Vec::new, |running| running.driver.node().silent(now))
     }
 
-    /// The state of its node, in words.
-    pub(super) fn standing(&self, time_us: u64) -> String {
-        let Some(running) = &self.running else {
+    /// The state of its node in a group, in words.
+    pub(super) fn standing(&self, group: GroupId, time_us: u64) -> String {
+        let Some((_, node)) = self.nodes().find(|(of, _)| *of == group) else {
             return "it is not running".to_owned();
         };
-        let node = running.driver.node();
         let counters = node.counters();
         let epoch = node.membership().epoch;
         let standing = node.standing(self.clock.now(time_us).monotonic);
@@ -517,18 +514,12 @@ impl Host {
         })
     }
 
-    /// Returns what the machine did and what its replica holds. A closure may inspect the replica.
-    pub(super) fn finish(
-        self,
-        time_us: u64,
-        region: usize,
-        on_end: &mut dyn FnMut(NodeId, &DiskState),
-    ) -> (NodeSummary, Option<ReplicaTrace>, Vec<Breach>) {
-        let mut counters = self.counted;
-        counters += self
-            .running
-            .as_ref()
-            .map_or_else(Counters::default, |running| *running.driver.node().counters());
+    /// Returns what the machine did, and the rules that it broke.
+    pub(super) fn finish(self, time_us: u64, region: usize) -> (NodeSummary, Vec<Breach>) {
+        let (counters, divergence) = (
+            self.counters(),
+            self.nodes().find_map(|(_, node)| node.quarantine().cloned()),
+        );
         let summary = NodeSummary {
             node: self.id,
             region,
@@ -540,51 +531,9 @@ impl Host {
             syncs: self.disk.syncs(),
             bytes_logged: self.disk.bytes(),
             dump: self.dump,
-            divergence: self
-                .running
-                .as_ref()
-                .and_then(|running| running.driver.node().quarantine().cloned()),
+            divergence,
             clock_offset_ns: self.clock.offset_ns_at(time_us),
         };
-        let mut breaches = self.breaches;
-        // A disk that no longer belongs to the cluster says nothing about it.
-        let sound = self.running.filter(|_| !self.has_lost_disk);
-        let replica = sound.and_then(|running| {
-            let state = final_state(&running.stores);
-            if state.is_some() {
-                on_end(self.id, &running.stores.worker.state());
-            } else if !self.storage.is_rotten() {
-                breaches.push(Breach {
-                    time_us,
-                    node: self.id,
-                    rule: Rule::Storage,
-                    what: "cannot read in the end what it has evaluated".to_owned(),
-                });
-            }
-            // A node that only now finds its disk damaged would have stopped at the next read.
-            Some(ReplicaTrace {
-                node: self.id,
-                start: self.start,
-                // An evaluated batch is in the versions, even if the node learns of it only later.
-                end: running.stores.worker.evaluated(),
-                evaluated: self.evaluated,
-                state: state?,
-            })
-        });
-        (summary, replica, breaches)
+        (summary, self.breaches)
     }
-}
-
-/// The latest version of every key; `None` if the store has failed.
-fn final_state(stores: &Stores) -> Option<Vec<FinalEntry>> {
-    let at = stores.worker.evaluated();
-    let query = Query::scan(Scan::forward(KeyRange::from(Key::default()), usize::MAX));
-    let found = stores.worker.state().read(at, &query).ok()?;
-    let entries = found.ranges.into_iter().flatten();
-    let entries = entries.map(|(key, versioned)| FinalEntry {
-        key: key.as_bytes().to_vec(),
-        timestamp: versioned.timestamp,
-        value_hash: content_of(&versioned.value),
-    });
-    Some(entries.collect())
 }

@@ -132,7 +132,10 @@ impl Library {
     pub(super) fn new(scenario: &Scenario, topology: &Topology) -> Option<Self> {
         let (count, machine) = (topology.node_count(), scenario.world.machine.as_ref());
         let handle = |own: usize| {
-            let mut nodes: Vec<usize> = (own..count).chain(0..own).collect();
+            let mut nodes: Vec<usize> = (own..count)
+                .chain(0..own)
+                .filter(|node| topology.is_front(*node))
+                .collect();
             nodes[1..].sort_by_key(|node| us(topology.one_way_ms(own, *node)));
             Handle {
                 nodes,

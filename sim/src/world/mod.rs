@@ -13,6 +13,7 @@
 mod caller;
 mod crash;
 mod durability;
+mod ending;
 mod event;
 mod faults;
 mod host;
@@ -23,6 +24,7 @@ mod outcome;
 mod outside;
 mod planted;
 mod requests;
+mod section;
 mod storage;
 mod stranger;
 pub(crate) mod tape;
@@ -32,10 +34,10 @@ mod tests;
 
 use std::sync::Arc;
 
-use plimsoll::id::{Epoch, NodeId, StorageId};
+use plimsoll::id::{Epoch, GroupId, NodeId, StorageId};
 use plimsoll::protocol::LogEntry;
 use plimsoll::protocol::config::{Membership, NodeConfig, Start};
-use plimsoll::replica::DiskState;
+use plimsoll::protocol::host::first_membership;
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
 use plimsoll_workload::check::WatermarkSample;
@@ -48,7 +50,7 @@ pub(crate) use host::Glance;
 pub use machines::ThreadSummary;
 pub(crate) use observed::Observed;
 pub use outcome::{
-    Breach, DISK_SAMPLE_US, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Rule, Run, SAMPLE_US,
+    Breach, Content, DISK_SAMPLE_US, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Rule, Run, SAMPLE_US,
 };
 
 use event::{Event, Trace, content_of};
@@ -122,8 +124,11 @@ impl<C: Clients> World<C> {
         let is_spare = |node: &usize| scenario.world.node.get(*node).is_some_and(|node| node.is_spare);
         let first = (0..topology.node_count()).filter(|node| !is_spare(node));
         let first: Vec<_> = first.map(|node| topology.id_of(node)).collect();
-        let membership = Membership::new(Epoch::FIRST, first.clone(), first)
-            .expect("a checked scenario has 1 to the most nodes, each once");
+        let membership = match topology.layout() {
+            Some(layout) => first_membership(layout, GroupId::ROOT),
+            None => Membership::new(Epoch::FIRST, first.clone(), first)
+                .expect("a checked scenario has 1 to the most nodes, each once"),
+        };
         let outside = Outside::new(scenario, topology, &membership, seed);
         let topology = &outside.topology;
         let mut clocks = seed.stream("clock");
@@ -139,7 +144,7 @@ impl<C: Clients> World<C> {
                 profile: scenario.world.profile.resolve(),
                 seed: drawn,
             };
-            let storage = Storage::new(config.id, config.cluster, config.storage, Arc::clone(registry), seed);
+            let storage = Storage::new(&config, topology.layout().cloned(), Arc::clone(registry), seed);
             Host::new(
                 place,
                 config,
@@ -204,17 +209,13 @@ impl<C: Clients> World<C> {
     /// Runs to the end. Returns what happened, and the clients with what they saw.
     ///
     /// `on_progress` is called from time to time with how far the run has come. `on_end` is called
-    /// for each replica at the end.
+    /// for each replica at the end. With groups, it gets one replica of each group together.
     ///
     /// # Panics
     ///
     /// Virtual time stands still, because a node or a client asks for new events at one moment
     /// without end.
-    pub fn run(
-        mut self,
-        on_progress: &mut dyn FnMut(Progress),
-        on_end: &mut dyn FnMut(NodeId, &DiskState),
-    ) -> (Run, C) {
+    pub fn run(mut self, on_progress: &mut dyn FnMut(Progress), on_end: &mut dyn FnMut(NodeId, &Content)) -> (Run, C) {
         self.begin();
         self.advance(u64::MAX, on_progress);
         let last_us = self.last_us;
@@ -479,10 +480,19 @@ impl<C: Clients> World<C> {
                 }
             }
         }
-        let sound = self.hosts.iter().filter(|host| !host.has_lost_disk());
-        let up = sound.filter(|host| host.is_up(time_us)).count();
-        if 2 * up <= self.members {
-            count(&mut self.outside, "majority-gone");
+        for group in outside.topology.groups() {
+            let nodes = outside.topology.nodes_of(group);
+            let sound = nodes
+                .iter()
+                .map(|node| &self.hosts[*node])
+                .filter(|host| !host.has_lost_disk());
+            let (kind, members) = match group {
+                GroupId::ROOT => ("majority-gone", self.members),
+                _ => ("group-majority-gone", nodes.len()),
+            };
+            if 2 * sound.filter(|host| host.is_up(time_us)).count() <= members {
+                *outside.faults.entry(kind).or_default() += 1;
+            }
         }
         self.look_for_the_end();
     }
@@ -540,105 +550,6 @@ impl<C: Clients> World<C> {
             }
         }
         self.actions = actions;
-    }
-
-    /// The machines of the last epoch's members. The run does not wait for nodes that have left,
-    /// have not joined yet, or have lost their disk.
-    fn members(&self) -> impl Iterator<Item = &Host> {
-        let sound = self.hosts.iter().filter(|host| host.is_counted_on());
-        let memberships = sound.filter_map(Host::membership);
-        let last = memberships.max_by_key(|membership| membership.epoch);
-        let is_member = move |host: &&Host| host.is_counted_on() && last.is_some_and(|last| last.is_member(host.id()));
-        self.hosts.iter().filter(is_member)
-    }
-
-    /// Goes on to the next phase if the clients are done, or the replicas are.
-    fn look_for_the_end(&mut self) {
-        if self.phase == Phase::Load {
-            return;
-        }
-        let bounds: Vec<Hlc> = self.members().filter_map(Host::evaluated).collect();
-        if self.phase == Phase::Finish && self.clients.is_idle() {
-            self.phase = Phase::Settle(bounds.iter().copied().max().unwrap_or_default());
-        }
-        if let Phase::Settle(bound) = self.phase
-            && bounds.iter().all(|evaluated| *evaluated >= bound)
-            && !self.hosts.iter().any(|host| host.is_counted_on() && host.is_changing())
-        {
-            self.phase = Phase::Settled(bound);
-        }
-    }
-
-    fn finish(mut self, time_us: u64, on_end: &mut dyn FnMut(NodeId, &DiskState)) -> (Run, C) {
-        let ending = match self.phase {
-            Phase::Settled(bound) => Ending::Settled { at_us: time_us, bound },
-            _ => Ending::OutOfTime {
-                awaited: self.awaited(time_us),
-            },
-        };
-        let mut nodes = Vec::new();
-        let mut replicas = Vec::new();
-        let mut breaches = Vec::new();
-        for host in self.hosts {
-            for (kind, times) in host.disk_faults() {
-                *self.outside.faults.entry(kind).or_default() += times;
-            }
-            let region = self.outside.topology.region_of(host.place());
-            let (summary, replica, broken) = host.finish(time_us, region, on_end);
-            nodes.push(summary);
-            replicas.extend(replica);
-            breaches.extend(broken);
-        }
-        breaches.sort_by_key(|breach| breach.time_us);
-        let run = Run {
-            trace_hash: self.trace.hash(),
-            events: self.trace.total(),
-            event_counts: self.trace.counts().to_vec(),
-            network: self.outside.network.counts(),
-            links_busy_us: self.outside.network.busy_us(),
-            threads: self.outside.machines.map(|all| all.summaries()).unwrap_or_default(),
-            cut_frames: self.outside.network.cut_frames().to_vec(),
-            faults: self.outside.faults,
-            epochs: self.outside.epochs,
-            proposers: self.outside.proposers,
-            crashes: self.outside.crashes,
-            messages: self.outside.messages,
-            nodes,
-            watermarks: self.watermarks,
-            disks: self.disks,
-            logs: self.logs,
-            replicas,
-            ending,
-            breaches,
-            last_events: self.trace.last(),
-        };
-        (run, self.clients)
-    }
-
-    /// Says what an unfinished run was waiting for.
-    fn awaited(&self, time_us: u64) -> Vec<String> {
-        let mut awaited = Vec::new();
-        if !self.clients.is_idle() {
-            awaited.push("clients still wait for answers".to_owned());
-        }
-        for host in self.members().filter(|host| host.is_changing()) {
-            let name = self.outside.topology.name_of(host.place());
-            awaited.push(format!("{name} has not said what became of a change of the members"));
-        }
-        let ahead = self.members().filter_map(Host::evaluated).max().unwrap_or_default();
-        for host in self.members() {
-            let name = self.outside.topology.name_of(host.place());
-            match host.evaluated() {
-                Some(evaluated) if evaluated < ahead => awaited.push(format!(
-                    "{name} has evaluated to {evaluated}, {} ms behind the furthest; {}",
-                    ahead.unix_millis() - evaluated.unix_millis(),
-                    host.standing(time_us)
-                )),
-                Some(_) => {}
-                None => awaited.push(format!("{name} is not running")),
-            }
-        }
-        awaited
     }
 }
 

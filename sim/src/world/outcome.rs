@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::id::{Epoch, NodeId};
+use plimsoll::key::Key;
 use plimsoll::protocol::node::Counters;
 use plimsoll::protocol::{Divergence, LogEntry};
 use plimsoll::time::Hlc;
+use plimsoll::transaction::Versioned;
 use plimsoll_workload::check::{ReplicaTrace, WatermarkSample};
 
 use super::crash::Crash;
@@ -83,6 +85,15 @@ pub struct DiskSample {
     pub unflushed: u64,
 }
 
+/// The whole database at the end of a run: what a replica holds, or one replica of each group.
+#[derive(Clone, Debug)]
+pub struct Content {
+    /// The snapshot.
+    pub at: Hlc,
+    /// Every key with its version.
+    pub entries: Vec<(Key, Versioned)>,
+}
+
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
@@ -142,6 +153,14 @@ pub struct MessageCounts {
     pub fetches: u64,
     /// Messages of the decision on the end of an epoch.
     pub succession: u64,
+    /// Contributions to other groups.
+    pub contributions: u64,
+    /// Contributions that were asked for.
+    pub wanted: u64,
+    /// Answers that a group does not have a record.
+    pub absent: u64,
+    /// Answers that a contribution is deleted.
+    pub forgotten: u64,
     /// Frames that could not be decoded when they arrived.
     pub undecodable: u64,
     /// Frames that arrived at a node that was not running, or that a flooded node dropped.

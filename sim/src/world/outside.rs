@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use plimsoll::groups::Given;
 use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId};
 use plimsoll::protocol::Bug;
 use plimsoll::protocol::config::Membership;
 use plimsoll::protocol::frame::Frame;
 use plimsoll::protocol::invariants::Watcher;
-use plimsoll::protocol::message::Message;
+use plimsoll::protocol::message::{HostMessage, Message};
 use plimsoll::time::Hlc;
 use plimsoll_workload::random::Seed;
 
@@ -113,15 +114,18 @@ pub(super) struct Prices {
 
 impl Outside {
     pub(super) fn new(scenario: &Scenario, topology: Topology, genesis: &Membership, seed: Seed) -> Self {
-        let cpu = &scenario.world.cpu;
+        let (cpu, thoroughness) = (&scenario.world.cpu, scenario.world.invariants.resolve());
         let mut cluster = seed.stream("cluster");
         let mut outside = Self {
             network: Network::new(scenario, &topology, seed),
             machines: Machines::new(scenario, seed),
             library: Library::new(scenario, &topology),
             echoes: (scenario.world.network.transport == Transport::Quic).then(BTreeMap::new),
-            durability: Durability::default(),
-            watcher: Watcher::new(genesis, scenario.world.invariants.resolve()),
+            durability: Durability::new(topology.layout().cloned()),
+            watcher: match topology.layout() {
+                Some(layout) => Watcher::of_groups(layout, thoroughness),
+                None => Watcher::new(genesis, thoroughness),
+            },
             tape: None,
             planted: scenario.faults.planted,
             bug: scenario.faults.core_bug(),
@@ -195,8 +199,16 @@ impl Outside {
 
     /// Encodes messages as the bytes of a frame.
     pub(super) fn encode(&mut self, from: NodeId, messages: Vec<Message>) -> Packet {
+        let mut is_of_root = true;
         for message in &messages {
             match message {
+                Message::Host(HostMessage::Group(_)) => is_of_root = false,
+                Message::Host(HostMessage::Want { records, .. }) => self.messages.wanted += records.len() as u64,
+                Message::Host(HostMessage::Give { given, .. }) => given.iter().for_each(|(_, given)| match given {
+                    Given::Present(_) => self.messages.contributions += 1,
+                    Given::Absent => self.messages.absent += 1,
+                    Given::Forgotten => self.messages.forgotten += 1,
+                }),
                 Message::Append(append) if append.records.is_empty() => self.messages.promises += 1,
                 Message::Append(append) => {
                     self.messages.appends += 1;
@@ -204,11 +216,12 @@ impl Outside {
                 }
                 Message::Row(_) => self.messages.rows += 1,
                 Message::Fetch(_) => self.messages.fetches += 1,
-                Message::Prepare(prepare) => {
+                Message::Prepare(prepare) if is_of_root => {
                     self.messages.succession += 1;
                     self.proposers.entry(prepare.epoch).or_default().insert(from);
                 }
-                Message::Promise(_)
+                Message::Prepare(_)
+                | Message::Promise(_)
                 | Message::Accept(_)
                 | Message::Accepted(_)
                 | Message::Outbid(_)

@@ -5,13 +5,16 @@
 //! which the stores are tested. What they write is on it at the moment at which the machine's disk
 //! has synced it. A crash in the middle leaves what a real crash would leave.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use plimsoll::driver::{Done, LogWriter, Policy, Reader, Synced, Work, Worker, Write};
+use plimsoll::groups::{GroupId, Layout};
 use plimsoll::id::{ClusterId, NodeId, StorageId};
-use plimsoll::protocol::{LogEntry, Recovered};
+use plimsoll::protocol::config::NodeConfig;
+use plimsoll::protocol::host::Task;
+use plimsoll::protocol::{Effect, LogEntry, Recovered};
 use plimsoll::replica::{DiskState, Identity, Notes, Repair, ReplicaLog, StateOptions, repair};
 use plimsoll::store::disk::{self, Fault, SimulatedDisk};
 use plimsoll::store::segments::{SegmentLog, SegmentOptions};
@@ -23,10 +26,14 @@ use plimsoll_workload::random::{Seed, Stream};
 
 use super::caller::Caller;
 use super::faults::FaultCounts;
+use super::section::Section;
 use crate::scenario::DiskFault;
 
 /// The log writer of a node, as a real node has it.
 pub(super) type NodeLog = LogWriter<SegmentLog<LogEntry>>;
+
+/// Bounds of versions, by their group. A cluster without groups is its root group.
+pub(super) type Bounds = BTreeMap<GroupId, Hlc>;
 
 /// Small sizes, so that a small world has several segments, runs and pieces.
 const SEGMENTS: SegmentOptions = SegmentOptions {
@@ -57,6 +64,7 @@ pub(super) struct Storage {
     cluster: ClusterId,
     id: StorageId,
     registry: Arc<Registry>,
+    layout: Option<Arc<Layout>>,
     disk: SimulatedDisk,
     /// The notes of what is evaluated. The end of a process never damages them.
     notes: SimulatedDisk,
@@ -70,11 +78,11 @@ pub(super) struct Storage {
     /// What the next prune restates, and its floor.
     restated: Option<(Hlc, Vec<LogEntry>)>,
     /// The bound of the last flush or snapshot that was reported durable.
-    flushed: Hlc,
+    flushed: Bounds,
     /// The bound of a flush that was interrupted by a crash or an error.
-    flushing: Option<Hlc>,
+    flushing: Option<(GroupId, Hlc)>,
     /// The bound of a snapshot whose installation was interrupted by a crash or an error.
-    installing: Option<Hlc>,
+    installing: Bounds,
     /// The floor of a prune that was interrupted by a crash or an error.
     pruning: Option<Hlc>,
     /// Whether the disk had any fault.
@@ -94,7 +102,7 @@ struct Copied {
     disk: SimulatedDisk,
     logged: VecDeque<LogEntry>,
     first: u64,
-    flushed: Hlc,
+    flushed: Bounds,
     is_faulty: bool,
     is_rotten: bool,
 }
@@ -106,6 +114,21 @@ pub(super) struct Stores {
     pub(super) reader: Reader<DiskState, Caller>,
 }
 
+impl Stores {
+    /// Up to where the versions are durable.
+    pub(super) fn flushed(&self) -> Bounds {
+        self.worker
+            .states()
+            .map(|(group, state)| (group, state.flushed()))
+            .collect()
+    }
+
+    /// The group and the bound of the flush that is under way.
+    pub(super) fn flushing(&self, flush: &Flush) -> (GroupId, Hlc) {
+        (self.worker.flushing().unwrap_or(GroupId::ROOT), flush.bound())
+    }
+}
+
 /// What was found on a disk.
 pub(super) struct Found {
     pub(super) stores: Stores,
@@ -113,7 +136,7 @@ pub(super) struct Found {
     /// Entries that are durable although the log had not reported that.
     pub(super) unsaid: Vec<LogEntry>,
     /// The bound of a snapshot that is installed although that was not reported.
-    pub(super) installed: Option<Hlc>,
+    pub(super) installed: Bounds,
     /// Whether the versions were damaged and must be evaluated again.
     pub(super) are_versions_lost: bool,
 }
@@ -130,7 +153,8 @@ pub(super) enum Trouble {
 
 impl Storage {
     /// An empty disk.
-    pub(super) fn new(node: NodeId, cluster: ClusterId, id: StorageId, registry: Arc<Registry>, seed: Seed) -> Self {
+    pub(super) fn new(config: &NodeConfig, layout: Option<Arc<Layout>>, registry: Arc<Registry>, seed: Seed) -> Self {
+        let (node, cluster, id) = (config.id, config.cluster, config.storage);
         let mut random = seed.stream(&format!("storage.{node}"));
         Self {
             disk: SimulatedDisk::new(random.bits()),
@@ -139,14 +163,15 @@ impl Storage {
             cluster,
             id,
             registry,
+            layout,
             random,
             logged: VecDeque::new(),
             first: 0,
             pending: Vec::new(),
             restated: None,
-            flushed: Hlc::ZERO,
+            flushed: Bounds::new(),
             flushing: None,
-            installing: None,
+            installing: Bounds::new(),
             pruning: None,
             is_faulty: false,
             is_rotten: false,
@@ -166,6 +191,11 @@ impl Storage {
         Arc::clone(&self.registry)
     }
 
+    /// The groups of the cluster, if it has any.
+    pub(super) fn layout(&self) -> Option<&Arc<Layout>> {
+        self.layout.as_ref()
+    }
+
     /// Keeps a copy of what is durable.
     pub(super) fn keep_copy(&mut self) {
         self.copy = Some(Copied {
@@ -173,7 +203,7 @@ impl Storage {
             disk: self.disk.fork().crash(disk::Crash::LoseAll),
             logged: self.logged.clone(),
             first: self.first,
-            flushed: self.flushed,
+            flushed: self.flushed.clone(),
             is_faulty: self.is_faulty,
             is_rotten: self.is_rotten,
         });
@@ -207,14 +237,15 @@ impl Storage {
             cluster: self.cluster,
             id: self.id,
             registry: Arc::clone(&self.registry),
+            layout: self.layout.clone(),
             random: self.random.clone(),
             logged: self.logged.clone(),
             first: self.first,
             pending: Vec::new(),
             restated: None,
-            flushed: self.flushed,
+            flushed: self.flushed.clone(),
             flushing: self.flushing,
-            installing: self.installing,
+            installing: self.installing.clone(),
             pruning: self.pruning,
             is_faulty: self.is_faulty,
             is_rotten: self.is_rotten,
@@ -234,9 +265,9 @@ impl Storage {
         self.first = 0;
         self.pending.clear();
         self.restated = None;
-        self.flushed = Hlc::ZERO;
+        self.flushed.clear();
         self.flushing = None;
-        self.installing = None;
+        self.installing.clear();
         self.pruning = None;
         self.is_faulty = false;
         self.is_rotten = false;
@@ -264,8 +295,8 @@ impl Storage {
     }
 
     /// The bound of the last flush or snapshot that was reported durable.
-    pub(super) fn flushed(&self) -> Hlc {
-        self.flushed
+    pub(super) fn flushed(&self, group: GroupId) -> Hlc {
+        self.flushed.get(&group).copied().unwrap_or_default()
     }
 
     /// How many bytes the disk holds.
@@ -372,9 +403,9 @@ impl Storage {
         self.first += dropped;
     }
 
-    /// The versions have reported that everything up to this bound is durable.
-    pub(super) fn on_flushed(&mut self, bound: Hlc) {
-        self.flushed = bound;
+    /// Notes up to where the versions report to be durable.
+    pub(super) fn on_flushed(&mut self, stores: &Stores) {
+        self.flushed = stores.flushed();
     }
 
     /// Opens what is on the disk, as a real node does. Checks that everything is there that was
@@ -382,29 +413,40 @@ impl Storage {
     pub(super) fn open(&mut self) -> Result<Found, Trouble> {
         let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.clone());
         self.open_identity(&*disk)?;
-        let said = self.flushed;
-        let state = self.open_state(&disk)?;
-        let are_versions_lost = self.flushed < said;
-        let bound = state.flushed();
+        let said = self.flushed(GroupId::ROOT);
+        let held = self
+            .layout
+            .as_ref()
+            .map(|layout| layout.held_by(self.node))
+            .unwrap_or_default();
+        let mut states = BTreeMap::new();
+        for group in std::iter::once(GroupId::ROOT).chain(held.iter()) {
+            states.insert(group, self.open_state(group, &Section::of(&disk, group))?);
+        }
+        let are_versions_lost = self.flushed(GroupId::ROOT) < said;
         let segments = SegmentLog::open(Arc::clone(&disk), self.id, SEGMENTS, &mut |_, _| {});
         let (segments, _) = segments.map_err(|error| self.judge(error))?;
         let opened = ReplicaLog::open(segments, RUN_BYTES, &mut |_| {});
         let (log, mut recovered) = opened.map_err(|error| self.judge(error))?;
-        state
-            .check_reach(log.needs_versions())
-            .map_err(|error| Trouble::Broken(error.to_string()))?;
+        for (group, state) in &states {
+            state
+                .check_reach(log.needs_versions_of(*group))
+                .map_err(|error| Trouble::Broken(error.to_string()))?;
+        }
         let unsaid = self.compare(log.log()).map_err(Trouble::Broken)?;
         self.pending.extend(unsaid.iter().cloned());
         self.settle(log.log());
-        let installed = self
-            .installing
-            .filter(|installing| *installing == bound && bound != said);
+        let mut installed = std::mem::take(&mut self.installing);
+        installed.retain(|group, bound| self.flushed(*group) == *bound);
         self.flushing = None;
-        self.installing = None;
         self.pruning = None;
         let notes = Notes::open(&self.notes);
         recovered.note_reached(notes.reached());
-        let worker = Worker::noting(self.node, state, POLICY, notes);
+        let root = states.remove(&GroupId::ROOT).expect("it was opened first");
+        let mut worker = Worker::noting(self.node, root, POLICY, notes);
+        if let Some(layout) = &self.layout {
+            worker = worker.with_groups(layout, states);
+        }
         Ok(Found {
             installed,
             are_versions_lost,
@@ -432,17 +474,20 @@ impl Storage {
     }
 
     /// Opens the versions. If they are damaged and the log is complete, they are dropped and
-    /// evaluated again from the log.
-    fn open_state(&mut self, disk: &Arc<dyn disk::Disk>) -> Result<DiskState, Trouble> {
+    /// evaluated again from the log. With groups there is no such repair.
+    fn open_state(&mut self, group: GroupId, disk: &Arc<dyn disk::Disk>) -> Result<DiskState, Trouble> {
         let open = |registry: &Arc<Registry>| DiskState::open(Arc::clone(disk), Arc::clone(registry), STATE);
         let mut state = open(&self.registry);
         if self.is_rotten && (self.are_versions_damaged || matches!(state, Err(StoreError::Damaged { .. }))) {
+            if self.layout.is_some() {
+                return Err(Trouble::Damaged);
+            }
             drop(state);
             match repair(disk, SEGMENTS, STATE.cache_bytes).map_err(|error| self.judge(error))? {
                 // The damage that was read before is in a part that is no longer in use.
                 Repair::Sound => {}
                 Repair::Dropped(_) => {
-                    self.flushed = Hlc::ZERO;
+                    self.flushed.clear();
                     *self.happened.entry("disk-versions-dropped").or_default() += 1;
                 }
                 Repair::Replace(_) => return Err(Trouble::Damaged),
@@ -452,14 +497,14 @@ impl Storage {
         }
         let state = state.map_err(|error| self.judge(error))?;
         let bound = state.flushed();
-        let under_way = [self.flushing, self.installing];
-        if bound != self.flushed && !under_way.contains(&Some(bound)) {
-            let flushed = self.flushed;
+        let flushing = self.flushing.filter(|(of, _)| *of == group).map(|(_, bound)| bound);
+        let (flushed, under_way) = (self.flushed(group), [flushing, self.installing.get(&group).copied()]);
+        if bound != flushed && !under_way.contains(&Some(bound)) {
             return Err(Trouble::Broken(format!(
-                "the versions stand at {bound}, where {flushed} or one of {under_way:?} was durable"
+                "the versions of {group} stand at {bound}, where {flushed} or one of {under_way:?} was durable"
             )));
         }
-        self.flushed = bound;
+        self.flushed.insert(group, bound);
         Ok(state)
     }
 
@@ -479,10 +524,8 @@ impl Storage {
         while self.first < log.first() {
             let floor = self.pruning.unwrap_or(Hlc::ZERO);
             let entry = self.logged.pop_front();
-            let highest = match &entry {
-                Some(LogEntry::Records { records, .. }) => records.last().map_or(Hlc::ZERO, |last| last.hlc),
-                _ => Hlc::ZERO,
-            };
+            let last = entry.as_ref().and_then(|entry| entry.records().last());
+            let highest = last.map_or(Hlc::ZERO, |last| last.hlc);
             if self.pruning.is_none() || highest > floor || entry.is_none() {
                 let first = log.first();
                 return Err(format!(
@@ -504,10 +547,7 @@ impl Storage {
 
     /// The machine stops in the middle of its writes. `writes` are those that a sync of the log is
     /// making durable. `writing` is what the versions write beside it.
-    pub(super) fn crash(&mut self, stores: Stores, writes: Vec<Write>, writing: Vec<Writing>) {
-        let Stores {
-            mut log, mut worker, ..
-        } = stores;
+    pub(super) fn crash(&mut self, mut stores: Stores, writes: Vec<Write>, writing: Vec<Writing>) {
         let mut done = Vec::<Done<Caller>>::new();
         let said = (self.logged.clone(), self.first);
         let pruned = writes.iter().find_map(|write| match write {
@@ -520,21 +560,21 @@ impl Storage {
         // No process learns the result of either.
         let mut writes = Some(writes);
         if is_log_first {
-            let _ = self.write_all(&mut log, writes.take().unwrap_or_default());
+            let _ = self.write_all(&mut stores.log, writes.take().unwrap_or_default());
         }
         for writing in writing {
             match writing {
                 Writing::Flush(flush) => {
-                    self.flushing = Some(flush.bound());
-                    let _ = worker.step(Work::EndFlush(flush.write()), &mut done);
+                    self.flushing = Some(stores.flushing(&flush));
+                    let _ = stores.worker.step(Work::EndFlush(flush.write()), &mut done);
                 }
-                Writing::Snapshot(bound) => {
-                    self.installing = Some(bound);
-                    let _ = worker.step(Work::Restore(bound), &mut done);
+                Writing::Snapshot(work) => {
+                    self.installing = snapshots_in(&work);
+                    let _ = stores.worker.step(work, &mut done);
                 }
             }
         }
-        let _ = self.write_all(&mut log, writes.take().unwrap_or_default());
+        let _ = self.write_all(&mut stores.log, writes.take().unwrap_or_default());
         (self.logged, self.first) = said;
         self.pending.clear();
         self.restated = None;
@@ -549,8 +589,8 @@ impl Storage {
         &mut self,
         stores: Stores,
         error: &StoreError,
-        flushing: Option<Hlc>,
-        installing: Option<Hlc>,
+        flushing: Option<(GroupId, Hlc)>,
+        installing: Bounds,
     ) -> Result<(), String> {
         self.pending.clear();
         self.restated = None;
@@ -582,5 +622,19 @@ fn last_write(logged: &VecDeque<LogEntry>) -> u64 {
 /// Writes that a crash can interrupt, beside a sync of the log.
 pub(super) enum Writing {
     Flush(Flush),
-    Snapshot(Hlc),
+    /// Work that installs snapshots.
+    Snapshot(Work),
+}
+
+/// The snapshots that some work installs.
+pub(super) fn snapshots_in(work: &Work) -> Bounds {
+    let installed = |(group, task): &(GroupId, Task)| match task {
+        Task::Node(Effect::Restore { bound }) => Some((*group, *bound)),
+        _ => None,
+    };
+    match work {
+        Work::Restore(bound) => Bounds::from([(GroupId::ROOT, *bound)]),
+        Work::Groups { tasks, .. } => tasks.iter().filter_map(installed).collect(),
+        _ => Bounds::new(),
+    }
 }

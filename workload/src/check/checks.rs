@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    FinalCounters, ReplicaTrace, Verdict, WatermarkSample, counter_sums, list_append, liveness, monotone_watermarks,
-    one_ring, registers, replica_agreement, strict_serializability, transfer_total, well_formed, witness_from,
+    FinalCounters, ReplicaTrace, Verdict, WatermarkSample, causal_reverse, counter_sums, list_append, liveness,
+    monotone_watermarks, one_ring, registers, replica_agreement, strict_serializability, transfer_total, well_formed,
+    witness_from,
 };
 use crate::history::History;
 
@@ -40,7 +41,9 @@ pub enum Workload {
     ListAppend,
     /// Writes of registers and reads of them.
     Registers,
-    /// Both, and anything else. Only reads and the claimed order are judged.
+    /// The same, where each register is written once.
+    Inserts,
+    /// Lists, registers, and anything else. Only reads and the claimed order are judged.
     Mixed,
     /// Additions to counters.
     Counters {
@@ -110,6 +113,10 @@ impl Checks {
         match &self.workload {
             Workload::ListAppend => run("list-append", &|| list_append(history)),
             Workload::Registers => run("registers", &|| registers(history)),
+            Workload::Inserts => {
+                run("registers", &|| registers(history));
+                run("causal-reverse", &|| causal_reverse(history));
+            }
             Workload::Mixed => run("strict-serializability", &|| strict_serializability(history)),
             Workload::Transfer { accounts } => {
                 run("transfer", &|| transfer_total(history, accounts, observed.finals));

@@ -16,12 +16,14 @@
 //! | [`monotone_watermarks`] | [`WatermarkSample`]s | watermarks and evaluated bounds that go back |
 //! | [`transfer_total`], [`counter_sums`] | history, [`FinalCounters`] | money created or lost, additions lost or repeated |
 //! | [`one_ring`] | history, [`FinalCounters`] | staged transactions that were evaluated on other data than they had read |
+//! | [`causal_reverse`] | history | a write that is seen without one that was answered before it began |
 //! | [`liveness`] | history | operations without an answer |
 //!
 //! [`Checks`] runs those that fit a workload.
 //!
 //! [`History`]: crate::history::History
 
+mod causal;
 mod checks;
 mod cycle;
 mod graph;
@@ -38,6 +40,7 @@ mod verdict;
 mod watermarks;
 mod witness;
 
+pub use causal::causal_reverse;
 pub use checks::{Checks, Observed, Workload};
 pub use invariants::{FinalCounters, counter_sums, liveness, one_ring, transfer_total, well_formed};
 pub use replicas::{EvaluatedTransaction, FinalEntry, ReplicaTrace, replica_agreement};

@@ -1,7 +1,7 @@
 //! Agreement of replicas: the same transactions in the same order with the same outcomes, and the
 //! same versions.
 
-use plimsoll::id::{NodeId, TransactionId};
+use plimsoll::id::{GroupId, NodeId, TransactionId};
 use plimsoll::time::{Hlc, Timestamp};
 
 use super::verdict::{Accusations, Verdict};
@@ -11,6 +11,8 @@ use super::verdict::{Accusations, Verdict};
 pub struct ReplicaTrace {
     /// The replica.
     pub node: NodeId,
+    /// Its group; the root group in a cluster without groups.
+    pub group: GroupId,
     /// The replica got everything at or below this bound by a snapshot, not by evaluation;
     /// [`Hlc::ZERO`] if there was no snapshot.
     pub start: Hlc,
@@ -44,7 +46,7 @@ pub struct FinalEntry {
     pub value_hash: u64,
 }
 
-/// Judges whether replicas agree, each pair as far as both have come.
+/// Judges whether the replicas of each group agree, each pair as far as both have come.
 ///
 /// Fails with the first difference of each pair. `replica-order` is a replica that evaluated out of
 /// timestamp order or outside its bounds. `replica-transaction` is another transaction, or an
@@ -74,7 +76,12 @@ pub fn replica_agreement(replicas: &[ReplicaTrace]) -> Verdict {
         states.push(state);
     }
     for (place, a) in replicas.iter().enumerate() {
-        for (b, b_state) in replicas.iter().zip(&states).skip(place + 1) {
+        for (b, b_state) in replicas
+            .iter()
+            .zip(&states)
+            .skip(place + 1)
+            .filter(|(b, _)| b.group == a.group)
+        {
             evaluation(a, b, &mut accusations);
             state((a, &states[place]), (b, b_state), &mut accusations);
         }

@@ -122,7 +122,7 @@ impl Host {
                     && let Known::Settled { outcome, .. } = &status.known
                     && !matches!(outcome, Outcome::Aborted(Abort::Cancelled { .. }))
                 {
-                    self.check_durable(id, outside);
+                    self.check_durable(id, outcome, outside);
                 }
                 let body = self.body_of(answer, outside);
                 let response = ClientResponse { call, body };
@@ -171,7 +171,7 @@ impl Host {
     fn body_of(&mut self, answer: Answer, outside: &Outside) -> ResponseBody {
         match answer {
             Answer::Settled(settlement, _) => {
-                self.check_durable(settlement.id, outside);
+                self.check_durable(settlement.id, &settlement.outcome, outside);
                 ResponseBody::Settled(settlement)
             }
             Answer::Reply(Reply::Refused(refusal)) => ResponseBody::Refused(refusal.to_string()),
@@ -192,8 +192,8 @@ impl Host {
         }
     }
 
-    fn check_durable(&mut self, id: TransactionId, outside: &Outside) {
-        if let Err(what) = outside.durability.check(id) {
+    fn check_durable(&mut self, id: TransactionId, outcome: &Outcome, outside: &Outside) {
+        if let Err(what) = outside.durability.check(id, outcome) {
             self.breach(Rule::Durability, what);
         }
     }

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use plimsoll::driver::{Call, Driver, Gate, Input};
-use plimsoll::id::{Epoch, GenesisId, NodeId, StorageId};
+use plimsoll::id::{Epoch, GenesisId, GroupId, NodeId, StorageId};
 use plimsoll::protocol::config::{Membership, NodeConfig};
+use plimsoll::protocol::host::Restart;
 use plimsoll::protocol::node::Counters;
 use plimsoll::protocol::{Change, LogEntry};
 use plimsoll::thunk::Registry;
-use plimsoll::time::Hlc;
 use plimsoll::transaction::Record;
 
 use super::super::caller::Caller;
@@ -20,6 +20,7 @@ use super::super::outcome::Rule;
 use super::super::outside::Outside;
 use super::super::storage::{Found, POLICY, Trouble};
 use super::log::records;
+use super::replicas::{Trail, nodes_of};
 use super::{Host, Running};
 use crate::cost::Cpu;
 use crate::scenario::SlowPart;
@@ -42,6 +43,7 @@ impl Host {
 
     /// Ends the node. Returns what was left of it, or `None` if none runs.
     pub(super) fn stop(&mut self, time_us: u64, outside: &mut Outside) -> Option<Running> {
+        self.counted = self.counters();
         let running = self.running.take()?;
         self.armed = None;
         self.paused_until_us = 0;
@@ -55,7 +57,6 @@ impl Host {
         if !self.has_lost_disk {
             outside.watcher.on_crash(self.id);
         }
-        self.counted += *running.driver.node().counters();
         self.disk.crash();
         if !self.is_twice {
             outside.tell_gone(time_us, self.place);
@@ -71,14 +72,19 @@ impl Host {
 
     /// The state of the node at its crash.
     fn crash_of(&self, running: &Running, time_us: u64, outside: &Outside) -> Crash {
-        let (evaluated, flushed) = (running.driver.node().evaluated(), self.storage.flushed());
+        let (evaluated, flushed) = (running.driver.node().evaluated(), self.storage.flushed(GroupId::ROOT));
         let (own, others): (Vec<_>, Vec<_>) = records(self.storage.logged())
             .chain(records(self.unsynced(running)))
             .filter(|(_, _, record)| record.hlc > evaluated)
             .partition(|(_, coordinator, _)| *coordinator == self.id);
         let is_synced =
-            |(_, _, record): &&(Epoch, NodeId, &Record)| outside.durability.is_on(self.place, record.transaction.id);
-        let forgotten = self.evaluated.iter().filter(|one| one.timestamp.hlc > flushed);
+            |(_, _, record): &&(_, NodeId, &Record)| outside.durability.is_on(self.place, record.transaction.id);
+        let forgotten = self.trails.iter().flat_map(|(group, trail)| {
+            trail
+                .evaluated
+                .iter()
+                .filter(|one| one.timestamp.hlc > self.storage.flushed(*group))
+        });
         Crash {
             time_us,
             node: self.id,
@@ -156,8 +162,7 @@ impl Host {
             is_twice: true,
             config: self.config.clone(),
             genesis: self.genesis.clone(),
-            evaluated: self.evaluated.clone(),
-            start: self.start,
+            trails: self.trails.clone(),
             armed: None,
             paused_until_us: 0,
             is_deadly: false,
@@ -185,8 +190,7 @@ impl Host {
             (self.has_lost_disk, self.has_copy) = (true, true);
             return true;
         }
-        self.evaluated.clear();
-        self.start = Hlc::ZERO;
+        self.trails.clear();
         self.config.storage = StorageId::new(content_of(&self.config.storage).into());
         self.storage.replace(self.config.storage);
         self.has_lost_disk = true;
@@ -278,7 +282,7 @@ impl Host {
             installed,
             are_versions_lost,
         } = found;
-        let flushed = stores.worker.state().flushed();
+        let flushed = stores.flushed();
         let now = self.clock.now(time_us).monotonic;
         // Each process draws a new seed, which tells it from others with the same disk.
         let config = NodeConfig {
@@ -287,19 +291,40 @@ impl Host {
         };
         let genesis = self.genesis.clone();
         let gate = Gate::new(config.profile.submissions_max);
-        let found = (&recovered, flushed);
-        let driver = Driver::recover(config, genesis, found, now, POLICY, Arc::clone(&gate));
-        self.evaluated
-            .retain(|transaction| transaction.timestamp.hlc <= flushed && installed.is_none());
-        self.start = installed.unwrap_or(self.start).min(flushed);
+        let driver = match self.storage.layout().cloned() {
+            Some(layout) => {
+                let restart = Restart {
+                    recovered: &recovered,
+                    flushed: &flushed,
+                    now,
+                };
+                Driver::of_groups(&config, layout, Some(restart), POLICY, Arc::clone(&gate))
+            }
+            None => {
+                let found = (&recovered, flushed[&GroupId::ROOT]);
+                Driver::recover(config, genesis, found, now, POLICY, Arc::clone(&gate))
+            }
+        };
+        self.trails
+            .iter_mut()
+            .for_each(|(group, trail)| trail.cut(flushed[group]));
+        self.trails.extend(
+            installed
+                .iter()
+                .map(|(group, bound)| (*group, Trail::from_snapshot(*bound))),
+        );
         self.tell_durable(&unsaid, outside);
         if !self.has_lost_disk {
             if are_versions_lost {
                 outside.watcher.on_versions_lost(self.id);
             }
-            outside.watcher.on_restart(driver.node());
-            if let Some(bound) = installed {
-                outside.watcher.on_snapshot(self.id, bound);
+            for (group, node) in nodes_of(&driver) {
+                outside.watcher.in_group(group, |watcher| watcher.on_restart(node));
+            }
+            for (group, bound) in installed {
+                outside
+                    .watcher
+                    .in_group(group, |watcher| watcher.on_snapshot(self.id, bound));
             }
         }
         self.running = Some(Running::new(driver, gate, stores));

@@ -1,36 +1,26 @@
 //! The content of log entries, for the costs and for the checks.
 
-use plimsoll::id::{Epoch, NodeId, TransactionId};
+use plimsoll::id::{Epoch, GroupId, NodeId};
 use plimsoll::protocol::LogEntry;
 use plimsoll::transaction::Record;
 
-/// The transactions whose records are to be logged, each with its epoch.
-pub(super) fn ids<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> impl Iterator<Item = (Epoch, TransactionId)> {
-    records(entries).map(|(epoch, _, record)| (epoch, record.transaction.id))
-}
-
-/// The records among log entries, each with its epoch and its coordinator.
+/// The records among log entries, each with its group, its epoch and its coordinator.
 pub(super) fn records<'a>(
     entries: impl IntoIterator<Item = &'a LogEntry>,
-) -> impl Iterator<Item = (Epoch, NodeId, &'a Record)> {
-    let pieces = entries.into_iter().filter_map(|entry| match entry {
+) -> impl Iterator<Item = ((GroupId, Epoch), NodeId, &'a Record)> {
+    let grouped = entries.into_iter().map(|entry| match entry {
+        LogEntry::Of(group, entry) => (*group, &**entry),
+        entry => (GroupId::ROOT, entry),
+    });
+    let pieces = grouped.filter_map(|(group, entry)| match entry {
         LogEntry::Records {
             epoch,
             coordinator,
             records,
-        } => Some((*epoch, *coordinator, records)),
-        LogEntry::Ceiling(_)
-        | LogEntry::Vote { .. }
-        | LogEntry::Decree(_)
-        | LogEntry::Held { .. }
-        | LogEntry::Covered { .. }
-        | LogEntry::Run(_)
-        | LogEntry::Written(_)
-        | LogEntry::Met(_)
-        | LogEntry::Promised { .. }
-        | LogEntry::Of(..) => None,
+        } => Some(((group, *epoch), *coordinator, records)),
+        _ => None,
     });
-    pieces.flat_map(|(epoch, coordinator, records)| records.iter().map(move |record| (epoch, coordinator, &**record)))
+    pieces.flat_map(|(part, coordinator, records)| records.iter().map(move |record| (part, coordinator, &**record)))
 }
 
 /// Whether the entries contain a vote on the end of an epoch, or a decision.
@@ -44,11 +34,9 @@ pub(super) fn weigh(entries: &[LogEntry]) -> (u64, usize) {
     const ENTRY_BYTES: usize = 16;
     let mut records_logged = 0;
     let mut bytes = entries.len() * ENTRY_BYTES;
-    for entry in entries {
-        if let LogEntry::Records { records, .. } = entry {
-            records_logged += records.len() as u64;
-            bytes += records.iter().map(|record| record.weight()).sum::<usize>();
-        }
+    for record in entries.iter().flat_map(LogEntry::records) {
+        records_logged += 1;
+        bytes += record.weight();
     }
     (records_logged, bytes)
 }

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use plimsoll::driver::{Input, Synced, Work, Write};
+use plimsoll::id::GroupId;
 use plimsoll::protocol::{LogEntry, SyncMark};
 use plimsoll::replica::ReplicaState;
 use plimsoll::store::StoreError;
@@ -16,7 +17,7 @@ use super::super::outcome::{DiskSample, Rule};
 use super::super::outside::Outside;
 use super::super::storage::{Storage, Writing};
 use super::faults::RESTART_US;
-use super::log::{has_vote, ids, weigh};
+use super::log::{has_vote, records, weigh};
 use super::{Host, Running};
 use crate::scenario::DiskFault;
 
@@ -38,7 +39,7 @@ impl Running {
         let writes = std::iter::from_fn(|| next_write(&mut self.writes, upto)).collect();
         let mut writing = Vec::new();
         writing.extend(self.flush.map(Writing::Flush));
-        writing.extend(self.desk.installing().map(Writing::Snapshot));
+        writing.extend(self.desk.into_installation().map(Writing::Snapshot));
         storage.crash(self.stores, writes, writing);
     }
 }
@@ -133,8 +134,8 @@ impl Host {
     /// a copy it tells only the transactions.
     pub(super) fn tell_durable(&self, entries: &[LogEntry], outside: &mut Outside) {
         if !self.has_lost_disk || self.has_copy {
-            for (epoch, id) in ids(entries) {
-                outside.durability.on_synced(self.place, epoch, id);
+            for (part, _, record) in records(entries) {
+                outside.durability.on_record(self.place, part, &record.transaction);
             }
         }
         if !self.has_lost_disk {
@@ -165,11 +166,11 @@ impl Host {
             return;
         };
         let flush = running.flush.take().expect("the event was put in with it");
-        let bound = flush.bound();
+        let flushing = running.stores.flushing(&flush);
         let ended = Work::EndFlush(flush.write());
         match running.stores.worker.step(ended, &mut running.desk.done) {
-            Ok(()) => self.storage.on_flushed(running.stores.worker.state().flushed()),
-            Err(error) => self.fail_at(time_us, &error, Some(bound), outside),
+            Ok(()) => self.storage.on_flushed(&running.stores),
+            Err(error) => self.fail_at(time_us, &error, Some(flushing), outside),
         }
     }
 
@@ -178,11 +179,11 @@ impl Host {
         self.fail_at(time_us, error, None, outside);
     }
 
-    fn fail_at(&mut self, time_us: u64, error: &StoreError, flushing: Option<Hlc>, outside: &mut Outside) {
+    fn fail_at(&mut self, time_us: u64, error: &StoreError, flushing: Option<(GroupId, Hlc)>, outside: &mut Outside) {
         let Some(running) = self.stop(time_us, outside) else {
             return;
         };
-        let installing = running.desk.installing();
+        let installing = running.desk.installing;
         match self.storage.fail(running.stores, error, flushing, installing) {
             Ok(()) => {
                 *outside.faults.entry("disk-stopped-node").or_default() += 1;
@@ -208,7 +209,12 @@ impl Host {
             node: self.id,
             disk: self.storage.used(),
             log: running.stores.log.log().log().bytes(),
-            unflushed: running.stores.worker.state().executor().versions().unflushed_bytes(),
+            unflushed: running
+                .stores
+                .worker
+                .states()
+                .map(|(_, state)| state.executor().versions().unflushed_bytes())
+                .sum(),
         })
     }
 

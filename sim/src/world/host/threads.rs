@@ -17,7 +17,7 @@ use super::super::event::{Event, Timer};
 use super::super::machines::{Job, Machines};
 use super::super::outside::Outside;
 use super::Host;
-use super::worker::Task;
+use super::worker::{Load, Task};
 use crate::calibration::Effort;
 
 /// How many keys of a read count as one transaction. A transfer reads two and writes two.
@@ -58,6 +58,11 @@ impl Host {
             Task::Work(Work::Evaluate { batch, .. }) => {
                 machines.backlogs[self.machine].unflushed += batch.records.len() as u64;
                 batch.records.len()
+            }
+            Task::Work(Work::Groups { tasks, .. }) => {
+                let load = Load::of(tasks);
+                machines.backlogs[self.machine].unflushed += load.records as u64;
+                load.records + load.reads.div_ceil(KEYS_PER_ITEM)
             }
             Task::Question(Question::Read { query, .. }) => query.keys.len() / KEYS_PER_ITEM + query.ranges.len(),
             Task::Work(_) | Task::Question(_) => 1,

@@ -10,13 +10,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use plimsoll::driver::{Answer, Done, Input, Question, Report, Work};
-use plimsoll::time::Hlc;
+use plimsoll::id::GroupId;
+use plimsoll::protocol::Effect;
+use plimsoll::protocol::host::{self, News};
 
 use super::super::event::{Event, content_of};
 use super::super::outside::Outside;
+use super::super::storage::{Bounds, snapshots_in};
+use super::replicas::Trail;
 use super::{Caller, Host};
 use crate::cost::bytes_ns;
-use plimsoll_workload::check::EvaluatedTransaction;
 
 /// Work in transit to the worker or from it.
 #[derive(Default)]
@@ -25,8 +28,8 @@ pub(super) struct Desk {
     reports: VecDeque<Finished>,
     /// Tasks that wait until a snapshot is installed.
     waiting: VecDeque<Task>,
-    /// The bound of the snapshot that is being installed.
-    installing: Option<Hlc>,
+    /// The snapshots that are being installed.
+    pub(super) installing: Bounds,
     /// The bytes of the pieces of a snapshot that have arrived.
     snapshot_bytes: usize,
     /// The transaction that blocks the worker because it takes long, and the work that waits for
@@ -45,12 +48,42 @@ pub(super) enum Task {
 enum Finished {
     Report(Report),
     /// The cost of installing a snapshot is worked off.
-    Install(Hlc),
+    Install(Work),
 }
 
 impl Desk {
-    pub(super) fn installing(&self) -> Option<Hlc> {
-        self.installing
+    /// The work that installs snapshots, if it is under way.
+    pub(super) fn into_installation(self) -> Option<Work> {
+        self.reports.into_iter().find_map(|finished| match finished {
+            Finished::Install(work) => Some(work),
+            Finished::Report(_) => None,
+        })
+    }
+}
+
+/// What the tasks of groups cost. A record counts in each of its groups, and a contribution that is
+/// taken in or looked up counts as a read.
+#[derive(Default)]
+pub(super) struct Load {
+    pub(super) records: usize,
+    pub(super) reads: usize,
+    snapshot_bytes: usize,
+}
+
+impl Load {
+    pub(super) fn of(tasks: &[(GroupId, host::Task)]) -> Self {
+        let mut load = Self::default();
+        for (_, task) in tasks {
+            match task {
+                host::Task::Evaluate { batch, .. } => load.records += batch.records.len(),
+                host::Task::Receive(_, given) => load.reads += given.len(),
+                host::Task::Answer(_, records) => load.reads += records.len(),
+                host::Task::Read(_, query) => load.reads += query.keys.len() + query.ranges.len(),
+                host::Task::Node(Effect::AddChunk { bytes }) => load.snapshot_bytes += bytes.len(),
+                host::Task::Node(_) | host::Task::Recall => {}
+            }
+        }
+        load
     }
 }
 
@@ -68,7 +101,7 @@ impl Host {
         let Some(running) = &mut self.running else {
             return;
         };
-        if running.desk.installing.is_some() {
+        if !running.desk.installing.is_empty() {
             running.desk.waiting.push_back(task);
             return;
         }
@@ -108,16 +141,26 @@ impl Host {
                 self.executor.work(bytes_ns(bytes.len(), prices.kib));
             }
             Task::Work(Work::DiscardChunks) => running.desk.snapshot_bytes = 0,
-            Task::Work(Work::Restore(bound)) => {
-                let bytes = std::mem::take(&mut running.desk.snapshot_bytes);
-                let done_us = self.executor.work(bytes_ns(bytes, prices.kib));
-                running.desk.installing = Some(*bound);
-                let install = Finished::Install(*bound);
-                return self.finish_at(done_us, install, outside);
+            Task::Work(Work::Groups { tasks, .. }) => {
+                let load = Load::of(tasks);
+                running.desk.snapshot_bytes += load.snapshot_bytes;
+                self.executor.work(
+                    load.records as u64 * prices.evaluation
+                        + load.reads as u64 * prices.read
+                        + bytes_ns(load.snapshot_bytes, prices.kib),
+                );
             }
             _ => {}
         }
-        self.do_now(issued_us, task, outside);
+        match task {
+            Task::Work(work) if !snapshots_in(&work).is_empty() => {
+                let bytes = std::mem::take(&mut running.desk.snapshot_bytes);
+                let done_us = self.executor.work(bytes_ns(bytes, prices.kib));
+                running.desk.installing = snapshots_in(&work);
+                self.finish_at(done_us, Finished::Install(work), outside);
+            }
+            task => self.do_now(issued_us, task, outside),
+        }
     }
 
     /// Lets the worker or the reader do a task.
@@ -149,15 +192,7 @@ impl Host {
             Done::Report(report) => {
                 #[cfg(test)]
                 let report = outside.distorted(self.place, report);
-                if let Report::Evaluated(evaluated, _) = &report {
-                    let settlements = evaluated.settlements.iter();
-                    self.evaluated
-                        .extend(settlements.map(|settlement| EvaluatedTransaction {
-                            timestamp: settlement.record,
-                            id: settlement.id,
-                            outcome_hash: content_of(&(settlement.effective, &settlement.outcome)),
-                        }));
-                }
+                self.note_evaluated(&report);
                 let cost_ns = match &report {
                     Report::ChunkRead { bytes, .. } => bytes_ns(bytes.len(), outside.prices.kib),
                     _ => 0,
@@ -203,30 +238,38 @@ impl Host {
                     Report::ChunkTaken(taken) => content_of(&format!("{taken:?}")),
                     Report::ChunkRead { bytes, .. } => content_of(bytes),
                     Report::Restored(bound) => content_of(bound),
-                    Report::Groups(news) => content_of(&news.len()),
+                    Report::Groups(news) => news.iter().fold(0, |folded: u64, (group, news)| match news {
+                        News::Ended(settlements) => content_of(&(folded, group, settlements)),
+                        _ => content_of(&(folded, group)),
+                    }),
                     Report::Flush { flush, .. } => content_of(&flush.bound()),
                 };
                 self.step(time_us, 0, Input::Report(report), outside);
                 content
             }
-            Finished::Install(bound) => {
-                self.install_snapshot(time_us, bound, outside);
-                content_of(&bound)
+            Finished::Install(work) => {
+                let content = snapshots_in(&work)
+                    .values()
+                    .fold(0, |folded, bound| folded ^ content_of(bound));
+                self.install_snapshots(time_us, work, outside);
+                content
             }
         }
     }
 
-    fn install_snapshot(&mut self, time_us: u64, bound: Hlc, outside: &mut Outside) {
-        self.do_now(time_us, Task::Work(Work::Restore(bound)), outside);
+    fn install_snapshots(&mut self, time_us: u64, work: Work, outside: &mut Outside) {
+        self.do_now(time_us, Task::Work(work), outside);
         let Some(running) = &mut self.running else {
             return;
         };
-        running.desk.installing = None;
-        self.storage.on_flushed(bound);
-        self.evaluated.clear();
-        self.start = bound;
-        if !self.has_lost_disk {
-            outside.watcher.on_snapshot(self.id, bound);
+        self.storage.on_flushed(&running.stores);
+        for (group, bound) in std::mem::take(&mut running.desk.installing) {
+            self.trails.insert(group, Trail::from_snapshot(bound));
+            if !self.has_lost_disk {
+                outside
+                    .watcher
+                    .in_group(group, |watcher| watcher.on_snapshot(self.id, bound));
+            }
         }
         for task in std::mem::take(&mut running.desk.waiting) {
             self.work_at(time_us, task, outside);

@@ -21,6 +21,7 @@ fn at(hlc: u64) -> Timestamp {
 
 fn replica(node: u32, evaluated: &[u64]) -> ReplicaTrace {
     ReplicaTrace {
+        group: plimsoll::id::GroupId::ROOT,
         node: NodeId::new(node),
         start: Hlc::ZERO,
         end: Hlc::from_bits(*evaluated.last().unwrap_or(&0)),

@@ -1,0 +1,144 @@
+//! The replicas of a machine: one for each of its groups, or that of the root group alone. This
+//! module notes what they evaluate, and reads what they hold in the end.
+
+use plimsoll::driver::{Driver, Report};
+use plimsoll::id::GroupId;
+use plimsoll::key::{Key, KeyRange};
+use plimsoll::protocol::host::News;
+use plimsoll::protocol::node::{Counters, Node};
+use plimsoll::protocol::{Query, Scan};
+use plimsoll::replica::{DiskState, ReplicaState};
+use plimsoll::time::Hlc;
+use plimsoll::transaction::{Settlement, Versioned};
+use plimsoll_workload::check::{EvaluatedTransaction, FinalEntry, ReplicaTrace};
+
+use super::super::caller::Caller;
+use super::super::event::content_of;
+use super::super::outcome::Rule;
+use super::Host;
+
+/// What one replica has evaluated. While no node runs, some of it may be lost.
+#[derive(Clone, Default)]
+pub(super) struct Trail {
+    /// The replica got everything at or below this bound by a snapshot.
+    start: Hlc,
+    /// The transactions above it. With groups, these are those whose home the group is.
+    pub(super) evaluated: Vec<EvaluatedTransaction>,
+}
+
+impl Trail {
+    /// The trail of a replica that has just installed a snapshot.
+    pub(super) fn from_snapshot(start: Hlc) -> Self {
+        Self {
+            start,
+            evaluated: Vec::new(),
+        }
+    }
+
+    /// Drops what lies above `bound`.
+    pub(super) fn cut(&mut self, bound: Hlc) {
+        self.evaluated.retain(|one| one.timestamp.hlc <= bound);
+        self.start = self.start.min(bound);
+    }
+}
+
+/// The nodes of a process, from that of the root group on.
+pub(super) fn nodes_of(driver: &Driver<Caller>) -> impl Iterator<Item = (GroupId, &Node)> {
+    let hosted = driver.host().into_iter().flat_map(|host| host.nodes());
+    std::iter::once((GroupId::ROOT, driver.node())).chain(hosted)
+}
+
+impl Host {
+    /// The nodes that run here.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = (GroupId, &Node)> {
+        self.running.iter().flat_map(|running| nodes_of(&running.driver))
+    }
+
+    /// How far each replica that runs here has evaluated.
+    pub(in crate::world) fn bounds(&self) -> impl Iterator<Item = (GroupId, Hlc)> {
+        let stores = |(_, node): &(GroupId, &Node)| self.storage.layout().is_none() || node.is_member();
+        self.nodes()
+            .filter(stores)
+            .map(|(group, node)| (group, node.evaluated()))
+    }
+
+    /// What all nodes have counted that ran here or still do.
+    pub(super) fn counters(&self) -> Counters {
+        let mut counters = self.counted;
+        self.nodes().for_each(|(_, node)| counters += *node.counters());
+        counters
+    }
+
+    /// Notes the transactions that the worker reports.
+    pub(super) fn note_evaluated(&mut self, report: &Report) {
+        let noted = |settlement: &Settlement| EvaluatedTransaction {
+            timestamp: settlement.record,
+            id: settlement.id,
+            outcome_hash: content_of(&(settlement.effective, &settlement.outcome)),
+        };
+        if let Report::Evaluated(evaluated, _) = report {
+            let trail = self.trails.entry(GroupId::ROOT).or_default();
+            trail.evaluated.extend(evaluated.settlements.iter().map(noted));
+        }
+        let Report::Groups(news) = report else { return };
+        for (group, news) in news {
+            let News::Ended(settlements) = news else { continue };
+            let trail = &mut self.trails.entry(*group).or_default().evaluated;
+            for settlement in settlements {
+                // A transaction may end before its turn.
+                trail.insert(
+                    trail.partition_point(|one| one.timestamp < settlement.record),
+                    noted(settlement),
+                );
+            }
+        }
+    }
+
+    /// The keys of a group at a bound that its replica here has reached; `None` if they cannot be read.
+    pub(in crate::world) fn entries(&self, group: GroupId, at: Hlc) -> Option<Vec<(Key, Versioned)>> {
+        let mut states = self.running.as_ref()?.stores.worker.states();
+        entries(&states.find(|(held, _)| *held == group)?.1, at)
+    }
+
+    /// Returns what each replica with keys has evaluated, and what it holds.
+    pub(in crate::world) fn take_replicas(&mut self) -> Vec<ReplicaTrace> {
+        // A disk that no longer belongs to the cluster says nothing about it.
+        let Some(running) = self.running.as_ref().filter(|_| !self.has_lost_disk) else {
+            return Vec::new();
+        };
+        let has_groups = self.storage.layout().is_some();
+        let states = running.stores.worker.states().skip(usize::from(has_groups));
+        let replicas = states.map(|(group, state)| {
+            // An evaluated batch is in the versions, even if the node learns of it only later.
+            let (end, mut trail) = (state.evaluated(), self.trails.remove(&group).unwrap_or_default());
+            if has_groups {
+                trail.cut(end);
+            }
+            let state = entries(&state, end)?.into_iter().map(|(key, versioned)| FinalEntry {
+                key: key.as_bytes().to_vec(),
+                timestamp: versioned.timestamp,
+                value_hash: content_of(&versioned.value),
+            });
+            Some(ReplicaTrace {
+                node: self.id,
+                group,
+                start: trail.start,
+                end,
+                evaluated: trail.evaluated,
+                state: state.collect(),
+            })
+        });
+        let replicas: Option<Vec<_>> = replicas.collect();
+        // A node that only now finds its disk damaged would have stopped at the next read.
+        if replicas.is_none() && !self.storage.is_rotten() {
+            self.breach(Rule::Storage, "cannot read in the end what it has evaluated".to_owned());
+        }
+        replicas.unwrap_or_default()
+    }
+}
+
+/// The version of every key at `at`; `None` if the store has failed.
+fn entries(state: &DiskState, at: Hlc) -> Option<Vec<(Key, Versioned)>> {
+    let query = Query::scan(Scan::forward(KeyRange::from(Key::default()), usize::MAX));
+    state.read(at, &query).ok()?.ranges.pop()
+}

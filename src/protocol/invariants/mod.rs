@@ -331,7 +331,9 @@ impl Watcher {
     /// hold everything from which they came.
     pub fn on_versions_lost(&mut self, node: NodeId) {
         let place = self.place_of(node);
-        self.nodes[place].flushed = Hlc::ZERO;
+        let seen = &mut self.nodes[place];
+        seen.lost = seen.lost.max(std::mem::take(&mut seen.flushed));
+        self.in_groups(|watcher| watcher.on_versions_lost(node));
     }
 
     /// Must be called when the members will never accept this node again. No other node needs to

@@ -210,6 +210,8 @@ pub(super) struct NodeSeen {
     pub(super) ceiling: Hlc,
     /// Its executor has said that its versions are durable up to here.
     pub(super) flushed: Hlc,
+    /// The same for versions that it has lost since.
+    pub(super) lost: Hlc,
     /// It has installed snapshots up to here.
     pub(super) covered: Hlc,
     /// The place of the oldest epoch that it has not forgotten.
@@ -255,6 +257,7 @@ impl NodeSeen {
             promised: Hlc::ZERO,
             ceiling: Hlc::ZERO,
             flushed: Hlc::ZERO,
+            lost: Hlc::ZERO,
             first_kept: 0,
             has_lacked_room: false,
             is_copied: false,

@@ -71,7 +71,7 @@ impl Look<'_> {
             let (watcher, members) = (self.watcher(group), self.groups.layout.members(group));
             let has_flushed = |member: &&NodeId| {
                 let seen = watcher.seen(**member);
-                seen.flushed >= upto || seen.is_copied
+                seen.flushed.max(seen.lost) >= upto || seen.is_copied
             };
             let count = members.iter().filter(has_flushed).count();
             self.require(count >= majority(members.len()), Invariant::Inputs, || {

@@ -9,6 +9,7 @@ mod command_line;
 mod deployments;
 mod fail_over;
 mod found;
+mod groups;
 mod kit;
 mod kit_seats;
 mod kit_staged;

@@ -15,6 +15,7 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use plimsoll::client::staged::Staging;
+use plimsoll::groups::Rule;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::thunk::{Evaluation, Refuse, Thunk};
 use plimsoll::time::Timestamp;
@@ -27,7 +28,7 @@ use workload::delivery::{Deliver, Delivery, Picked};
 use workload::new_order::{NO_SUCH_ITEM, NewOrder};
 use workload::order_status::{OrderStatus, ShowOrder};
 use workload::payment::{NamedPayment, Payment};
-use workload::schema::{HISTORY, ORDER, WAREHOUSE};
+use workload::schema::{self, HISTORY, ORDER, WAREHOUSE};
 use workload::stock_level::{CountLow, StockLevel};
 use workload::{Dice, Scale, Token, between, last_name};
 
@@ -318,6 +319,47 @@ fn conditions_hold_where_keys_are_found() {
 #[ignore = "takes minutes: `cargo test --release -p plimsoll-sim --test all tpcc::conditions_hold_in_five_hundred -- --ignored --nocapture`"]
 fn conditions_hold_in_five_hundred_seeds_where_keys_are_found() {
     println!("{:?}", found(STANDARD).seeds(1..=500).run());
+}
+
+/// Four warehouses, each in a group of its own. The items are hashed over all groups.
+fn by_warehouse() -> Kit {
+    let scale = Scale {
+        warehouses: 4,
+        ..STANDARD.scale
+    };
+    let rules = (1..=scale.warehouses).flat_map(|number| {
+        let ranges = [
+            WAREHOUSE.range(number..=number),
+            HISTORY.prefix((number,)),
+            ORDER.prefix((number,)),
+            schema::DISTRICT.prefix((number,)),
+            schema::CUSTOMER.prefix((number,)),
+            schema::CUSTOMER_BY_NAME.prefix((number,)),
+            schema::NEW_ORDER.prefix((number,)),
+            schema::ORDER_LINE.prefix((number,)),
+            schema::STOCK.prefix((number,)),
+            schema::LAST_ORDER.prefix((number,)),
+            schema::RECENT_ORDERS.prefix((number,)),
+            schema::NEXT_DELIVERY.prefix((number,)),
+        ];
+        ranges.map(|range| Rule::in_group(range, number))
+    });
+    rules.fold(
+        tpcc(Size { scale, ..STANDARD }, &Counts::default()).groups(4),
+        Kit::place,
+    )
+}
+
+#[test]
+fn conditions_hold_with_warehouses_in_four_groups() {
+    let passed = by_warehouse().seeds(1..=2).run();
+    assert!(passed.committed > 40, "{passed:?}");
+}
+
+#[test]
+#[ignore = "takes minutes: `cargo test --release -p plimsoll-sim --test all tpcc::conditions_hold_in_two_hundred -- --ignored --nocapture`"]
+fn conditions_hold_in_two_hundred_seeds_with_warehouses_in_four_groups() {
+    println!("{:?}", by_warehouse().seeds(1..=200).run());
 }
 
 /// A payment that its district never hears of.

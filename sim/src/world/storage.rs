@@ -15,7 +15,7 @@ use plimsoll::id::{ClusterId, NodeId, StorageId};
 use plimsoll::protocol::config::NodeConfig;
 use plimsoll::protocol::host::Task;
 use plimsoll::protocol::{Effect, LogEntry, Recovered};
-use plimsoll::replica::{DiskState, Identity, Notes, Repair, ReplicaLog, StateOptions, repair};
+use plimsoll::replica::{DiskState, Identity, Notes, Repair, ReplicaLog, StateOptions, repair_with_groups};
 use plimsoll::store::disk::{self, Fault, SimulatedDisk};
 use plimsoll::store::segments::{SegmentLog, SegmentOptions};
 use plimsoll::store::versions::Flush;
@@ -57,6 +57,9 @@ pub(super) const POLICY: Policy = Policy {
 
 /// A crash interrupts the writes within this many disk operations.
 const TORN_WITHIN: u64 = 24;
+
+/// The name of a repair in the counts of faults.
+const VERSIONS_DROPPED: &str = "disk-versions-dropped";
 
 /// A disk, and what must be on it.
 pub(super) struct Storage {
@@ -413,17 +416,9 @@ impl Storage {
     pub(super) fn open(&mut self) -> Result<Found, Trouble> {
         let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.clone());
         self.open_identity(&*disk)?;
-        let said = self.flushed(GroupId::ROOT);
-        let held = self
-            .layout
-            .as_ref()
-            .map(|layout| layout.held_by(self.node))
-            .unwrap_or_default();
-        let mut states = BTreeMap::new();
-        for group in std::iter::once(GroupId::ROOT).chain(held.iter()) {
-            states.insert(group, self.open_state(group, &Section::of(&disk, group))?);
-        }
-        let are_versions_lost = self.flushed(GroupId::ROOT) < said;
+        let dropped = self.happened.get(VERSIONS_DROPPED).copied();
+        let mut states = self.open_states(&disk)?;
+        let are_versions_lost = self.happened.get(VERSIONS_DROPPED).copied() > dropped;
         let segments = SegmentLog::open(Arc::clone(&disk), self.id, SEGMENTS, &mut |_, _| {});
         let (segments, _) = segments.map_err(|error| self.judge(error))?;
         let opened = ReplicaLog::open(segments, RUN_BYTES, &mut |_| {});
@@ -474,29 +469,47 @@ impl Storage {
     }
 
     /// Opens the versions. If they are damaged and the log is complete, they are dropped and
-    /// evaluated again from the log. With groups there is no such repair.
-    fn open_state(&mut self, group: GroupId, disk: &Arc<dyn disk::Disk>) -> Result<DiskState, Trouble> {
-        let open = |registry: &Arc<Registry>| DiskState::open(Arc::clone(disk), Arc::clone(registry), STATE);
-        let mut state = open(&self.registry);
-        if self.is_rotten && (self.are_versions_damaged || matches!(state, Err(StoreError::Damaged { .. }))) {
-            if self.layout.is_some() {
-                return Err(Trouble::Damaged);
-            }
-            drop(state);
-            match repair(disk, SEGMENTS, STATE.cache_bytes).map_err(|error| self.judge(error))? {
+    /// evaluated again from the log.
+    fn open_states(&mut self, disk: &Arc<dyn disk::Disk>) -> Result<BTreeMap<GroupId, DiskState>, Trouble> {
+        let held = self
+            .layout
+            .as_ref()
+            .map(|layout| layout.held_by(self.node))
+            .unwrap_or_default();
+        let open = |registry: &Arc<Registry>| -> Result<BTreeMap<_, _>, _> {
+            let one = |group| {
+                Ok((
+                    group,
+                    DiskState::open(Section::of(disk, group), Arc::clone(registry), STATE)?,
+                ))
+            };
+            std::iter::once(GroupId::ROOT).chain(held.iter()).map(one).collect()
+        };
+        let mut states = open(&self.registry);
+        if self.is_rotten && (self.are_versions_damaged || matches!(states, Err(StoreError::Damaged { .. }))) {
+            drop(states);
+            let sections: Vec<_> = held.iter().map(|group| Section::of(disk, group)).collect();
+            match repair_with_groups(disk, &sections, SEGMENTS, STATE.cache_bytes).map_err(|error| self.judge(error))? {
                 // The damage that was read before is in a part that is no longer in use.
                 Repair::Sound => {}
                 Repair::Dropped(_) => {
                     self.flushed.clear();
-                    *self.happened.entry("disk-versions-dropped").or_default() += 1;
+                    *self.happened.entry(VERSIONS_DROPPED).or_default() += 1;
                 }
                 Repair::Replace(_) => return Err(Trouble::Damaged),
             }
             self.are_versions_damaged = false;
-            state = open(&self.registry);
+            states = open(&self.registry);
         }
-        let state = state.map_err(|error| self.judge(error))?;
-        let bound = state.flushed();
+        let states = states.map_err(|error| self.judge(error))?;
+        states
+            .iter()
+            .try_for_each(|(group, state)| self.check_flushed(*group, state.flushed()))?;
+        Ok(states)
+    }
+
+    /// Checks that the versions of a group were found at a bound that was durable.
+    fn check_flushed(&mut self, group: GroupId, bound: Hlc) -> Result<(), Trouble> {
         let flushing = self.flushing.filter(|(of, _)| *of == group).map(|(_, bound)| bound);
         let (flushed, under_way) = (self.flushed(group), [flushing, self.installing.get(&group).copied()]);
         if bound != flushed && !under_way.contains(&Some(bound)) {
@@ -505,7 +518,7 @@ impl Storage {
             )));
         }
         self.flushed.insert(group, bound);
-        Ok(state)
+        Ok(())
     }
 
     /// Only a fault of the disk excuses an error.

@@ -46,7 +46,10 @@ impl Host {
     pub(super) fn post_input(&self, input: Input<Caller>, outside: &mut Outside) {
         let machines = machines(outside);
         match input {
-            Input::Wake => self.set_timer(machines.now_us, Timer::Protocol, outside),
+            // The end of a step needs no timer.
+            Input::Wake if !self.running.as_ref().is_some_and(|running| running.driver.is_in_step()) => {
+                self.set_timer(machines.now_us, Timer::Protocol, outside)
+            }
             Input::Call(Caller::Client { .. }, _) => machines.receive(self.machine, Effort::items(1), input),
             _ => machines.post(self.machine, Thread::Protocol, Effort::step(0), Job::Step(input)),
         }

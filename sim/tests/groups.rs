@@ -1,0 +1,166 @@
+//! Clusters of groups: the bundled scenarios keep their promises, and every planted bug is caught.
+//! `docs/simulating-groups.md` has the longer runs.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
+use std::path::Path;
+
+use plimsoll::groups::GroupBug;
+use plimsoll::id::GroupId;
+use plimsoll_sim::bundled;
+use plimsoll_sim::report::Judgement;
+use plimsoll_sim::run::{Finished, run};
+use plimsoll_sim::scenario::{Scenario, ScenarioError};
+
+/// Loads a bundled scenario. Blanks separate the settings.
+fn load(name: &str, settings: &str) -> Result<Scenario, ScenarioError> {
+    bundled::load(
+        name,
+        &settings.split_whitespace().map(str::to_owned).collect::<Vec<_>>(),
+    )
+}
+
+fn finished(name: &str, settings: &str, seed: u64) -> Finished {
+    run(name, &load(name, settings).unwrap(), seed, &mut |_| {}).unwrap()
+}
+
+fn passed(name: &str, settings: &str) -> Finished {
+    let run = finished(name, settings, 1);
+    assert_eq!(
+        run.report.judgement(),
+        Judgement::Pass,
+        "{name} {settings}: {:#?}",
+        run.report
+    );
+    run
+}
+
+#[test]
+fn commits_over_one_group_and_two_are_near_their_bounds() {
+    let spans = passed("groups-three-regions", "world.load_s=2 world.warm_up_s=1")
+        .report
+        .spans;
+    assert_eq!(spans.len(), 6);
+    assert!(
+        spans
+            .iter()
+            .all(|span| (1.0..=1.1).contains(&(span.p50_ms / span.bound_ms))),
+        "{spans:#?}"
+    );
+    let spans = passed("groups-lan", "world.load_s=0.3 world.warm_up_s=0.1")
+        .report
+        .spans;
+    assert_eq!(spans.len(), 2);
+    assert!(
+        spans.iter().all(|span| span.p50_ms <= span.bound_ms + 1.5),
+        "{spans:#?}"
+    );
+}
+
+#[test]
+fn a_member_whose_contributions_are_deleted_takes_a_snapshot() {
+    let run = passed("groups-forgotten", "");
+    assert!(
+        run.messages.forgotten > 0 && run.nodes[3].counters.snapshots_installed > 0,
+        "{:?}",
+        run.messages
+    );
+}
+
+#[test]
+fn the_classics_pass_with_two_groups() {
+    for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/classic")).unwrap() {
+        let path = file.unwrap().path();
+        let run = passed(
+            path.to_str().unwrap(),
+            "world.groups.count=2 world.profile.active_tick_ms=30",
+        );
+        assert!(run.report.spans.iter().any(|span| span.groups == 2), "{path:?}");
+    }
+}
+
+#[test]
+fn placed_keys_and_shares_decide_how_many_groups_a_transaction_touches() {
+    let small = "world.load_s=1 world.warm_up_s=0 world.profile.active_tick_ms=30 workload.keys=90 workload.arrivals.open.rate_per_s=1";
+    let groups =
+        |settings: &str| Vec::from_iter(passed("micro-3", settings).report.spans.iter().map(|span| span.groups));
+    assert_eq!(groups(small), [3; 3]);
+    assert_eq!(
+        groups(&format!("{small} world.groups.place=[{{from=0,until=90,group=2}}]")),
+        [1; 3]
+    );
+}
+
+#[test]
+fn members_are_dealt_by_region_and_fronts_are_left_out() {
+    let topology = load("groups-three-regions", "").unwrap().check().unwrap();
+    let nodes = [0, 1, 4].map(|group| topology.nodes_of(GroupId::new(group)));
+    assert_eq!(nodes, [[0, 5, 10], [1, 6, 11], [4, 9, 14]]);
+}
+
+#[test]
+fn what_groups_cannot_do_is_refused_with_its_reason() {
+    for (name, setting, reason) in [
+        (
+            "groups-lan",
+            "faults.change=[{at_s=1,node=1,leaves=2}]",
+            "members and coordinators are fixed",
+        ),
+        ("groups-lan", "world.groups.fronts=[16]", "there is no node 16"),
+        (
+            "groups-lan",
+            "world.groups.count=3",
+            "n13 is no front and holds no group",
+        ),
+        ("groups-lan", "world.groups.spans=[0.5]", "a sum of 1"),
+        ("groups-one-dead", "world.groups.count=5", "4 lists for 5 groups"),
+        ("lan", "faults.bug='no-verdict'", "set world.groups.count"),
+    ] {
+        let error = load(name, setting).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+/// Plants a bug, and looks for the invariant in the first seeds. A wrong cluster may never settle,
+/// so the runs are cut short.
+fn assert_caught(bug: &str, (name, load_s): (&str, f64), invariant: &str) -> Finished {
+    let settings = format!("faults.bug='{bug}' world.load_s={load_s} world.drain_s=0.5 workload.deadline_ms=500");
+    let is_caught = |run: &Finished| {
+        run.report
+            .violations
+            .iter()
+            .any(|found| found.violation.message.contains(invariant))
+    };
+    let caught = (1..=12).map(|seed| finished(name, &settings, seed)).find(is_caught);
+    caught.unwrap_or_else(|| panic!("{bug} does not break {invariant} in {name}"))
+}
+
+#[test]
+fn each_bug_between_groups_breaks_its_invariant() {
+    let (brief, swarm, cut_off) = (("groups-swarm", 0.5), ("groups-swarm", 3.0), ("causal-reverse", 1.5));
+    for bug in GroupBug::ALL {
+        let (scenario, invariant) = match bug {
+            GroupBug::ClockPerGroup => (brief, "I-20"),
+            GroupBug::RootForgets => (brief, "I-21"),
+            GroupBug::NoRootWatermark | GroupBug::RootCutIgnored => (cut_off, "I-22"),
+            GroupBug::NoVerdict | GroupBug::HeldIsPresent | GroupBug::HomeIgnored => (swarm, "I-23"),
+            GroupBug::TimeoutAbsent => (swarm, "I-24"),
+            GroupBug::ReadLatest | GroupBug::IgnorePending => (swarm, "I-25"),
+            GroupBug::VoidLedger => (swarm, "I-27"),
+            GroupBug::ForgottenEarly => (brief, "I-29"),
+            GroupBug::OwnBounds => (swarm, "I-30"),
+        };
+        let run = assert_caught(&bug.to_string(), scenario, invariant);
+        assert!(
+            scenario != cut_off || run.report.checks["causal-reverse"] == Judgement::Fail,
+            "clients see {bug} too"
+        );
+    }
+}
+
+#[test]
+fn bugs_within_a_group_are_caught_with_groups_too() {
+    assert_caught("low-start", ("groups-swarm", 3.0), "I-6 ");
+    assert_caught("continued-stream", ("groups-swarm", 4.0), "I-1 ");
+    assert_caught("carried-read", ("causal-reverse", 3.2), "I-11");
+}

@@ -68,6 +68,11 @@ fn a_member_whose_contributions_are_deleted_takes_a_snapshot() {
 }
 
 #[test]
+fn a_member_asks_no_front_for_a_snapshot_of_a_group_that_the_front_does_not_hold() {
+    assert_eq!(finished("groups-swarm", "", 189).report.judgement(), Judgement::Pass);
+}
+
+#[test]
 fn the_classics_pass_with_two_groups() {
     for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/classic")).unwrap() {
         let path = file.unwrap().path();

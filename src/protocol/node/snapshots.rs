@@ -15,6 +15,10 @@ impl Node {
     /// The answer to a fetch if this node does not keep that part of the stream any more. None if
     /// the fetch can be served, or if this node never had the stream.
     pub(super) fn gone(&self, fetch: &Fetch) -> Option<Gone> {
+        if !self.logs_records() {
+            // A front drops its records while the members still have them, and it has no snapshot.
+            return None;
+        }
         let (epoch, coordinator) = (fetch.epoch, fetch.coordinator);
         let oldest = self
             .periods()

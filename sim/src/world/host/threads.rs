@@ -63,7 +63,7 @@ impl Host {
                 batch.records.len()
             }
             Task::Work(Work::Groups { tasks, .. }) => {
-                let load = Load::of(tasks);
+                let load = Load::of(tasks, self.storage.layout());
                 machines.backlogs[self.machine].unflushed += load.records as u64;
                 load.records + load.reads.div_ceil(KEYS_PER_ITEM)
             }

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use plimsoll::driver::{Answer, Done, Input, Question, Report, Work};
+use plimsoll::groups::Layout;
 use plimsoll::id::GroupId;
 use plimsoll::protocol::Effect;
 use plimsoll::protocol::host::{self, News};
@@ -71,14 +72,20 @@ pub(super) struct Load {
 }
 
 impl Load {
-    pub(super) fn of(tasks: &[(GroupId, host::Task)]) -> Self {
+    pub(super) fn of(tasks: &[(GroupId, host::Task)], layout: Option<&Arc<Layout>>) -> Self {
         let mut load = Self::default();
-        for (_, task) in tasks {
+        for (group, task) in tasks {
             match task {
                 host::Task::Evaluate { batch, .. } => load.records += batch.records.len(),
                 host::Task::Receive(_, given) => load.reads += given.len(),
                 host::Task::Answer(_, records) => load.reads += records.len(),
-                host::Task::Read(_, query) => load.reads += query.keys.len() + query.ranges.len(),
+                host::Task::Read(_, query) => {
+                    let owned = query
+                        .keys
+                        .iter()
+                        .filter(|key| layout.is_some_and(|layout| layout.map().owner(key) == *group));
+                    load.reads += owned.count() + query.ranges.len();
+                }
                 host::Task::Node(Effect::AddChunk { bytes }) => load.snapshot_bytes += bytes.len(),
                 host::Task::Node(_) | host::Task::Recall => {}
             }
@@ -142,7 +149,7 @@ impl Host {
             }
             Task::Work(Work::DiscardChunks) => running.desk.snapshot_bytes = 0,
             Task::Work(Work::Groups { tasks, .. }) => {
-                let load = Load::of(tasks);
+                let load = Load::of(tasks, self.storage.layout());
                 running.desk.snapshot_bytes += load.snapshot_bytes;
                 self.executor.work(
                     load.records as u64 * prices.evaluation

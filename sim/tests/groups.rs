@@ -69,7 +69,12 @@ fn a_member_whose_contributions_are_deleted_takes_a_snapshot() {
 
 #[test]
 fn a_member_asks_no_front_for_a_snapshot_of_a_group_that_the_front_does_not_hold() {
-    assert_eq!(finished("groups-swarm", "", 189).report.judgement(), Judgement::Pass);
+    assert_eq!(
+        finished("groups-swarm", "workload.retry_wait_ms=20", 189)
+            .report
+            .judgement(),
+        Judgement::Pass
+    );
 }
 
 #[test]

@@ -9,7 +9,7 @@ use plimsoll::protocol::node::{Counters, Node};
 use plimsoll::protocol::{Query, Scan};
 use plimsoll::replica::{DiskState, ReplicaState};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Settlement, Versioned};
+use plimsoll::transaction::{Abort, Outcome, Settlement, Versioned};
 use plimsoll_workload::check::{EvaluatedTransaction, FinalEntry, ReplicaTrace};
 
 use super::super::caller::Caller;
@@ -84,7 +84,11 @@ impl Host {
         for (group, news) in news {
             let News::Ended(settlements) = news else { continue };
             let trail = &mut self.trails.entry(*group).or_default().evaluated;
-            for settlement in settlements {
+            // A record that deletes contributions ends as skipped, and is no transaction.
+            for settlement in settlements
+                .iter()
+                .filter(|one| one.outcome != Outcome::Aborted(Abort::Skipped))
+            {
                 // A transaction may end before its turn.
                 trail.insert(
                     trail.partition_point(|one| one.timestamp < settlement.record),

@@ -169,7 +169,14 @@ impl Host {
         let flushing = running.stores.flushing(&flush);
         let ended = Work::EndFlush(flush.write());
         match running.stores.worker.step(ended, &mut running.desk.done) {
-            Ok(()) => self.storage.on_flushed(&running.stores),
+            Ok(()) => {
+                self.storage.on_flushed(&running.stores);
+                // The flush of the next group may be due.
+                if self.storage.layout().is_some() {
+                    self.executor.begin(time_us);
+                    self.follow_up(outside);
+                }
+            }
             Err(error) => self.fail_at(time_us, &error, Some(flushing), outside),
         }
     }

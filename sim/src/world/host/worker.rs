@@ -183,7 +183,13 @@ impl Host {
         if let Err(error) = worked {
             return self.fail(time_us, &error, outside);
         }
-        stores.worker.follow_up(done);
+        self.follow_up(outside);
+    }
+
+    /// Lets the worker do what can wait, and passes on all that was done.
+    pub(super) fn follow_up(&mut self, outside: &mut Outside) {
+        let Some(running) = &mut self.running else { return };
+        running.stores.worker.follow_up(&mut running.desk.done);
         let mut done = std::mem::take(&mut running.desk.done);
         for done in done.drain(..) {
             self.on_done(done, outside);

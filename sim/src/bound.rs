@@ -17,7 +17,7 @@ pub fn commit_ms(topology: &Topology, node: usize) -> f64 {
         .fold(0.0, f64::max)
 }
 
-/// How long until a front can know that its record is final in one group, when all fronts coordinate.
+/// How long until a front knows that its record is final in a group, when all fronts coordinate.
 /// A transaction waits for this in its participants and in the root group.
 ///
 /// It is the later of two moments. The first is when a majority, the node included, has

@@ -131,18 +131,20 @@ fn what_groups_cannot_do_is_refused_with_its_reason() {
     }
 }
 
-/// Plants a bug, and looks for the invariant in the first seeds. A wrong cluster may never settle,
+/// Plants a bug, and looks for a violation in the first seeds. A wrong cluster may never settle,
 /// so the runs are cut short.
-fn assert_caught(bug: &str, (name, load_s): (&str, f64), invariant: &str) -> Finished {
+fn assert_caught(bug: &str, (name, load_s): (&str, f64), message: &str) {
     let settings = format!("faults.bug='{bug}' world.load_s={load_s} world.drain_s=0.5 workload.deadline_ms=500");
     let is_caught = |run: &Finished| {
         run.report
             .violations
             .iter()
-            .any(|found| found.violation.message.contains(invariant))
+            .any(|found| found.violation.message.contains(message))
     };
-    let caught = (1..=12).map(|seed| finished(name, &settings, seed)).find(is_caught);
-    caught.unwrap_or_else(|| panic!("{bug} does not break {invariant} in {name}"))
+    assert!(
+        (1..=12).any(|seed| is_caught(&finished(name, &settings, seed))),
+        "{bug} in {name}: no {message}"
+    );
 }
 
 #[test]
@@ -160,12 +162,17 @@ fn each_bug_between_groups_breaks_its_invariant() {
             GroupBug::ForgottenEarly => (brief, "I-29"),
             GroupBug::OwnBounds => (swarm, "I-30"),
         };
-        let run = assert_caught(&bug.to_string(), scenario, invariant);
-        assert!(
-            scenario != cut_off || run.report.checks["causal-reverse"] == Judgement::Fail,
-            "clients see {bug} too"
-        );
+        assert_caught(&bug.to_string(), scenario, invariant);
     }
+}
+
+#[test]
+fn clients_see_a_causal_reverse_without_the_root_watermark() {
+    assert_caught(
+        "no-root-watermark",
+        ("causal-reverse", 2.0),
+        "sees the second write and not the first",
+    );
 }
 
 #[test]

@@ -236,7 +236,7 @@ impl Host {
 
     /// The state of its node in a group, in words.
     pub(super) fn standing(&self, group: GroupId, time_us: u64) -> String {
-        let Some((_, node)) = self.nodes().find(|(of, _)| *of == group) else {
+        let Some((_, node)) = self.driver().flat_map(Driver::nodes).find(|(of, _)| *of == group) else {
             return "it is not running".to_owned();
         };
         let counters = node.counters();
@@ -518,7 +518,9 @@ impl Host {
     pub(super) fn finish(self, time_us: u64, region: usize) -> (NodeSummary, Vec<Breach>) {
         let (counters, divergence) = (
             self.counters(),
-            self.nodes().find_map(|(_, node)| node.quarantine().cloned()),
+            self.driver()
+                .flat_map(Driver::nodes)
+                .find_map(|(_, node)| node.quarantine().cloned()),
         );
         let summary = NodeSummary {
             node: self.id,

@@ -12,9 +12,11 @@ use super::super::work::{Question, Work};
 use super::{Driver, Effect, Waiting};
 use crate::executor::{self, SnapshotError};
 use crate::groups::{Layout, Unread};
+use crate::id::GroupId;
 use crate::limits::CONTRIBUTION_BYTES_MAX;
 use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{Gathered, Host, HostEffects, HostInput, Restart};
+use crate::protocol::node::Node;
 use crate::protocol::{Refusal, Reply, Scan};
 use crate::thunk::{Portion, Resolve, View};
 use crate::time::{Hlc, Now};
@@ -79,6 +81,11 @@ impl<C: Caller> Driver<C> {
     /// The groups beside the root group, for inspection; none in a cluster without groups.
     pub fn host(&self) -> Option<&Host> {
         self.groups.as_ref().map(|groups| &groups.host)
+    }
+
+    /// The nodes of all groups, from that of the root group on, for inspection.
+    pub fn nodes(&self) -> impl Iterator<Item = (GroupId, &Node)> {
+        std::iter::once((GroupId::ROOT, &self.node)).chain(self.host().into_iter().flat_map(Host::nodes))
     }
 
     /// Whether the effects of the last inputs wait for an [`Input::Wake`](super::Input::Wake),

@@ -180,7 +180,7 @@ impl Watcher {
                 });
             }
         }
-        // An answer may wait for a frame until the next epoch has begun, and leave beside its promises.
+        // An answer may wait for a frame until the next epoch, and leave beside its promises.
         let is_of_next = |decree: &Decree| node.run.epoch > at && node.promised > decree.start;
         if answer.clock < node.promised && !seen.decided.as_ref().is_some_and(is_of_next) {
             self.found.add(Invariant::Order, node.id, || {

@@ -20,7 +20,7 @@ use super::super::outcome::Rule;
 use super::super::outside::Outside;
 use super::super::storage::{Found, POLICY, Trouble};
 use super::log::records;
-use super::replicas::{Trail, nodes_of};
+use super::replicas::Trail;
 use super::{Host, Running};
 use crate::cost::Cpu;
 use crate::scenario::SlowPart;
@@ -318,7 +318,7 @@ impl Host {
             if are_versions_lost {
                 outside.watcher.on_versions_lost(self.id);
             }
-            for (group, node) in nodes_of(&driver) {
+            for (group, node) in driver.nodes() {
                 outside.watcher.in_group(group, |watcher| watcher.on_restart(node));
             }
             for (group, bound) in installed {

@@ -5,7 +5,7 @@ use plimsoll::driver::{Driver, Report};
 use plimsoll::id::GroupId;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::protocol::host::News;
-use plimsoll::protocol::node::{Counters, Node};
+use plimsoll::protocol::node::Counters;
 use plimsoll::protocol::{Query, Scan};
 use plimsoll::replica::{DiskState, ReplicaState};
 use plimsoll::time::Hlc;
@@ -42,30 +42,26 @@ impl Trail {
     }
 }
 
-/// The nodes of a process, from that of the root group on.
-pub(super) fn nodes_of(driver: &Driver<Caller>) -> impl Iterator<Item = (GroupId, &Node)> {
-    let hosted = driver.host().into_iter().flat_map(|host| host.nodes());
-    std::iter::once((GroupId::ROOT, driver.node())).chain(hosted)
-}
-
 impl Host {
-    /// The nodes that run here.
-    pub(super) fn nodes(&self) -> impl Iterator<Item = (GroupId, &Node)> {
-        self.running.iter().flat_map(|running| nodes_of(&running.driver))
+    /// The driver that runs here, if one does.
+    pub(super) fn driver(&self) -> impl Iterator<Item = &Driver<Caller>> {
+        self.running.iter().map(|running| &running.driver)
     }
 
     /// How far each replica that runs here has evaluated.
     pub(in crate::world) fn bounds(&self) -> impl Iterator<Item = (GroupId, Hlc)> {
-        let stores = |(_, node): &(GroupId, &Node)| self.storage.layout().is_none() || node.is_member();
-        self.nodes()
-            .filter(stores)
+        self.driver()
+            .flat_map(Driver::nodes)
+            .filter(|(_, node)| self.storage.layout().is_none() || node.is_member())
             .map(|(group, node)| (group, node.evaluated()))
     }
 
     /// What all nodes have counted that ran here or still do.
     pub(super) fn counters(&self) -> Counters {
         let mut counters = self.counted;
-        self.nodes().for_each(|(_, node)| counters += *node.counters());
+        self.driver()
+            .flat_map(Driver::nodes)
+            .for_each(|(_, node)| counters += *node.counters());
         counters
     }
 
@@ -98,7 +94,7 @@ impl Host {
         }
     }
 
-    /// The keys of a group at a bound that its replica here has reached; `None` if they cannot be read.
+    /// The keys of a group at a bound that its replica here has reached; `None` if a read fails.
     pub(in crate::world) fn entries(&self, group: GroupId, at: Hlc) -> Option<Vec<(Key, Versioned)>> {
         let mut states = self.running.as_ref()?.stores.worker.states();
         entries(&states.find(|(held, _)| *held == group)?.1, at)

@@ -65,7 +65,7 @@ impl Look<'_> {
         }
     }
 
-    /// Invariant I-29: a majority of every group has flushed past the contributions that are deleted.
+    /// Invariant I-29: a majority of every group has flushed past what is deleted.
     pub(super) fn on_forget(&mut self, Forget(upto): Forget) {
         for group in self.groups.layout.map().all().iter() {
             let (watcher, members) = (self.watcher(group), self.groups.layout.members(group));

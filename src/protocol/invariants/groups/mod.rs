@@ -1,6 +1,6 @@
 //! I-20 to I-30: the rules between groups, which `docs/protocol-groups.md` states.
 //!
-//! Each group has a watcher of its own for I-1 to I-14, and that of the root group holds the others.
+//! Each group has a watcher for I-1 to I-14, and that of the root group holds the others.
 //! Their accounts say which records are final where. From these alone follows which transactions
 //! exist. I-26 is I-7 within each group. Tests: `sim/tests/groups.rs`, with every planted bug.
 

@@ -1,4 +1,4 @@
-//! I-23 and I-27, and I-8, I-9 and I-11 over groups: what becomes of records, and what clients hear.
+//! I-23 and I-27, and I-8, I-9 and I-11 over groups: the ends of records, and the answers.
 
 use super::super::Invariant;
 use super::super::order::print;

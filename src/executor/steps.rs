@@ -331,10 +331,8 @@ impl<V: Versions> SerialExecutor<V> {
             return settled(at, Outcome::Aborted(abort));
         }
         let ended = self.ledger().first(id)?;
-        match ended
-            .content
-            .may_be(content_of(&transaction.thunk, &transaction.arguments))
-        {
+        let content = content_of(&transaction.thunk, &transaction.arguments);
+        match ended.content.may_be(content) {
             true => settled(ended.effective, ended.outcome),
             false => settled(at, Outcome::Aborted(Abort::IdTaken { first: ended.effective })),
         }

@@ -1,6 +1,11 @@
 //! Groups: the map, evaluation over groups, and databases in this process. The simulator and the
 //! model have the tests under faults.
 
+#![allow(
+    clippy::unwrap_used,
+    reason = "these are tests, and helpers of tests: a failed expectation is to stop them"
+)]
+
 mod database;
 mod evaluation;
 mod map;

@@ -466,8 +466,9 @@ fn every_scenario_settles_within_its_limit() {
     let settings = ["world.load_s=2".to_owned(), "world.warm_up_s=0".to_owned()];
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
-        if path.is_dir() {
-            // The classic failures have moments of their own, and their own tests.
+        if path.is_dir() || Scenario::load(&path, &[]).unwrap().world.groups.is_some() {
+            // The classic failures have moments of their own. With groups, not every node serves
+            // these clients. Both have their own tests.
             continue;
         }
         let mut scenario = Scenario::load(&path, &settings).unwrap();

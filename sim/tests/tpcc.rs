@@ -344,10 +344,9 @@ fn by_warehouse() -> Kit {
         ];
         ranges.map(|range| Rule::in_group(range, number))
     });
-    rules.fold(
-        tpcc(Size { scale, ..STANDARD }, &Counts::default()).groups(4),
-        Kit::place,
-    )
+    tpcc(Size { scale, ..STANDARD }, &Counts::default())
+        .groups(4)
+        .place(rules)
 }
 
 #[test]

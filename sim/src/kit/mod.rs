@@ -164,11 +164,11 @@ impl Kit {
         self
     }
 
-    /// Places a table or a range in the [groups](Kit::groups). Where rules overlap, the later one
+    /// Places tables or ranges in the [groups](Kit::groups). Where rules overlap, the later one
     /// counts.
     #[must_use]
-    pub fn place(mut self, rule: Rule) -> Self {
-        self.groups.get_or_insert_default().rules.push(rule);
+    pub fn place(mut self, rules: impl IntoIterator<Item = Rule>) -> Self {
+        self.groups.get_or_insert_default().rules.extend(rules);
         self
     }
 

@@ -17,6 +17,20 @@ use uuid::Uuid;
 pub struct NodeId(u32);
 
 impl NodeId {
+    /// A binary search for this node in a list that ascends by node. It first tries the places
+    /// that the node has if at most one number before it is missing.
+    #[inline]
+    pub(crate) fn find_in<T>(self, list: &[T], node_of: impl Fn(&T) -> Self) -> Result<usize, usize> {
+        let Some(first) = list.first() else { return Err(0) };
+        let likely = self.0.wrapping_sub(node_of(first).0) as usize;
+        for place in [likely, likely.wrapping_sub(1)] {
+            if list.get(place).is_some_and(|entry| node_of(entry) == self) {
+                return Ok(place);
+            }
+        }
+        list.binary_search_by_key(&self, node_of)
+    }
+
     /// The highest id, above that of every node. It is the upper end of a bound that covers all
     /// nodes at one [`Hlc`](crate::time::Hlc).
     pub const MAX: Self = Self(u32::MAX);

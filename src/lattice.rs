@@ -68,6 +68,7 @@ impl Row {
 
     /// Returns the same. `place` is the place of the coordinator among all coordinators. A row that
     /// names them all has it there.
+    #[inline]
     fn position_near(&self, place: usize, coordinator: NodeId) -> Hlc {
         match self.find(place, coordinator) {
             Ok(place) => self.positions[place].1,
@@ -75,10 +76,11 @@ impl Row {
         }
     }
 
+    #[inline]
     fn find(&self, place: usize, coordinator: NodeId) -> Result<usize, usize> {
         match self.positions.get(place) {
             Some((node, _)) if *node == coordinator => Ok(place),
-            _ => self.positions.binary_search_by_key(&coordinator, |(node, _)| *node),
+            _ => coordinator.find_in(&self.positions, |(node, _)| *node),
         }
     }
 
@@ -87,6 +89,7 @@ impl Row {
         self.raise_near(0, coordinator, position);
     }
 
+    #[inline]
     fn raise_near(&mut self, place: usize, coordinator: NodeId, position: Hlc) {
         match self.find(place, coordinator) {
             Ok(place) => self.positions[place].1 = self.positions[place].1.max(position),
@@ -156,6 +159,7 @@ pub struct Matrix {
 
 impl Matrix {
     /// The row of `node`; absent if nothing is known of it.
+    #[inline]
     pub fn row(&self, node: NodeId) -> Option<&Row> {
         self.place(node).ok().map(|place| &self.rows[place])
     }
@@ -190,7 +194,7 @@ impl Matrix {
 
     /// The place of the row of `node`, or the place where it would have to be.
     fn place(&self, node: NodeId) -> Result<usize, usize> {
-        self.rows.binary_search_by_key(&node, |row| row.node)
+        node.find_in(&self.rows, |row| row.node)
     }
 
     /// The largest position such that a majority of `members` durably hold the stream of
@@ -205,50 +209,28 @@ impl Matrix {
     ///
     /// Panics for no members, or more than [`MEMBERS_MAX`](crate::limits::MEMBERS_MAX).
     pub fn stable(&self, epoch: Epoch, members: &[NodeId], coordinator: NodeId) -> Hlc {
-        self.stable_near(epoch, members, (0, coordinator))
-    }
-
-    fn stable_near(&self, epoch: Epoch, members: &[NodeId], (among, coordinator): (usize, NodeId)) -> Hlc {
         let mut reached = [Hlc::ZERO; crate::limits::MEMBERS_MAX];
         let reached = &mut reached[..members.len()];
         for (place, member) in reached.iter_mut().zip(members) {
             if let Some(row) = self.row(*member).filter(|row| row.epoch == epoch) {
-                *place = row.position_near(among, coordinator);
+                *place = row.position(coordinator);
             }
         }
         quorum::reached_by_majority(reached)
     }
 
-    /// Returns the lowest of the [stable](Matrix::stable) positions in the streams of these
-    /// coordinators. If it does not lie above `bound`, the error is a coordinator whose stream is
-    /// the reason.
-    ///
-    /// Rows come far more often than the lowest position rises. So the function first checks for
-    /// each stream whether a majority has passed the bound, and stops at the first stream where
-    /// none has.
-    ///
-    /// The coordinators must be ascending, and there must be at least one.
-    pub(crate) fn stable_above(
+    /// Whether the [stable](Matrix::stable) position in a stream lies above `bound`. This costs
+    /// less than to compute it. The stream is given by its place among all, and its coordinator.
+    pub(crate) fn is_stable_above(
         &self,
         bound: Hlc,
         epoch: Epoch,
         members: &[NodeId],
-        coordinators: &[NodeId],
-    ) -> Result<Hlc, NodeId> {
-        let majority = quorum::majority(members.len());
-        let rows = || self.rows.iter().filter(|row| row.epoch == epoch);
-        let is_behind = |(place, coordinator): &(usize, &NodeId)| {
-            let (place, coordinator) = (*place, *coordinator);
-            let passed = rows().filter(|row| row.position_near(place, *coordinator) > bound);
-            passed.filter(|row| members.binary_search(&row.node).is_ok()).count() < majority
-        };
-        let mut streams = coordinators.iter().enumerate();
-        if let Some((_, behind)) = streams.find(is_behind) {
-            return Err(*behind);
-        }
-        let streams = coordinators.iter().copied().enumerate();
-        let lowest = streams.map(|stream| self.stable_near(epoch, members, stream)).min();
-        Ok(lowest.unwrap_or(Hlc::MAX))
+        (among, coordinator): (usize, NodeId),
+    ) -> bool {
+        let rows = members.iter().filter_map(|member| self.row(*member));
+        let passed = rows.filter(|row| row.epoch == epoch && row.position_near(among, coordinator) > bound);
+        passed.count() >= quorum::majority(members.len())
     }
 }
 

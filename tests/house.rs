@@ -76,6 +76,7 @@ const WORDS_OF_THE_PROTOCOL: &[&str] = &[
     "decree",
     "hello",
     "placement",
+    "node_map",
     "testing",
 ];
 

@@ -106,6 +106,11 @@ impl Lag {
         }
     }
 
+    /// Whether time alone can make a request due.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.behind.is_some() || self.relay.is_some()
+    }
+
     /// Returns the node to ask, if a request is due. The next request is due after a further wait.
     ///
     /// `patience` is the measured time within which the coordinator should have answered.

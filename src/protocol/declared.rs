@@ -38,6 +38,8 @@ pub(crate) struct Declarations {
     blocked: Option<ThunkId>,
     /// The last declaration of each node, this one included.
     known: BTreeMap<NodeId, Declaration>,
+    /// Thunks that all of these have, ascending. A transaction of one needs no look at each node.
+    common: Vec<ThunkId>,
     peers: BTreeMap<NodeId, Told>,
 }
 
@@ -45,6 +47,8 @@ pub(crate) struct Declarations {
 #[derive(Clone, Debug, Default, Hash)]
 struct Told {
     stamps: BTreeMap<NodeId, Hlc>,
+    /// Whether these were seen to cover all declarations here. Then a frame needs no look at them.
+    knows_all: bool,
     /// The peer has sent a declaration, and waits for the confirmation.
     is_owed: bool,
     /// When to send it again what it does not seem to know.
@@ -71,6 +75,7 @@ impl Declarations {
             unstamped: None,
             blocked: None,
             known: BTreeMap::new(),
+            common: Vec::new(),
             peers: BTreeMap::new(),
         }
     }
@@ -119,9 +124,20 @@ impl Declarations {
             thunks,
             blocked,
         };
-        let before = self.known.insert(node, declaration);
+        let before = self.keep(declaration);
         assert!(before.is_none_or(|before| before.stamp < stamp), "a stamp twice");
         self.peers.values_mut().for_each(Told::hasten);
+    }
+
+    /// Keeps a newer declaration of a node, and returns the one before.
+    fn keep(&mut self, declaration: Declaration) -> Option<Declaration> {
+        self.common.clone_from(&declaration.thunks);
+        let before = self.known.insert(declaration.node, declaration);
+        for known in self.known.values() {
+            self.common.retain(|thunk| known.thunks.binary_search(thunk).is_ok());
+        }
+        self.peers.values_mut().for_each(|told| told.knows_all = false);
+        before
     }
 
     /// Takes in what `from` has declared. Returns whether `from` waits for a confirmation.
@@ -139,7 +155,7 @@ impl Declarations {
                 .get(&node)
                 .is_none_or(|known| known.stamp < declaration.stamp);
             if node != self.own && (node == from || is_kept(node)) && is_new {
-                self.known.insert(node, declaration);
+                self.keep(declaration);
             }
         }
         let told = self.peers.entry(from).or_default();
@@ -162,7 +178,9 @@ impl Declarations {
         }
         let told = self.peers.entry(peer).or_default();
         let mut declarations = Vec::new();
-        if now >= told.say_at {
+        if now >= told.say_at && !told.knows_all {
+            let knows = |(node, known): (_, &Declaration)| told.stamps.get(node) >= Some(&known.stamp);
+            told.knows_all = self.known.iter().all(knows);
             let (own, mut bytes) = (self.own, 0);
             let is_carried = |node: NodeId| node == own || members.binary_search(&node).is_ok();
             let unknown = self.known.values().filter(|declaration| {
@@ -206,7 +224,7 @@ impl Declarations {
         if !self.takes_part() {
             return Verdict::Known;
         }
-        for thunk in required {
+        for thunk in required.filter(|thunk| self.common.binary_search(thunk).is_err()) {
             let nodes = self.lacking(&thunk, present.clone());
             if !nodes.is_empty() {
                 return Verdict::Lacking { thunk, nodes };
@@ -252,6 +270,7 @@ impl Declarations {
 impl Told {
     /// Notes that there is something new for the peer.
     fn hasten(&mut self) {
+        self.knows_all = false;
         (self.say_at, self.attempts) = (Monotonic(0), 0);
     }
 

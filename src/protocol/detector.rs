@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use self::pauses::Pauses;
 use super::config::{Membership, Profile};
+use super::node_map::NodeMap;
 use crate::encoding::{Decode, Encode};
 use crate::id::NodeId;
 use crate::quorum::majority;
@@ -38,7 +39,7 @@ use crate::time::{Hlc, Monotonic};
 pub(crate) struct Detector {
     own: NodeId,
     /// Every member and coordinator, this node included.
-    signs: BTreeMap<NodeId, Signs>,
+    signs: NodeMap<Signs>,
     /// Since when every node should send in each tick; none while the cluster is idle.
     active_since: Option<Monotonic>,
     /// When the streams were last compared.
@@ -121,6 +122,11 @@ const REST_OF_LIMPING_MIN: Duration = Duration::from_secs(8);
 
 /// The rest is not doubled beyond this.
 const REST_MAX: Duration = Duration::from_secs(128);
+
+/// The longest pause that has no consequence. It is half of the least patience.
+fn noticed_above(profile: &Profile) -> Duration {
+    profile.suspect_after / 20
+}
 
 /// For how much of the time a coordinator has held back the watermark.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -231,7 +237,7 @@ impl Detector {
         // others, so these were not removed for their silence.
         let able = ended.coordinators.iter().chain(&membership.coordinators).copied();
         let wanted = membership.placement.choose(&able.collect(), &ended.coordinators);
-        for (node, signs) in &mut next.signs {
+        for (node, signs) in next.signs.iter_mut() {
             let Some(known) = self.signs.get(node) else { continue };
             let is_removed = ended.is_coordinator(*node) && !membership.is_coordinator(*node);
             let is_put_out = is_removed && !known.has_resigned && wanted.contains(node);
@@ -266,8 +272,8 @@ impl Detector {
         profile: &Profile,
     ) {
         self.active_since = active_since;
-        let is_long = late > profile.suspect_after / 20 && late > self.patience(now, profile);
-        if late > profile.suspect_after / 20 {
+        let is_long = late > noticed_above(profile) && late > self.patience(now, profile);
+        if late > noticed_above(profile) {
             self.forgive(late, now);
             self.on_slept(late);
         }
@@ -285,7 +291,7 @@ impl Detector {
         let is_new = self.seated.as_deref() != Some(seated);
         if is_new {
             for node in seated {
-                self.signs.entry(*node).or_insert_with(|| Signs::new(now));
+                self.signs.add(*node, Signs::new(now));
             }
             self.seated = Some(seated.to_vec());
         }
@@ -327,10 +333,15 @@ impl Detector {
 
     /// Notes that a message of `node` has come that belongs to the current epoch.
     pub(crate) fn on_heard(&mut self, node: NodeId, now: Monotonic, profile: &Profile) {
-        self.end_common_silence(now, profile);
-        let (active_since, patience) = (self.active_since, self.patience(now, profile));
+        // Most messages follow closely on the last one, and need no look at the other nodes.
+        let is_recent = |signs: &Signs| now.since(signs.heard_at) <= noticed_above(profile);
+        let mut pauses = None;
+        if node == self.own || !self.signs.get(&node).is_some_and(is_recent) {
+            self.end_common_silence(now, profile);
+            pauses = Some((self.active_since, self.patience(now, profile)));
+        }
         if let Some(signs) = self.signs.get_mut(&node) {
-            if signs.is_silent((active_since, patience), now, profile) {
+            if pauses.is_some_and(|pauses| signs.is_silent(pauses, now, profile)) {
                 signs.steady_since = now;
                 // The node was silent for that long, and is alive nevertheless. So pauses may be
                 // this long here. A node that was away for longer has probably restarted.
@@ -461,14 +472,20 @@ impl Detector {
 
     /// The last sign of life of a coordinator, and how long it may be silent after that. While the
     /// epoch is fenced, no stream grows, so any message counts as a sign.
-    fn silent_from(&self, signs: &Signs, is_fenced: bool, now: Monotonic, profile: &Profile) -> (Monotonic, Duration) {
+    fn silent_from(
+        &self,
+        signs: &Signs,
+        is_fenced: bool,
+        pause_max: Duration,
+        profile: &Profile,
+    ) -> (Monotonic, Duration) {
         let last = if is_fenced { signs.heard_at } else { signs.moved_at };
         let slow = (last, profile.suspect_after);
         match self.active_since {
             Some(since) if signs.has_moved => {
                 // Any message counts as a sign here, because a large record on its way keeps the
                 // stream from growing.
-                let quick = (signs.expected_from(since), self.patience(now, profile));
+                let quick = (signs.expected_from(since), pause_max);
                 if quick.0.plus(quick.1) < slow.0.plus(slow.1) {
                     quick
                 } else {
@@ -485,8 +502,9 @@ impl Detector {
         let is_suspect =
             |node: &NodeId, signs: &Signs| *node != self.own && membership.is_coordinator(*node) && !signs.has_resigned;
         let coordinators = self.signs.iter().filter(|(node, signs)| is_suspect(node, signs));
+        let pause_max = self.patience(now, profile);
         let due = coordinators.map(|(_, signs)| {
-            let (last, patience) = self.silent_from(signs, false, now, profile);
+            let (last, patience) = self.silent_from(signs, false, pause_max, profile);
             last.plus(patience)
         });
         due.filter(|due| *due > now).min().unwrap_or(Monotonic::NEVER)
@@ -510,8 +528,9 @@ impl Detector {
         now: Monotonic,
         profile: &Profile,
     ) -> Option<Vec<NodeId>> {
+        let pause_max = self.patience(now, profile);
         let is_lost = |node: &NodeId, signs: &Signs, is_early: bool| {
-            let (last, patience) = self.silent_from(signs, is_fenced, now, profile);
+            let (last, patience) = self.silent_from(signs, is_fenced, pause_max, profile);
             let patience = if is_early { patience * 3 / 4 } else { patience };
             *node != self.own && (signs.is_gone || now.since(last) >= patience || signs.lag.is_limping())
         };

@@ -5,14 +5,14 @@
 //! what becomes final meanwhile is the next one. If a batch takes long, further ones are handed out
 //! behind it. Records that do not depend on the slow one can then be evaluated before their turn.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::decree::Decree;
+use super::node_map::NodeMap;
 use super::stream::Stream;
 use super::{Batch, Evaluated, Reach};
-use crate::id::NodeId;
 use crate::limits::{BATCH_RECORDS_MAX, DIGEST_INTERVAL, RECORDS_OUT_MAX};
 use crate::time::{Hlc, Monotonic, Timestamp};
 use crate::transaction::{Record, Settlement, ThunkId};
@@ -174,7 +174,7 @@ impl Evaluation {
     pub(crate) fn next_batch(
         &mut self,
         (limit, waits_before): (Limit<'_>, Option<Timestamp>),
-        streams: &BTreeMap<NodeId, Stream>,
+        streams: &NodeMap<Stream>,
         now: Monotonic,
     ) -> Option<Batch> {
         match self.state {
@@ -187,6 +187,10 @@ impl Evaluation {
         if self.blocked.is_some() && !self.out.is_empty() || !self.is_another_due(now) {
             return None;
         }
+        let from = self.bound_out();
+        if matches!(limit, Limit::Watermark(watermark) if watermark <= from) {
+            return None;
+        }
         let held = streams.iter().map(|(coordinator, stream)| match limit {
             Limit::Cut(decree) if stream.received() >= decree.cut_of(*coordinator) => Hlc::MAX,
             Limit::Cut(_) | Limit::Watermark(_) => stream.received(),
@@ -197,12 +201,11 @@ impl Evaluation {
         };
         let waits_before = waits_before.map_or(Hlc::MAX, |record| record.hlc.prev());
         let mut upto = held.min().unwrap_or_default().min(limit).min(waits_before);
-        let from = self.bound_out();
         if upto <= from {
             return None;
         }
         let mut records: Vec<(Timestamp, Arc<Record>)> = Vec::new();
-        for (coordinator, stream) in streams {
+        for (coordinator, stream) in streams.iter() {
             let stamped = |record: &Arc<Record>| {
                 (
                     Timestamp {
@@ -214,7 +217,8 @@ impl Evaluation {
             };
             records.extend(stream.records_between(from, upto).map(stamped));
         }
-        records.sort_unstable_by_key(|(timestamp, _)| *timestamp);
+        // This sort merges the streams, each of which is in order.
+        records.sort_by_key(|(timestamp, _)| *timestamp);
         if records.len() > BATCH_RECORDS_MAX {
             // The bound covers every timestamp with its value. So all records with that value
             // belong to the batch.
@@ -340,7 +344,7 @@ mod tests {
             stream.extend(&records, hlc(last), SyncMark(1));
             (node(coordinator), stream)
         });
-        let streams = BTreeMap::from(streams);
+        let streams = NodeMap::from_iter(streams);
         let (mut evaluation, mut evaluated) = (Evaluation::new(Hlc::ZERO), Vec::new());
         let mut batches = 0;
         while let Some(batch) = evaluation.next_batch((Limit::Watermark(hlc(last)), None), &streams, Monotonic(0)) {
@@ -365,7 +369,7 @@ mod tests {
         let mut evaluation = Evaluation::new(Hlc::ZERO);
         let mut next = |evaluation: &mut Evaluation, upto: u64, ms: u64| {
             stream.extend(&[record(upto)], hlc(upto), SyncMark(upto));
-            let streams = BTreeMap::from([(node(1), stream.clone())]);
+            let streams = NodeMap::from_iter([(node(1), stream.clone())]);
             let now = Monotonic(ms * 1_000);
             let batch = evaluation.next_batch((Limit::Watermark(hlc(upto)), None), &streams, now)?;
             Some((batch.records.len(), batch.upto))

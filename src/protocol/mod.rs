@@ -54,6 +54,7 @@ pub mod host;
 pub mod invariants;
 pub mod message;
 pub mod node;
+mod node_map;
 mod pacing;
 mod parking;
 mod peers;

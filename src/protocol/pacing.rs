@@ -16,10 +16,10 @@
 //! one-way delay if the coordinator makes the promise in any case, and two if a node must ask for
 //! it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::config::Profile;
+use super::node_map::NodeMap;
 use crate::id::NodeId;
 use crate::time::Monotonic;
 
@@ -44,7 +44,7 @@ const FRAMES_MAX: u64 = 4;
 /// The cadence of one node's frames.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Pacing {
-    peers: BTreeMap<NodeId, PeerPace>,
+    peers: NodeMap<PeerPace>,
     load: Load,
     active_since: Monotonic,
     active_until: Monotonic,
@@ -117,7 +117,7 @@ impl Pacing {
 
     /// Adds a peer, unless it is there already. Its first frame is due at once.
     pub(crate) fn add(&mut self, peer: NodeId) {
-        self.peers.entry(peer).or_insert(PeerPace::FIRST);
+        self.peers.add(peer, PeerPace::FIRST);
     }
 
     /// Removes a peer.
@@ -204,7 +204,7 @@ impl Pacing {
         let slot = slot_at(now, profile);
         let idle_slots = self.idle_slots(now, profile);
         let frames_max = self.load.frames(slot);
-        for (peer, pace) in &mut self.peers {
+        for (peer, pace) in self.peers.iter_mut() {
             let frames = if pace.used == slot { pace.frames } else { 0 };
             if pace.urgent && frames < frames_max {
                 *pace = PeerPace {
@@ -254,17 +254,14 @@ impl Pacing {
     pub(crate) fn take_riders(&mut self, peers: &[NodeId], now: Monotonic, profile: &Profile, due: &mut Vec<NodeId>) {
         due.clear();
         due.extend(peers.iter().filter(|peer| self.rides_to(**peer, now, profile)));
-        let sent = |peer: &NodeId| {
-            (
-                *peer,
-                PeerPace {
-                    used: slot_at(now, profile),
-                    frames: 1,
-                    urgent: false,
-                },
-            )
+        let sent = PeerPace {
+            used: slot_at(now, profile),
+            frames: 1,
+            urgent: false,
         };
-        self.peers.extend(due.iter().map(sent));
+        for peer in due {
+            *self.peers.get_mut(peer).expect("only peers get frames") = sent;
+        }
     }
 
     /// When [`Pacing::take_due`] will next find a peer.
@@ -289,7 +286,7 @@ impl Pacing {
             true => profile.calm_tick.min(profile.idle_tick),
             false => self.idle_tick(now, profile),
         };
-        (tick.as_micros() / profile.active_tick.as_micros()).max(1) as u64
+        (tick.as_micros() as u64 / profile.active_tick.as_micros() as u64).max(1)
     }
 }
 

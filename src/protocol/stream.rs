@@ -269,19 +269,17 @@ impl Stream {
     pub(crate) fn piece(&self, after: Hlc, bytes_max: usize) -> Append {
         let received = self.ended_at.unwrap_or(self.received);
         let after = after.min(received).max(self.dropped);
-        let before = self.first_above(after).checked_sub(1);
-        let prev = before.map_or(self.dropped, |place| self.records[place].hlc);
-        let mut records = Vec::new();
-        let mut bytes = 0;
-        let mut upto = received;
-        for record in self.records_between(after, received) {
-            if bytes > 0 && bytes + record.weight() > bytes_max {
-                upto = records.last().map_or(after, |last: &Arc<Record>| last.hlc);
-                break;
-            }
-            bytes += record.weight();
-            records.push(record.clone());
-        }
+        let first = self.first_above(after);
+        let before = first.checked_sub(1).map(|place| &self.records[place]);
+        let (prev, weight) = before.map_or((self.dropped, self.dropped_weight), |held| (held.hlc, held.weight));
+        let fits = |held: &&Held| held.weight - weight <= bytes_max as u64;
+        let count = self.records.range(first..).take_while(fits).count().max(1);
+        let taken = self.records.range(first..).take(count);
+        let records = taken.map(|held| Arc::clone(&held.record)).collect();
+        let upto = match first + count < self.records.len() {
+            true => self.records[first + count - 1].hlc,
+            false => received,
+        };
         Append {
             epoch: self.epoch,
             coordinator: self.coordinator,
@@ -350,12 +348,15 @@ impl Stream {
 
     fn first_above(&self, after: Hlc) -> usize {
         // Nearly every search ends among the last records, which are in the processor's caches.
-        const NEAR: usize = 256;
+        const NEAR: [usize; 3] = [1, 16, 256];
         let is_passed = |held: &Held| held.hlc <= after;
         let ((last, []) | (_, last)) = self.records.as_slices();
-        match last.last_chunk::<NEAR>() {
-            Some(near) if is_passed(&near[0]) => self.records.len() - NEAR + near.partition_point(is_passed),
-            _ => self.records.partition_point(is_passed),
+        let mut ends = NEAR
+            .iter()
+            .map_while(|count| Some(&last[last.len().checked_sub(*count)?..]));
+        match ends.find(|near| is_passed(&near[0])) {
+            Some(near) => self.records.len() - near.len() + near.partition_point(is_passed),
+            None => self.records.partition_point(is_passed),
         }
     }
 }

@@ -28,10 +28,16 @@ pub(crate) struct Watermark {
     waited_for: WaitedFor,
 }
 
-/// The coordinator whose missing promise last kept the watermark from rising. No step depends on
-/// it, so it does not distinguish two states.
+/// Where the last computation has stopped. No effect depends on it, so it does not distinguish two
+/// states.
 #[derive(Clone, Copy, Debug, Default)]
-struct WaitedFor(Option<NodeId>);
+struct WaitedFor {
+    /// The coordinator whose missing promise last kept the watermark from rising.
+    coordinator: Option<NodeId>,
+    /// So many of the first streams are stable above the watermark. Rows only grow, so these need
+    /// no look until the watermark has risen.
+    passed: usize,
+}
 
 impl Hash for WaitedFor {
     fn hash<H: Hasher>(&self, _: &mut H) {}
@@ -53,6 +59,7 @@ impl Watermark {
     /// be final.
     pub(crate) fn resume(&mut self, evaluated: Hlc) {
         self.watermark = self.watermark.max(evaluated);
+        self.waited_for.passed = 0;
     }
 
     /// The highest bound below which the set of transactions is final, as far as this node knows.
@@ -62,7 +69,7 @@ impl Watermark {
 
     /// The coordinator for which the watermark last waited.
     pub(crate) fn waited_for(&self) -> Option<NodeId> {
-        self.waited_for.0
+        self.waited_for.coordinator
     }
 
     /// The rows received so far.
@@ -103,27 +110,41 @@ impl Watermark {
             .stable(self.membership.epoch, &self.membership.members, coordinator)
     }
 
+    /// See [`Matrix::is_stable_above`].
+    pub(crate) fn is_stable_above(&self, bound: Hlc, stream: (usize, NodeId)) -> bool {
+        let Membership { epoch, members, .. } = &self.membership;
+        self.matrix.is_stable_above(bound, *epoch, members, stream)
+    }
+
     /// Computes the watermark again. Returns whether it went up.
     pub(crate) fn advance(&mut self) -> bool {
-        let Membership {
-            epoch,
-            members,
-            coordinators,
-            ..
-        } = &self.membership;
-        match self.matrix.stable_above(self.watermark, *epoch, members, coordinators) {
-            // Every coordinator has resigned. Nothing more will come, and a bound would say
-            // nothing.
-            Ok(Hlc::MAX) => false,
-            Ok(reached) => {
-                self.watermark = reached;
-                true
-            }
-            Err(coordinator) => {
-                self.waited_for = WaitedFor(Some(coordinator));
-                false
+        let coordinators = &self.membership.coordinators;
+        let streams = || coordinators.iter().copied().enumerate();
+        let mut unpassed = streams().skip(self.waited_for.passed);
+        if let Some((passed, behind)) = unpassed.find(|stream| !self.is_stable_above(self.watermark, *stream)) {
+            let coordinator = Some(behind);
+            self.waited_for = WaitedFor { coordinator, passed };
+            return false;
+        }
+        // The stream that came last is likely the lowest.
+        let last = coordinators[self.waited_for.passed];
+        let mut reached = self.stable(last);
+        for stream @ (_, coordinator) in streams() {
+            if coordinator != last && !self.is_stable_above(reached.prev(), stream) {
+                reached = self.stable(coordinator);
             }
         }
+        // If every coordinator has resigned, nothing more will come, and a bound would say nothing.
+        if reached == Hlc::MAX {
+            return false;
+        }
+        assert!(
+            reached > self.watermark,
+            "I-12: {reached} is stable after {}",
+            self.watermark
+        );
+        (self.watermark, self.waited_for.passed) = (reached, 0);
+        true
     }
 
     /// How far each coordinator is behind the middle one, in what a majority holds of its stream.
@@ -156,7 +177,7 @@ impl Watermark {
 
     /// The furthest position in the stream of `coordinator` that another node has reported.
     pub(crate) fn furthest(&self, coordinator: NodeId) -> Hlc {
-        let place = self.membership.coordinators.binary_search(&coordinator);
+        let place = coordinator.find_in(&self.membership.coordinators, |node| *node);
         place.map_or(Hlc::ZERO, |place| self.told[place])
     }
 
@@ -224,5 +245,30 @@ mod tests {
         assert_eq!(watermark.holders(node(1), hlc(7)), [node(3), node(2)]);
         assert_eq!(watermark.holders(node(1), hlc(8)), [node(3)]);
         assert_eq!(watermark.furthest(node(1)), hlc(9));
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn the_watermark_is_the_lowest_stable_position_after_every_row(
+            raised in proptest::collection::vec((0..5_usize, 0..4_usize, 0..40_u64, 0..12_u8), 1..200),
+        ) {
+            let nodes = [1, 2, 4, 7, 8].map(NodeId::new);
+            let epoch = crate::id::Epoch::FIRST;
+            let membership = Membership::new(epoch, nodes, nodes[..4].to_vec()).expect("they are distinct");
+            let (mut watermark, mut expected) = (Watermark::new(membership, Hlc::ZERO), Hlc::ZERO);
+            for (step, (member, stream, ahead, chance)) in (0..).zip(raised) {
+                let mut row = Row::new(nodes[member], epoch);
+                row.raise_position(nodes[stream], Hlc::from_bits(step + ahead));
+                watermark.join(&row);
+                if chance == 0 {
+                    expected = Hlc::from_bits(expected.bits() + ahead / 4);
+                    watermark.resume(expected);
+                }
+                let lowest = nodes[..4].iter().map(|node| watermark.stable(*node)).fold(Hlc::MAX, Hlc::min);
+                assert_eq!(watermark.advance(), lowest > expected);
+                expected = expected.max(lowest);
+                assert_eq!(watermark.watermark(), expected);
+            }
+        }
     }
 }

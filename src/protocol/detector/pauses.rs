@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Detector;
+use super::{Detector, noticed_above};
 use crate::id::NodeId;
 use crate::protocol::config::Profile;
 use crate::time::{Hlc, Monotonic};
@@ -79,7 +79,7 @@ impl Detector {
         let others = self.signs.iter().filter(|(node, _)| **node != self.own);
         let last_heard = others.map(|(_, signs)| signs.heard_at).max().unwrap_or(now);
         let silence = now.since(self.active_since.unwrap_or(now).max(last_heard));
-        if silence > profile.suspect_after / 20 && now.since(self.forgiven_at) >= profile.suspect_after {
+        if silence > noticed_above(profile) && now.since(self.forgiven_at) >= profile.suspect_after {
             self.forgiven_at = now;
             self.forgive(silence, now);
         }

@@ -24,11 +24,11 @@ mod seen;
 mod stability;
 mod streams;
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use super::config::Membership;
 use super::node::Node;
+use super::node_map::NodeMap;
 use super::{Effect, Input, LogEntry};
 use crate::id::{Epoch, NodeId};
 use crate::time::Hlc;
@@ -171,7 +171,7 @@ pub struct Watcher {
     epochs: Vec<EpochSeen>,
     nodes: Vec<NodeSeen>,
     /// The place of each node in `nodes`.
-    places: BTreeMap<NodeId, usize>,
+    places: NodeMap<usize>,
     order: Order,
     found: Found,
     /// The other groups, if this is the observer of a root group.
@@ -203,7 +203,7 @@ impl Watcher {
             thoroughness,
             epochs: Vec::new(),
             nodes: Vec::new(),
-            places: BTreeMap::new(),
+            places: NodeMap::from_iter([]),
             order: Order::default(),
             found: Found::default(),
             groups: None,
@@ -371,7 +371,7 @@ impl Watcher {
             return *place;
         }
         let place = self.nodes.len();
-        self.places.insert(node, place);
+        self.places.add(node, place);
         self.nodes.push(NodeSeen::new(node, &self.epochs));
         for epoch in &mut self.epochs {
             epoch.on_node(node, place);
@@ -386,7 +386,7 @@ impl Watcher {
 
     fn begin_epoch(&mut self, membership: Membership, start: Hlc) {
         let mut epoch = EpochSeen::new(membership, start);
-        for (node, place) in &self.places {
+        for (node, place) in self.places.iter() {
             epoch.on_node(*node, *place);
         }
         for node in &mut self.nodes {

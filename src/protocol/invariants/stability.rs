@@ -301,7 +301,7 @@ impl Watcher {
                     )
                 });
             }
-            let believed = seen.count_to(durable);
+            let believed = seen.follow(holding.durable, durable);
             if believed > holding.durable && node.logs_records() {
                 let durable = holding.durable;
                 found.add(Invariant::Stable, node.id(), || {
@@ -311,8 +311,9 @@ impl Watcher {
         }
         let at = nodes[place].run.epoch;
         for slot in 0..epochs[at].streams.len() {
-            let stable = node.stable(epochs[at].streams[slot].coordinator);
-            if stable > epochs[at].streams[slot].believed {
+            let seen = &epochs[at].streams[slot];
+            if node.is_stable_above(seen.believed, (slot, seen.coordinator)) {
+                let stable = node.stable(seen.coordinator);
                 epochs[at].streams[slot].believed = stable;
                 let count = epochs[at].streams[slot].count_to(stable);
                 let found = |text| found.add(Invariant::Stable, node.id(), || text);

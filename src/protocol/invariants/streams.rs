@@ -337,7 +337,7 @@ impl Watcher {
         let stream = &epoch.streams[slot];
         let members = &self.epochs[nodes[place].run.epoch].membership.members;
         let needs = |member: &&NodeId| {
-            let Some(seen) = self.places.get(*member).map(|place| &nodes[*place]) else {
+            let Some(seen) = self.places.get(member).map(|place| &nodes[*place]) else {
                 return stream.count_to(dropped) > 0;
             };
             seen.flushed < dropped && !seen.may_hold(at, slot, stream.count_to(dropped))

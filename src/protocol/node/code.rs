@@ -9,7 +9,6 @@ use std::sync::Arc;
 use super::super::declared::Verdict;
 use super::super::message::{Declared, Message};
 use super::super::{Batch, Change, ChangeError, Doubt, Effect, Refusal};
-use super::period::Period;
 use super::{Node, Stop};
 use crate::id::NodeId;
 use crate::thunk::{Skipped, required};
@@ -114,7 +113,7 @@ impl Node {
     /// The record before which evaluation has stopped here; none if it goes on.
     pub fn stands_before(&self) -> Option<Stop> {
         let (thunk, evaluated) = (self.blocked_by()?, self.evaluated());
-        let streams = self.periods().flat_map(Period::streams);
+        let streams = self.periods().flat_map(|period| period.streams().iter());
         let next = streams.flat_map(|(coordinator, stream)| {
             let next = stream.records_between(evaluated, evaluated.next());
             next.map(|record| (*coordinator, record))

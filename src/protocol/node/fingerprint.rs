@@ -48,6 +48,7 @@ impl Hash for Node {
             transfer,
             declarations,
             hosted,
+            bounds: _,
             counters: _,
             traces: _,
             planted,

@@ -67,8 +67,9 @@ impl Node {
         let active_since = self.pacing.active_since(now, profile);
         // This node alone may be catching up with what happened long ago. The others are idle then.
         let active_since = active_since.filter(|_| {
-            let newest = self.period.last_record().max(self.period.watermark().matrix().wanted());
-            newest.plus(profile.active_for) >= self.period.furthest()
+            let furthest = self.period.furthest();
+            let is_recent = |at: Hlc| at.plus(profile.active_for) >= furthest;
+            is_recent(self.period.watermark().matrix().wanted()) || is_recent(self.period.last_record())
         });
         self.succession.on_step(late, active_since, now, profile);
     }
@@ -92,9 +93,9 @@ impl Node {
     /// watermark like one that makes no promises.
     pub(super) fn note_moved(&mut self, positions: &[(NodeId, Hlc)], carried: Duration, now: Now) {
         let behind_max = self.config.profile.suspect_after + self.config.profile.clock_offset_max;
-        let furthest = self.period.furthest();
+        let lowest = self.period.furthest().minus(behind_max);
         for (coordinator, position) in positions {
-            if position.plus(behind_max) >= furthest {
+            if *position >= lowest {
                 self.succession
                     .on_moved(*coordinator, *position, carried, now.monotonic);
             }

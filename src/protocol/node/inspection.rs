@@ -105,6 +105,11 @@ impl Node {
         self.period.watermark().stable(coordinator)
     }
 
+    /// Whether that lies above `bound`, for the stream with this place and coordinator.
+    pub(crate) fn is_stable_above(&self, bound: Hlc, stream: (usize, NodeId)) -> bool {
+        self.period.watermark().is_stable_above(bound, stream)
+    }
+
     /// The streams of the epochs that this node still keeps. The oldest epoch comes first, and its
     /// streams ascend by coordinator.
     pub(crate) fn streams_held(&self) -> impl Iterator<Item = (Epoch, NodeId, &Stream)> {

@@ -114,6 +114,8 @@ pub struct Node {
     /// The peers that get a frame in this step.
     due: Vec<NodeId>,
     last_step: Monotonic,
+    /// The watermark and the evaluated bound at the end of the last step.
+    bounds: (Hlc, Hlc),
     /// The node is being shut down.
     is_resigning: bool,
     /// The driver has been told that the node may stop.
@@ -166,6 +168,7 @@ impl Node {
             outbox: Vec::new(),
             due: Vec::new(),
             last_step: Monotonic(0),
+            bounds: Default::default(),
             is_resigning: false,
             has_resigned: false,
             reconfiguration: Reconfiguration::new(config.id),
@@ -223,6 +226,7 @@ impl Node {
         node.evaluation = Evaluation::new(evaluated);
         node.evaluation.note_reached(recovered.reached());
         node.last_step = now;
+        node.bounds = (node.watermark(), node.evaluated());
         node
     }
 

@@ -4,7 +4,6 @@
 //! each: the streams, replication to each peer, the watermark, and catching up. All of them belong
 //! to one epoch, and are replaced together when the epoch changes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use super::super::config::{Membership, Profile};
 use super::super::decree::Decree;
 use super::super::delay::Delay;
 use super::super::message::{Append, Fetch, Message};
+use super::super::node_map::NodeMap;
 use super::super::recovery::Recovered;
 use super::super::replication::Replication;
 use super::super::stream::Stream;
@@ -30,13 +30,13 @@ pub(super) struct Period {
     own: NodeId,
     membership: Membership,
     /// The stream of every coordinator. This node's own stream holds what it has issued.
-    streams: BTreeMap<NodeId, Stream>,
+    streams: NodeMap<Stream>,
     /// How far this node's own stream has been sent to every other member.
-    replication: BTreeMap<NodeId, Replication>,
+    replication: NodeMap<Replication>,
     watermark: Watermark,
     /// What this node lacks of every other coordinator's stream. It is empty at a node that stores
     /// nothing.
-    lags: BTreeMap<NodeId, Lag>,
+    lags: NodeMap<Lag>,
     relays: Relays,
     /// Rows or positions have changed since the watermark was last computed.
     is_changed: bool,
@@ -111,7 +111,7 @@ impl Period {
     ) -> Self {
         let mut period = Self::new(own, membership, start);
         let epoch = period.membership.epoch;
-        for (coordinator, stream) in &mut period.streams {
+        for (coordinator, stream) in period.streams.iter_mut() {
             let (records, held) = recovered.stream(epoch, *coordinator);
             let cut = ended_by.map_or(Hlc::MAX, |decree| decree.cut_of(*coordinator));
             let covered = recovered.covered(evaluated).min(cut).max(start);
@@ -122,7 +122,7 @@ impl Period {
             }
         }
         if period.stores() && period.membership.is_coordinator(own) {
-            period.lags.insert(own, Lag::default());
+            period.lags.add(own, Lag::default());
         }
         period.is_resumed = true;
         period.is_changed = true;
@@ -189,7 +189,7 @@ impl Period {
         self.lags.values_mut().for_each(Lag::on_cut);
         self.is_changed = true;
         let mut void = Vec::new();
-        for (coordinator, stream) in &mut self.streams {
+        for (coordinator, stream) in self.streams.iter_mut() {
             let dropped = stream.truncate(decree.cut_of(*coordinator));
             if *coordinator == self.own && !self.is_resumed {
                 void = dropped;
@@ -311,7 +311,7 @@ impl Period {
         &self.membership
     }
 
-    pub(super) fn streams(&self) -> &BTreeMap<NodeId, Stream> {
+    pub(super) fn streams(&self) -> &NodeMap<Stream> {
         &self.streams
     }
 
@@ -368,7 +368,7 @@ impl Period {
     /// the streams it held.
     pub(super) fn cover(&mut self, bound: Hlc) {
         let ended_by = self.ended_by().cloned();
-        for (coordinator, stream) in &mut self.streams {
+        for (coordinator, stream) in self.streams.iter_mut() {
             let cut = ended_by.as_ref().map_or(Hlc::MAX, |decree| decree.cut_of(*coordinator));
             stream.cover(bound.min(cut));
         }
@@ -490,7 +490,7 @@ impl Period {
         let wanted = self.watermark.matrix().wanted();
         let row = self.watermark.own_row(self.own);
         let mut is_awaited = false;
-        for (coordinator, stream) in &self.streams {
+        for (coordinator, stream) in self.streams.iter() {
             let durable = stream.durable();
             let position = match stream.ended_at() {
                 // After a restart, the ceiling stands for the last promise.
@@ -518,7 +518,7 @@ impl Period {
         if !std::mem::take(&mut self.is_changed) {
             return false;
         }
-        for (coordinator, lag) in &mut self.lags {
+        for (coordinator, lag) in self.lags.iter_mut() {
             let furthest = match &self.stage {
                 Stage::Open => self.watermark.furthest(*coordinator),
                 Stage::Fenced => Hlc::ZERO,
@@ -562,12 +562,12 @@ impl Period {
             Stage::Filling(decree) | Stage::Ended(decree) => Some(decree),
         };
         let goes_on = |member: &NodeId| decree.is_some_and(|decree| decree.coordinators.contains(member));
-        for (peer, replication) in &mut self.replication {
+        for (peer, replication) in self.replication.iter_mut() {
             if is_open && replication.on_time(now, profile) {
                 hurry.push(*peer);
             }
         }
-        for (coordinator, lag) in &mut self.lags {
+        for (coordinator, lag) in self.lags.iter_mut().filter(|(_, lag)| lag.is_waiting()) {
             let patience = patience(self.replication.get(coordinator), profile);
             let Some(ask) = lag.on_time(now, patience, profile) else {
                 continue;
@@ -619,6 +619,7 @@ impl Period {
         let lags = self
             .lags
             .iter()
+            .filter(|(_, lag)| lag.is_waiting())
             .map(|(coordinator, lag)| lag.wake_at(patience(self.replication.get(coordinator), profile), profile));
         lags.chain(retransmit).min().unwrap_or(Monotonic::NEVER)
     }

@@ -12,17 +12,11 @@ impl Node {
     /// `raw` is what the machine's own clocks show. The node derives the cluster's time from it.
     pub fn step(&mut self, raw: Now, input: Input, effects: &mut Vec<Effect>) {
         self.note_step(raw.monotonic);
-        let bounds = (self.watermark(), self.evaluated());
         let now = self.keep_time(raw);
         let now = self.take((raw, now), input, effects);
         self.proceed(now, effects);
         self.promise_if_due(now);
         self.end_step(raw, now, effects);
-        assert!(
-            self.watermark() >= bounds.0 && self.evaluated() >= bounds.1,
-            "I-12: watermark and evaluated bound went from {bounds:?} to {:?}",
-            (self.watermark(), self.evaluated())
-        );
     }
 
     /// Handles an input. Returns the time, which a frame may have corrected.
@@ -98,6 +92,12 @@ impl Node {
         self.persist(effects);
         self.advance(now, effects);
         self.send(raw, effects);
+        let bounds = (self.watermark(), self.evaluated());
+        let before = std::mem::replace(&mut self.bounds, bounds);
+        assert!(
+            bounds.0 >= before.0 && bounds.1 >= before.1,
+            "I-12: watermark and evaluated bound went from {before:?} to {bounds:?}"
+        );
     }
 
     /// Whether the clock and the frames of the process are this node's own.

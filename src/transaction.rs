@@ -5,8 +5,11 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::Arc;
 
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::encoding::{Decode, Encode};
@@ -24,13 +27,31 @@ use crate::time::{Hlc, Timestamp};
 pub(crate) const LOG_TARGET: &str = "plimsoll::transaction";
 
 /// The name and version of a registered thunk.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ThunkId {
-    /// The registered name.
-    pub name: Arc<str>,
+    /// The registered name. It is used like a `&str`, and made from one by `into()`.
+    pub name: SmolStr,
     /// The version of its code. Another behaviour needs another version.
     pub version: u32,
 }
+
+impl Encode for ThunkId {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        (self.name.as_str(), self.version).encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for ThunkId {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        // A value has the encoding of a string, and a short one needs no allocation.
+        let (name, version) = <(Value, u32)>::decode(decoder)?;
+        let name = str::from_utf8(name.as_bytes()).map_err(|inner| DecodeError::Utf8 { inner })?;
+        let name = name.into();
+        Ok(Self { name, version })
+    }
+}
+
+bincode::impl_borrow_decode!(ThunkId);
 
 impl fmt::Display for ThunkId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

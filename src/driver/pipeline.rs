@@ -393,7 +393,7 @@ impl Pipeline {
 
     /// Wakes helpers if there are records for them. It costs nothing while no helper is wanted.
     fn call(&self, line: &Line) {
-        let is_heard = line.is_awaited || line.idle > 0 && line.wants_help();
+        let is_heard = line.is_awaited || line.idle > 0 && line.wants_help() && line.has_several();
         if is_heard && (line.schedule.has_ready() || line.has_unplanned()) {
             self.changed.notify_all();
         }
@@ -410,6 +410,12 @@ impl Line {
 
     fn wants_help(&self) -> bool {
         self.is_costly || self.is_held_up
+    }
+
+    /// Whether more than one record is handed out. A lone one bears the whole cost of its batch, so
+    /// it seems costly, but a helper could only delay it.
+    fn has_several(&self) -> bool {
+        self.batches.iter().flat_map(|batch| &batch.records).nth(1).is_some()
     }
 
     fn take(&mut self) -> Option<(Timestamp, Arc<Record>)> {

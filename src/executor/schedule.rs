@@ -148,10 +148,9 @@ impl Schedule {
     /// Ends the evaluation of a record that was [taken](Schedule::take).
     pub fn end(&mut self, computed: Computed) {
         let at = computed.settlement().record;
-        let writes = computed.writes().keys().cloned().collect::<Vec<_>>();
         self.bytes += computed.bytes();
-        for key in writes {
-            self.written.entry(key).or_default().push(at);
+        for key in computed.writes().keys() {
+            self.written.entry(key.clone()).or_default().push(at);
         }
         let slot = self.slot(at).expect("it is not taken in before it was evaluated");
         slot.stage = Stage::Evaluated(Box::new(computed));

@@ -344,7 +344,8 @@ impl<V: Versions> SerialExecutor<V> {
         let [(first, _), (second, _), ..] = records else {
             return None;
         };
-        if first.hlc != second.hlc {
+        // The first record of a time has looked for all of them.
+        if first.hlc != second.hlc || first.hlc == self.last.hlc {
             return None;
         }
         let of_time = records.iter().take_while(|(timestamp, _)| timestamp.hlc == first.hlc);

@@ -39,6 +39,8 @@ const SHOWN_BYTES_MAX: usize = 4 << 10;
 #[derive(Debug, Default)]
 pub struct Recent {
     records: VecDeque<(Timestamp, Arc<Record>)>,
+    /// The weight of each, so that an old record need not be loaded to weigh it.
+    weights: VecDeque<usize>,
     bytes: usize,
 }
 
@@ -49,15 +51,17 @@ impl Recent {
         let last = self.records.back().map(|(timestamp, _)| *timestamp);
         for (timestamp, record) in &batch.records {
             if last.is_none_or(|last| *timestamp > last) && timestamp.hlc <= upto {
-                self.bytes += record.weight();
+                let weight = record.weight();
+                self.bytes += weight;
+                self.weights.push_back(weight);
                 self.records.push_back((*timestamp, Arc::clone(record)));
             }
         }
         let oldest = upto.minus(DIGEST_INTERVAL * RECENT_INTERVALS);
-        while let Some((timestamp, record)) = self.records.front()
+        while let Some((timestamp, _)) = self.records.front()
             && (timestamp.hlc < oldest || self.bytes > RECENT_BYTES_MAX || self.records.len() > RECENT_RECORDS_MAX)
         {
-            self.bytes -= record.weight();
+            self.bytes -= self.weights.pop_front().expect("each record has one");
             self.records.pop_front();
         }
     }

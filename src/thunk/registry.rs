@@ -440,7 +440,7 @@ impl ThunkId {
     /// The name and version of a thunk.
     pub fn of<T: Thunk>() -> Self {
         Self {
-            name: T::NAME.into(),
+            name: smol_str::SmolStr::new_static(T::NAME),
             version: T::VERSION,
         }
     }

@@ -17,7 +17,6 @@ use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender, unbounded_
 use super::log;
 use super::worker::{self, Asked, Order, Outlets};
 use crate::driver::{Call, Driver, Effect, Input, LocalReader, LogWriter, MayBeFull, Reader, Work, Worker, Write};
-use crate::id::NodeId;
 use crate::protocol::LogEntry;
 use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
@@ -82,7 +81,9 @@ where
         reader: questions.clone(),
     };
     let name = |part: &str| format!("plimsoll-{id}-{part}");
-    let (log, log_inputs, own_inputs) = (parts.log, inputs_in.clone(), inputs_in.clone());
+    let (flushes, to_flush) = mpsc::channel();
+    let flush_thread = start_flusher(name("flush"), to_flush, work.clone(), inputs_in.clone())?;
+    let (log, log_inputs) = (parts.log, inputs_in.clone());
     let log_thread = thread::Builder::new().name(name("log")).spawn(move || {
         loud(&log_inputs, "the log's thread", || {
             log::run(log, &to_write, &log_inputs)
@@ -121,13 +122,12 @@ where
         work,
         questions,
         trials,
-        inputs: own_inputs,
-        flusher: None,
+        flushes,
         has_halted: false,
     };
     thread::Builder::new().name(name("protocol")).spawn(move || {
         let (work, questions, trials) = (replica.work.clone(), replica.questions.clone(), replica.trials.clone());
-        let (flusher, evaluated) = replica.run(Inlets { events, calls, inputs });
+        let evaluated = replica.run(Inlets { events, calls, inputs });
         // No thread sends to the log any more. The folder is free for another replica when no
         // thread has a file of it open.
         let _ = work.send(None);
@@ -141,7 +141,7 @@ where
         }
         let others = [read_thread, try_thread].into_iter().chain(helpers);
         let others = others.map(|thread| Some(thread).filter(ends));
-        let threads = [Some(log_thread), works, flusher].into_iter().chain(others);
+        let threads = [Some(log_thread), works, Some(flush_thread)].into_iter().chain(others);
         for thread in threads.flatten() {
             // A thread that has panicked has reported that itself.
             let _ = thread.join();
@@ -206,10 +206,7 @@ struct Replica<T> {
     work: mpsc::Sender<Order>,
     questions: mpsc::Sender<Asked>,
     trials: mpsc::Sender<Asked>,
-    /// For the threads that write flushes.
-    inputs: UnboundedSender<Input<Caller>>,
-    /// The thread that writes a flush, or has written the last one.
-    flusher: Option<thread::JoinHandle<()>>,
+    flushes: mpsc::Sender<Flush>,
     has_halted: bool,
 }
 
@@ -222,9 +219,8 @@ enum First {
 }
 
 impl<T: Transport> Replica<T> {
-    /// Runs until the replica stops. Returns the thread that writes a flush, if there is one, and
-    /// how far the replica has evaluated.
-    fn run(mut self, mut inlets: Inlets) -> (Option<thread::JoinHandle<()>>, Hlc) {
+    /// Runs until the replica stops. Returns how far it has evaluated.
+    fn run(mut self, mut inlets: Inlets) -> Hlc {
         let id = self.driver.node().id();
         let waiter = Waiter::of_this_thread();
         self.on_event(Event::Load);
@@ -261,7 +257,7 @@ impl<T: Transport> Replica<T> {
         // Callers learn of the end when the inlets close, which is after this.
         self.driver.end();
         tracing::info!(node = %id, "has stopped");
-        (self.flusher, self.driver.node().evaluated())
+        self.driver.node().evaluated()
     }
 
     /// Takes in the inputs that are there already.
@@ -309,16 +305,7 @@ impl<T: Transport> Replica<T> {
                 Effect::Work(work) => drop(self.work.send(Some(work))),
                 Effect::Ask(question) => drop(self.questions.send(Some(question))),
                 Effect::Try(question) => drop(self.trials.send(Some(question))),
-                Effect::Flush(flush) => {
-                    let (node, work, inputs) = (self.driver.node().id(), self.work.clone(), self.inputs.clone());
-                    match start_flush(node, flush, work, inputs, self.clocks) {
-                        Ok(flusher) => self.flusher = Some(flusher),
-                        Err(error) => {
-                            tracing::error!(%node, %error, "stops: a flush cannot be started");
-                            self.has_halted = true;
-                        }
-                    }
-                }
+                Effect::Flush(flush) => drop(self.flushes.send(flush)),
                 Effect::Halt(why) => {
                     tracing::error!(node = %self.driver.node().id(), why, "stops: a part of it has failed");
                     self.has_halted = true;
@@ -328,19 +315,25 @@ impl<T: Transport> Replica<T> {
     }
 }
 
-/// Writes a flush on a thread of its own, while evaluation goes on.
-fn start_flush(
-    node: NodeId,
-    flush: Flush,
+/// Starts the thread that writes flushes while evaluation goes on.
+///
+/// Allocators keep a heap for each thread. With a new thread for each flush, every heap of the
+/// process would in time grow to the size of the cache and of the largest flush.
+fn start_flusher(
+    name: String,
+    flushes: mpsc::Receiver<Flush>,
     work: mpsc::Sender<Order>,
     inputs: UnboundedSender<Input<Caller>>,
-    clocks: Clocks,
 ) -> std::io::Result<thread::JoinHandle<()>> {
-    let name = format!("plimsoll-{node}-flush");
     thread::Builder::new().name(name).spawn(move || {
-        let began = clocks.now().monotonic;
-        let flushed = flush.write();
-        let _ = inputs.send(Input::FlushTook(clocks.now().monotonic.since(began)));
-        let _ = work.send(Some(Work::EndFlush(flushed)));
+        let clocks = Clocks::start();
+        loud(&inputs, "the thread that flushes", || {
+            for flush in flushes {
+                let began = clocks.now().monotonic;
+                let flushed = flush.write();
+                let _ = inputs.send(Input::FlushTook(clocks.now().monotonic.since(began)));
+                let _ = work.send(Some(Work::EndFlush(flushed)));
+            }
+        });
     })
 }

@@ -379,3 +379,7 @@ pub const CONTRIBUTIONS_WAITING_BYTES_MAX: usize = 256 << 20;
 pub const CONTRIBUTIONS_KEPT_FOR: Duration = Duration::from_secs(30);
 
 const _: () = assert!(APPEND_BYTES_MAX + CONTRIBUTION_BYTES_MAX < FRAME_BYTES_MAX);
+
+/// How many requests that come together share a task, at either end of a connection. Their answers
+/// mostly come together too, and wake it once. Further ones may run on other processors.
+pub(crate) const REQUESTS_IN_TASK: usize = 64;

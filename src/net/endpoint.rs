@@ -192,7 +192,7 @@ impl Endpoint {
             address,
             source: Arc::new(error),
         };
-        let socket = std::net::UdpSocket::bind(address).map_err(failed)?;
+        let socket = super::socket::bind(address, &credentials.caller()).map_err(failed)?;
         let tokio = Arc::new(quinn::TokioRuntime);
         let quinn = quinn::Endpoint::new(endpoint_config(credentials), accepting, socket, tokio).map_err(failed)?;
         let shared = Shared {

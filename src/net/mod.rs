@@ -44,6 +44,7 @@ mod refused;
 mod requests;
 mod restart;
 mod service;
+mod socket;
 mod tended;
 mod tls;
 mod validity;

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use quinn::{Connection, ConnectionError};
 use tokio::task::JoinSet;
 
@@ -90,10 +91,7 @@ impl Service {
             inbox: Arc::new(inbox),
             handlers: Arc::new(move |caller| {
                 let handler = connect(caller);
-                Box::new(move |request| {
-                    let answering = handler(request);
-                    Box::pin(async move { answering.await.into() })
-                })
+                Box::new(move |request| Box::pin(handler(request).map(Into::into)))
             }),
         }
     }

@@ -1,9 +1,14 @@
 //! The server end of requests: reads them, calls the handler, and writes the answers as they come.
 
+use std::future::poll_fn;
+use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::BytesMut;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -11,6 +16,7 @@ use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
 
 use super::{Kind, Malformed, Parcel, READ_BYTES};
+use crate::limits::REQUESTS_IN_TASK;
 use crate::net::close::Close;
 use crate::net::endpoint::Shared;
 use crate::net::name::Caller;
@@ -181,37 +187,79 @@ async fn read_requests(
     let permits = Arc::new(Semaphore::new(shared.bounds.requests_max));
     let ledger = Ledger::new(shared.bounds.requests_bytes_max);
     let mut buffer = BytesMut::new();
+    let mut tasks = Tasks {
+        running: handled,
+        gathered: FuturesUnordered::new(),
+    };
     loop {
-        match stream.read_chunk(READ_BYTES, true).await {
+        match tasks.wait_for(pin!(stream.read_chunk(READ_BYTES, true))).await {
             Ok(Some(chunk)) => buffer.extend_from_slice(&chunk.bytes),
-            Ok(None) if buffer.is_empty() => return Ok(()),
-            Ok(None) => return Err(Malformed),
-            Err(_) => return Ok(()),
+            Ok(None) if !buffer.is_empty() => return Err(Malformed),
+            Ok(None) | Err(_) => {
+                tasks.start();
+                return Ok(());
+            }
         }
         while let Some(Parcel { number, kind, bytes }) = Parcel::take(&mut buffer, shared.bounds.request_bytes_max)? {
             if kind != Kind::Request {
                 return Err(Malformed);
             }
             // At the limit nothing more is read, so the caller has to wait.
-            ledger.room().await;
-            let permit = Arc::clone(&permits).acquire_owned().await;
-            let permit = Permit {
-                _of_connection: permit.expect("the semaphore is never closed"),
-                _of_caller: work.begin().await,
-            };
+            let permit = pin!(async {
+                ledger.room().await;
+                let permit = Arc::clone(&permits).acquire_owned().await;
+                Permit {
+                    _of_connection: permit.expect("the semaphore is never closed"),
+                    _of_caller: work.begin().await,
+                }
+            });
             let duty = Duty {
                 number,
                 bytes_max: shared.bounds.answer_bytes_max,
                 answers: answers.clone(),
-                permit: Some(permit),
+                permit: Some(tasks.wait_for(permit).await),
                 held: ledger.hold(bytes.len()),
             };
-            let answering = handler(bytes);
-            handled.spawn(async move { duty.answer(answering.await) });
-            while handled.try_join_next().is_some() {}
+            // A panic ends only its own request, whose duty then tells the caller.
+            let answering = AssertUnwindSafe(handler(bytes)).catch_unwind();
+            tasks.add(answering.map_ok(|answer| duty.answer(answer)));
         }
         if buffer.is_empty() && buffer.capacity() > 2 * READ_BYTES {
             buffer = BytesMut::new();
+        }
+    }
+}
+
+/// The tasks that work on the requests of a stream. Requests that have arrived together share one.
+struct Tasks<'a, F> {
+    running: &'a mut JoinSet<()>,
+    gathered: FuturesUnordered<F>,
+}
+
+impl<F: Future + Send + 'static> Tasks<'_, F> {
+    fn add(&mut self, request: F) {
+        self.gathered.push(request);
+        if self.gathered.len() >= REQUESTS_IN_TASK {
+            self.start();
+        }
+    }
+
+    /// Waits for something. The gathered requests do not wait with it.
+    async fn wait_for<T>(&mut self, mut awaited: Pin<&mut impl Future<Output = T>>) -> T {
+        poll_fn(|context| {
+            let polled = awaited.as_mut().poll(context);
+            if polled.is_pending() {
+                self.start();
+            }
+            polled
+        })
+        .await
+    }
+
+    fn start(&mut self) {
+        if !self.gathered.is_empty() {
+            self.running.spawn(std::mem::take(&mut self.gathered).count().map(drop));
+            while self.running.try_join_next().is_some() {}
         }
     }
 }

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::{Mutex, watch};
 use tokio::task::AbortHandle;
@@ -15,7 +17,7 @@ use super::directory::Directory;
 use super::wire::{Request, Response, decode, encode};
 use crate::driver::{Answer, Call, HeldBytes, ReplicaStatus};
 use crate::id::{GenesisId, NodeId};
-use crate::limits::FRAME_BYTES_MAX;
+use crate::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
 use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError};
 use crate::protocol::{Refusal, Reply};
 use crate::replica::Genesis;
@@ -60,6 +62,8 @@ pub(crate) struct Remote {
     /// How many calls are under way at this node.
     calls: AtomicUsize,
     connection: Mutex<Connecting>,
+    /// The last connection on which the node has shown that it belongs to the cluster.
+    checked: watch::Sender<Option<ClientConnection>>,
 }
 
 /// Why there is no response.
@@ -75,8 +79,6 @@ pub(crate) enum NoResponse {
 struct Connecting {
     /// The present connection, or the last one.
     connection: Option<ClientConnection>,
-    /// Whether the node at its end was found to be of the right cluster.
-    is_checked: bool,
     attempts: usize,
     /// When the last attempt failed, and why.
     failure: Option<(Instant, Refusal)>,
@@ -120,6 +122,7 @@ impl Remote {
             endpoint,
             address: watch::Sender::new(address),
             connection: Mutex::default(),
+            checked: watch::Sender::default(),
         })
     }
 
@@ -135,11 +138,10 @@ impl Remote {
     pub(crate) async fn request(&self, request: &Request) -> Result<Response, NoResponse> {
         let node = self.node;
         let unreachable = |reason: String| NoResponse::Refused(Refusal::Unreachable { node, reason });
-        let connection = self.connect().await.map_err(NoResponse::Refused)?;
-        // A node of another cluster has other data, and other neighbours.
-        if request.is_of_data() || matches!(request, Request::Silent(_)) {
-            self.check_cluster(&connection).await?;
-        }
+        let connection = match self.checked() {
+            Some(connection) => connection,
+            None => Box::pin(self.connect_for(request)).await?,
+        };
         match connection.request(encode(request)).await {
             Ok(bytes) => decode(&bytes).map_err(|error| {
                 tracing::error!(%node, error, "its answer is none: is it of another version?");
@@ -168,6 +170,23 @@ impl Remote {
         }
     }
 
+    /// The connection, if it stands and serves every request. Calls do not queue for it.
+    fn checked(&self) -> Option<ClientConnection> {
+        self.checked
+            .borrow()
+            .clone()
+            .filter(|connection| !connection.has_ended())
+    }
+
+    async fn connect_for(&self, request: &Request) -> Result<ClientConnection, NoResponse> {
+        let connection = self.connect().await.map_err(NoResponse::Refused)?;
+        // A node of another cluster has other data, and other neighbours.
+        if request.is_of_data() || matches!(request, Request::Silent(_)) {
+            self.check_cluster(&connection).await?;
+        }
+        Ok(connection)
+    }
+
     /// The node has refused the connection after it was made, and has seen no request.
     async fn turned_away(&self, error: &RequestError) -> NoResponse {
         let (node, reason) = (self.node, format!("{}: {error}", *self.address.borrow()));
@@ -180,7 +199,7 @@ impl Remote {
 
     /// Returns an error if the node belongs to another cluster, or does not say to which one.
     async fn check_cluster(&self, connection: &ClientConnection) -> Result<(), NoResponse> {
-        if self.connection.lock().await.is_checked {
+        if self.checked().is_some() {
             return Ok(());
         }
         let node = self.node;
@@ -202,9 +221,8 @@ impl Remote {
                 "it belongs to another cluster, with genesis {found}, than the node that answered first, with {own}: leave one of them out"
             )));
         }
-        let mut current = self.connection.lock().await;
-        (current.is_checked, current.was_there) = (true, true);
-        drop(current);
+        self.connection.lock().await.was_there = true;
+        self.checked.send_replace(Some(connection.clone()));
         self.common.calls.send_modify(|_| ());
         Ok(())
     }
@@ -233,7 +251,6 @@ impl Remote {
         let reason = match timeout(CONNECT_PATIENCE, attempt).await {
             Ok(Ok(Ok(connection))) => {
                 current.connection = Some(connection.clone());
-                current.is_checked = false;
                 current.failure = None;
                 return Ok(connection);
             }
@@ -253,8 +270,12 @@ impl Remote {
     pub(crate) fn carry(self: &Arc<Self>, mut calls: Receiver<(Caller, Call)>) -> AbortHandle {
         let remote = Arc::clone(self);
         let carrying = async move {
-            while let Some((caller, call)) = calls.recv().await {
-                drop(tokio::spawn(Arc::clone(&remote).call(caller, call)));
+            let mut waiting = Vec::new();
+            while calls.recv_many(&mut waiting, REQUESTS_IN_TASK).await > 0 {
+                let calls = waiting
+                    .drain(..)
+                    .map(|(caller, call)| Arc::clone(&remote).call(caller, call));
+                drop(tokio::spawn(FuturesUnordered::from_iter(calls).count()));
             }
         };
         tokio::spawn(carrying).abort_handle()

@@ -158,7 +158,8 @@ pub(crate) fn decode<T: Decode<()>>(bytes: &[u8]) -> Result<T, String> {
 }
 
 pub(crate) fn encode(value: &impl Encode) -> Vec<u8> {
-    let mut bytes = Vec::new();
+    // Most requests and answers fit in.
+    let mut bytes = Vec::with_capacity(128);
     encode_plain(value, &mut bytes);
     bytes
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::future::Future;
+use std::pin::pin;
 use std::sync::{Arc, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
@@ -142,7 +143,8 @@ impl Plimsoll {
         self.shared.check_room().map_err(SubmitError::Refused)?;
         let arguments = client::arguments(thunk)?;
         if T::FINDS_KEYS {
-            let settled = self.settle_found(self.next_id(), ThunkId::of::<T>(), arguments);
+            // Each call copies its future several times, so the rarer ways are kept out of it.
+            let settled = Box::pin(self.settle_found(self.next_id(), ThunkId::of::<T>(), arguments));
             return committed::<T>(&settled.await?);
         }
         let admit = || client::admit(&self.registry(), self.next_id(), ThunkId::of::<T>(), arguments.clone());
@@ -197,7 +199,7 @@ impl Plimsoll {
     ) -> Result<Settlement, SubmitError> {
         let registry = self.registry();
         match registry.finds_keys(&thunk) {
-            true => self.settle_found(id, thunk, arguments).await,
+            true => Box::pin(self.settle_found(id, thunk, arguments)).await,
             false => self.settle(client::admit(&registry, id, thunk, arguments)?).await,
         }
     }
@@ -217,8 +219,11 @@ impl Plimsoll {
         attempts.race.bytes = transaction.arguments.as_bytes().len();
         // The span lies within that of the caller. While it is switched off, it costs nothing.
         let span = tracing::debug_span!(target: LOG_TARGET, "submit", %id);
-        let answered = timeout(self.shared.deadline, self.until_answered(submit, attempts));
-        match answered.instrument(span).await {
+        let answered = {
+            let answered = pin!(self.until_answered(submit, attempts));
+            timeout(self.shared.deadline, answered).instrument(span).await
+        };
+        match answered {
             Ok(Some(settlement)) => {
                 self.shared.saw(settlement.record.hlc);
                 return Ok(settlement);

@@ -120,7 +120,8 @@ impl Pages {
         };
         let page = match found {
             Some(page) => page,
-            None => ask(database, self.mode, query).await?,
+            // To copy this large future would be much of the cost of a read on this thread.
+            None => Box::pin(ask(database, self.mode, query)).await?,
         };
         database.shared().saw(page.at);
         self.mode = ReadMode::At(page.at);

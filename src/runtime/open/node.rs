@@ -486,19 +486,19 @@ fn service(replica: ReplicaHandle, code: Arc<Code>, places: Arc<Places>, clocks:
     Service::for_connections(take, move |caller| {
         let client = shares.of(&caller);
         let calls = calls.of_client(Arc::clone(&client.share));
-        let (code, places) = (Arc::clone(&code), Arc::clone(&places));
+        let connection = Arc::new((caller, client, calls, Arc::clone(&code), Arc::clone(&places)));
         move |bytes: Vec<u8>| {
-            let (calls, registry, places) = (calls.clone(), code.current(), Arc::clone(&places));
-            let (caller, client) = (caller.clone(), Arc::clone(&client));
+            let connection = Arc::clone(&connection);
             async move {
+                let (caller, client, calls, code, places) = &*connection;
                 let request = decode(&bytes);
                 // The request may wait for long, and holds its own copy of the bytes.
                 drop(bytes);
                 let Answered { response, held } = match request {
-                    Ok(request) => match check(&caller, &request) {
+                    Ok(request) => match check(caller, &request) {
                         Ok(()) => {
-                            let client = (&caller, &*client, clocks);
-                            answer(client, request, &calls, &registry, &places).await
+                            let client = (caller, &**client, clocks);
+                            answer(client, request, calls, &code.current(), places).await
                         }
                         Err(refusal) => Response::Reply(Reply::Refused(calls.refuse(refusal))).into(),
                     },

@@ -99,7 +99,7 @@ impl Client {
             let settlement = end_elsewhere(calls, id, content).await;
             settlement.map_or(door, Door::Settled)
         };
-        let answer = timeout(DOOR_PATIENCE, waiting).await;
+        let answer = Box::pin(timeout(DOOR_PATIENCE, waiting)).await;
         answer.unwrap_or(Door::Refused(Refusal::ShareSpent))
     }
 }

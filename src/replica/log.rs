@@ -128,13 +128,8 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
 
     /// How far the versions beside the log must have been flushed when it was opened. The front of
     /// the log is gone, and with it records at or below this bound, which are in the versions.
-    /// [`Hlc::ZERO`] if nothing was dropped.
-    pub fn needs_versions(&self) -> Hlc {
-        self.needs_versions_of(GroupId::ROOT)
-    }
-
-    /// The same for the versions of one group.
-    pub fn needs_versions_of(&self, group: GroupId) -> Hlc {
+    /// [`Hlc::ZERO`] if nothing was dropped. Without groups, all versions are the root group's.
+    pub fn needs_versions(&self, group: GroupId) -> Hlc {
         self.needed.get(&group).copied().unwrap_or_default()
     }
 

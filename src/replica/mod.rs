@@ -19,5 +19,5 @@ pub use identity::Identity;
 pub use log::ReplicaLog;
 pub use notes::Notes;
 pub use partition::Partition;
-pub use repair::{Repair, repair, repair_with_groups};
+pub use repair::{Repair, repair};
 pub use state::{DiskState, MemoryState, PieceReader, ReplicaState, StateOptions};

@@ -35,22 +35,15 @@ pub enum Repair {
 /// Checks everything in the stores on `disk`, and repairs what can be repaired. No node may have
 /// them open.
 ///
+/// `groups` are the disks with the versions of its groups, if it has any. If any versions are
+/// deleted, all are: a group needs the contributions of the others once more.
+///
 /// *Cost*: reads every byte that is in use.
 ///
 /// # Errors
 ///
 /// The medium fails, or the stores are of a later format.
-pub fn repair(disk: &Arc<dyn Disk>, segments: SegmentOptions, cache_bytes: usize) -> Result<Repair, StoreError> {
-    repair_with_groups(disk, &[], segments, cache_bytes)
-}
-
-/// As [`repair`], for a replica that has the versions of its groups on further disks. If any
-/// versions are deleted, all are: a group needs the contributions of the others once more.
-///
-/// # Errors
-///
-/// As for [`repair`].
-pub fn repair_with_groups(
+pub fn repair(
     disk: &Arc<dyn Disk>,
     groups: &[Arc<dyn Disk>],
     segments: SegmentOptions,

@@ -227,6 +227,53 @@ async fn a_folder_opens_after_a_crash_with_its_own_groups_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_has_lost_a_group_or_its_map_must_be_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    builder(3).folder(folder.path()).open().await.unwrap().shutdown().await;
+    std::fs::remove_dir_all(folder.path().join("replica-1/group-2")).unwrap();
+    std::fs::write(folder.path().join("replica-2/groups"), [7; 64]).unwrap();
+    for replica in ["replica-1", "replica-2"] {
+        let repair = Plimsoll::repair(folder.path().join(replica)).unwrap().repair;
+        assert!(matches!(repair, Repair::Replace(_)), "{replica}: {repair:?}");
+    }
+}
+
+/// Takes so many milliseconds to evaluate.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Slow<const MS: u64>;
+
+impl<const MS: u64> Thunk for Slow<MS> {
+    const NAME: &'static str = "test.slow";
+    const VERSION: u32 = 1;
+    type Output = ();
+
+    fn footprint(&self) -> Footprint {
+        Footprint::new().write(ACCOUNTS.key(1))
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the thunk is meant to take long")]
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        std::thread::sleep(Duration::from_millis(MS));
+        ACCOUNTS.put(evaluation, 1, &7)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_opens_although_its_log_takes_longer_than_the_deadline_to_evaluate() {
+    for groups in [1, 2] {
+        let folder = tempfile::tempdir().unwrap();
+        let builder = || Plimsoll::builder().groups(groups).evaluate_once().folder(folder.path());
+        let database = builder().thunk::<Slow<0>>().open().await.unwrap();
+        for _ in 0..4 {
+            database.submit(&Slow::<0>).await.unwrap();
+        }
+        drop(database);
+        let impatient = builder().thunk::<Slow<900>>().deadline(Duration::from_secs(1));
+        impatient.open().await.unwrap().shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_folder_without_groups_gets_none() {
     let folder = tempfile::tempdir().unwrap();
     Plimsoll::builder()

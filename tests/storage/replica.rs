@@ -122,7 +122,7 @@ impl Replica {
         };
         let (segments, _) = SegmentLog::open(disk, OWN.storage, options, &mut |_, _| {})?;
         let (log, recovered) = ReplicaLog::open(segments, layout.run_bytes, &mut |_| {})?;
-        state.check_reach(log.needs_versions())?;
+        state.check_reach(log.needs_versions(plimsoll::id::GroupId::ROOT))?;
         let config = NodeConfig {
             id: OWN.node,
             cluster: OWN.cluster,

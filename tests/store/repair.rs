@@ -97,7 +97,7 @@ fn replica(further: Option<LogEntry>) -> SimulatedDisk {
 
 fn look(disk: &SimulatedDisk) -> Repair {
     let medium: Arc<dyn Disk> = Arc::new(disk.clone());
-    repair(&medium, SEGMENTS, STATE.cache_bytes).expect("the medium is sound")
+    repair(&medium, &[], SEGMENTS, STATE.cache_bytes).expect("the medium is sound")
 }
 
 /// Turns a bit around in every block of the file.

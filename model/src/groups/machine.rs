@@ -75,7 +75,7 @@ impl Machine {
         let (log, recovered) = open(self.log.log().clone());
         let state = |group| {
             assert!(
-                log.needs_versions_of(group) <= self.flushed(group),
+                log.needs_versions(group) <= self.flushed(group),
                 "the log has lost records of {group}"
             );
             let mut state = MemoryState::new(Arc::clone(registry));

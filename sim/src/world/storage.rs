@@ -15,8 +15,8 @@ use plimsoll::id::{ClusterId, NodeId, StorageId};
 use plimsoll::protocol::config::NodeConfig;
 use plimsoll::protocol::host::Task;
 use plimsoll::protocol::{Effect, LogEntry, Recovered};
-use plimsoll::replica::{DiskState, Identity, Notes, Repair, ReplicaLog, StateOptions, repair_with_groups};
-use plimsoll::store::disk::{self, Fault, SimulatedDisk};
+use plimsoll::replica::{DiskState, Identity, Notes, Repair, ReplicaLog, StateOptions, repair};
+use plimsoll::store::disk::{self, Disk as _, Fault, SimulatedDisk};
 use plimsoll::store::segments::{SegmentLog, SegmentOptions};
 use plimsoll::store::versions::Flush;
 use plimsoll::store::{Log, StoreError};
@@ -409,6 +409,14 @@ impl Storage {
     /// Notes up to where the versions report to be durable.
     pub(super) fn on_flushed(&mut self, stores: &Stores) {
         self.flushed = stores.flushed();
+        // The system writes the notes back too. Otherwise their disk would keep every one of them.
+        let write_back = || {
+            self.notes
+                .names()?
+                .iter()
+                .try_for_each(|name| self.notes.open(name)?.sync())
+        };
+        write_back().expect("the disk of the notes has no faults");
     }
 
     /// Opens what is on the disk, as a real node does. Checks that everything is there that was
@@ -425,7 +433,7 @@ impl Storage {
         let (log, mut recovered) = opened.map_err(|error| self.judge(error))?;
         for (group, state) in &states {
             state
-                .check_reach(log.needs_versions_of(*group))
+                .check_reach(log.needs_versions(*group))
                 .map_err(|error| Trouble::Broken(error.to_string()))?;
         }
         let unsaid = self.compare(log.log()).map_err(Trouble::Broken)?;
@@ -489,7 +497,7 @@ impl Storage {
         if self.is_rotten && (self.are_versions_damaged || matches!(states, Err(StoreError::Damaged { .. }))) {
             drop(states);
             let sections: Vec<_> = held.iter().map(|group| Section::of(disk, group)).collect();
-            match repair_with_groups(disk, &sections, SEGMENTS, STATE.cache_bytes).map_err(|error| self.judge(error))? {
+            match repair(disk, &sections, SEGMENTS, STATE.cache_bytes).map_err(|error| self.judge(error))? {
                 // The damage that was read before is in a part that is no longer in use.
                 Repair::Sound => {}
                 Repair::Dropped(_) => {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::runtime::handle::database::Plimsoll;
+use crate::runtime::handle::error::ReadError;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::mail::code::Code;
@@ -18,7 +19,7 @@ use super::thunks::Thunks;
 use crate::runtime::mail::inbox::{ReplicaHandle, inbox};
 use crate::runtime::mail::transport::Channels;
 use crate::runtime::threads::replica::{self, Parts};
-use crate::runtime::time::Clocks;
+use crate::runtime::time::{Clocks, wall};
 
 use crate::driver::{Driver, Gate, LogWriter, Policy, Worker};
 use crate::groups::{GroupMap, Layout, Rule};
@@ -31,6 +32,7 @@ use crate::protocol::{LogEntry, Query, ReadMode};
 use crate::replica::{MemoryState, Partition, ReplicaLog, ReplicaState};
 use crate::store::MemoryLog;
 use crate::thunk::{Registry, Thunk, ThunkList};
+use crate::time::Hlc;
 
 /// At most one frame goes from one replica to another in this time. Within a process frames cost
 /// little.
@@ -202,7 +204,8 @@ impl Builder {
     }
 
     /// Starts the replicas, and waits until they answer. Call it within a tokio runtime, whose
-    /// timer is used.
+    /// timer is used. After a crash they first evaluate again what they had not flushed. The call
+    /// waits for that beyond the [deadline](Builder::deadline), unless they stand still for 10 s.
     ///
     /// # Errors
     ///
@@ -333,8 +336,7 @@ impl Builder {
 
 /// Waits until the replicas answer.
 async fn until_ready(database: &Plimsoll) -> Result<(), OpenError> {
-    let ready = database.read(ReadMode::Strict, Query::default()).await;
-    if let Err(error) = ready {
+    if let Err(error) = read_after_replay(database).await {
         // A transaction that ended earlier processes can be skipped while the database is open.
         // A thunk that was not registered must be registered first.
         let standings = database.replicas().await.into_iter().map(|status| status.standing);
@@ -346,6 +348,35 @@ async fn until_ready(database: &Plimsoll) -> Result<(), OpenError> {
         tracing::error!(%stop, "the database is open, and takes no transactions");
     }
     Ok(())
+}
+
+/// Makes a strict read, which waits until a replica has evaluated its log again. That may take
+/// longer than the deadline of a call, so the read is repeated while the replicas get on with it.
+async fn read_after_replay(database: &Plimsoll) -> Result<(), ReadError> {
+    let opened = Hlc::from_unix_millis(wall().unix_millis());
+    let (mut reached, mut stands_for) = (Hlc::ZERO, Duration::ZERO);
+    loop {
+        let waited = match database.read(ReadMode::Strict, Query::default()).await {
+            Err(ReadError::Deadline(waited)) => waited,
+            read => return read.map(drop),
+        };
+        let statuses = database.replicas().await;
+        let of_groups = statuses.iter().flat_map(|status| &status.groups);
+        let bounds = statuses.iter().map(|status| status.evaluated);
+        let evaluated = bounds
+            .chain(of_groups.map(|group| group.evaluated))
+            .fold(opened, Hlc::min);
+        if evaluated > reached {
+            tracing::info!(%evaluated, "evaluates the transactions since the last flush again");
+            (reached, stands_for) = (evaluated, Duration::ZERO);
+        } else {
+            // Timers count whole milliseconds.
+            stands_for += waited.max(Duration::from_millis(1));
+        }
+        if stands_for >= DEADLINE || statuses.iter().any(|status| status.blocked.is_some()) {
+            return Err(ReadError::Deadline(waited));
+        }
+    }
 }
 
 /// The members of a database, and its groups if it has several.

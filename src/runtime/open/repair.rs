@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::failure::OpenError;
 use super::storage::{LOG_OPTIONS, folder_when_free, group_disks, has_replica};
 use crate::id::NodeId;
-use crate::replica::{DiskState, Identity, Repair, StateOptions, repair_with_groups};
+use crate::replica::{DiskState, Identity, Repair, StateOptions, repair};
 use crate::runtime::handle::database::Plimsoll;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
@@ -48,14 +48,14 @@ impl Plimsoll {
             Err(StoreError::Damaged { .. }) => None,
             Err(error) => return Err(error.into()),
         };
-        let repair = repair_with_groups(
-            &disk,
-            &group_disks(folder.as_ref(), &*disk)?,
-            LOG_OPTIONS,
-            StateOptions::default().cache_bytes,
-        )?;
+        let repair = match group_disks(folder.as_ref(), &*disk) {
+            Ok(groups) => repair(&disk, &groups, LOG_OPTIONS, StateOptions::default().cache_bytes)?,
+            Err(lost @ StoreError::Damaged { .. }) => Repair::Replace(lost),
+            Err(error) => return Err(error.into()),
+        };
         Ok(Repaired { node, repair })
     }
+
     /// Gives back all space that deleted data has left in the folder of a replica. A running
     /// replica gives back most of it by itself.
     ///

@@ -281,11 +281,11 @@ fn open(
             tracing::info!(%node, entries, of = opened.entries, "replays its log");
         }
     })?;
-    state.check_reach(log.needs_versions())?;
+    state.check_reach(log.needs_versions(GroupId::ROOT))?;
     let mut groups = BTreeMap::new();
     for (group, disk) in (1..).map(GroupId::new).zip(group_disks) {
         let state = DiskState::open(disk, Arc::clone(registry), options)?;
-        state.check_reach(log.needs_versions_of(group))?;
+        state.check_reach(log.needs_versions(group))?;
         groups.insert(group, state);
     }
     recovered.note_reached(notes.reached());

@@ -15,6 +15,10 @@ use command::watch::{WatchArguments, watch};
 use command::{NOT_WRITTEN, PASSED, UNUSABLE, print};
 use plimsoll_sim::bundled;
 
+/// Under load, the allocator of the C library takes a fifth of a run.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const EXAMPLES: &str = "\
 Examples:
   plimsoll-sim list

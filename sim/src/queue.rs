@@ -38,7 +38,9 @@ impl<E> PartialOrd for Entry<E> {
 impl<E> Ord for Entry<E> {
     /// Reversed, because the heap returns its greatest entry first.
     fn cmp(&self, other: &Self) -> Ordering {
-        (other.time_us, other.sequence).cmp(&(self.time_us, self.sequence))
+        // One number is compared without a branch, which the processor could not predict.
+        let rank = |entry: &Self| u128::from(entry.time_us) << 64 | u128::from(entry.sequence);
+        rank(other).cmp(&rank(self))
     }
 }
 

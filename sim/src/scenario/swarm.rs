@@ -16,6 +16,9 @@ pub struct SwarmConfig {
     pub classes: Vec<FaultClass>,
     /// The probability that a class is on, 0 to 1.
     pub share: f64,
+    /// The shortest and the longest tick, in milliseconds. The default is 2 to 10, and 10 to 30
+    /// with groups.
+    pub ticks_ms: Option<[f64; 2]>,
 }
 
 impl Default for SwarmConfig {
@@ -25,6 +28,7 @@ impl Default for SwarmConfig {
             world: SwarmWorld::Given,
             classes: FaultClass::ALL.to_vec(),
             share: 0.5,
+            ticks_ms: None,
         }
     }
 }

@@ -27,6 +27,11 @@ pub(super) fn validate(scenario: &Scenario) -> Result<Topology, Vec<Problem>> {
     check_expectations(scenario, &mut problems);
     if let Some(swarm) = &scenario.swarm {
         problems.share("swarm.share", swarm.share);
+        if let Some([least_ms, most_ms]) = swarm.ticks_ms {
+            // Longer ticks do not go with the time-outs that a seed draws.
+            problems.number("swarm.ticks_ms", least_ms, 0.1, 30.0);
+            problems.number("swarm.ticks_ms", most_ms, least_ms, 30.0);
+        }
     }
     let topology = lay_out(&scenario.world, &mut problems);
     let layout = topology

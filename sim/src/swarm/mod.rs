@@ -52,7 +52,7 @@ pub fn draw(scenario: &Scenario, seed: u64) -> Scenario {
             groups::draw(&mut drawn, &mut random);
         }
     }
-    draw_conditions(&mut drawn, &mut random);
+    draw_conditions(&mut drawn, swarm, &mut random);
     let mut classes = draw_classes(swarm, &mut random);
     classes.retain(|class| drawn.world.groups.is_none() || class.is_possible(&drawn));
     let mut draw = Draw {
@@ -98,7 +98,7 @@ fn draw_ways(scenario: &mut Scenario, random: &mut Stream) {
     }
 }
 
-fn draw_conditions(scenario: &mut Scenario, random: &mut Stream) {
+fn draw_conditions(scenario: &mut Scenario, swarm: &SwarmConfig, random: &mut Stream) {
     let world = &mut scenario.world;
     world.network.jitter_ms = random.unit() * 3.0;
     world.clock.offset_ms_max = random.unit() * 100.0;
@@ -114,8 +114,13 @@ fn draw_conditions(scenario: &mut Scenario, random: &mut Stream) {
     profile.suspect_after_ms = Some(600.0 + random.unit() * 900.0);
     profile.ceiling_ahead_ms = Some(200.0 + random.unit() * 1_800.0);
     // With groups a tick costs several times as much to simulate.
-    let ticks_ms = if world.groups.is_some() { 10.0..30.0 } else { 2.0..10.0 };
-    profile.active_tick_ms = Some(ticks_ms.start + random.unit() * (ticks_ms.end - ticks_ms.start));
+    let usual_ms = if world.groups.is_some() {
+        [10.0, 30.0]
+    } else {
+        [2.0, 10.0]
+    };
+    let [least_ms, most_ms] = swarm.ticks_ms.unwrap_or(usual_ms);
+    profile.active_tick_ms = Some(least_ms + random.unit() * (most_ms - least_ms));
     scenario.workload.keys = 3 + random.below(28);
     scenario.workload.arrivals = Arrivals::Closed {
         think_ms: 20.0 + random.unit() * 180.0,

@@ -52,14 +52,23 @@ impl Content {
             );
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
         }
+        let mut sectors = self.sectors.range(offset / SECTOR_BYTES..).peekable();
         for piece in pieces(offset, buffer.len()) {
             let target = &mut buffer[piece.taken..piece.taken + piece.len];
-            match self.sectors.get(&piece.sector) {
-                Some(bytes) => target.copy_from_slice(&bytes[piece.from..piece.from + piece.len]),
+            match sectors.next_if(|(number, _)| **number == piece.sector) {
+                Some((_, bytes)) => target.copy_from_slice(&bytes[piece.from..piece.from + piece.len]),
                 None => target.fill(0),
             }
         }
         Ok(())
+    }
+
+    /// Writes one piece of `bytes`, and returns its sector.
+    fn write(&mut self, piece: &Piece, bytes: &[u8]) -> &Arc<[u8; SECTOR_LEN]> {
+        let sector = self.sectors.entry(piece.sector);
+        let sector = sector.or_insert_with(|| Arc::new([0; SECTOR_LEN]));
+        Arc::make_mut(sector)[piece.from..][..piece.len].copy_from_slice(&bytes[piece.taken..][..piece.len]);
+        sector
     }
 
     /// Inverts one bit. Returns whether the file has this byte.
@@ -153,12 +162,7 @@ impl FileState {
         );
         for (piece, landed) in pieces(offset, bytes.len()).zip(pieces(lands, bytes.len())) {
             let part = &bytes[piece.taken..piece.taken + piece.len];
-            let mut sector = self
-                .seen
-                .sector(piece.sector)
-                .unwrap_or_else(|| Arc::new([0; SECTOR_LEN]));
-            Arc::make_mut(&mut sector)[piece.from..piece.from + piece.len].copy_from_slice(part);
-            self.seen.set_sector(piece.sector, Some(Arc::clone(&sector)));
+            let mut sector = Arc::clone(self.seen.write(&piece, bytes));
             if is_elsewhere {
                 let mut hit = self.newest(landed.sector).unwrap_or_else(|| Arc::new([0; SECTOR_LEN]));
                 Arc::make_mut(&mut hit)[piece.from..piece.from + piece.len].copy_from_slice(part);
@@ -172,13 +176,7 @@ impl FileState {
     /// Takes a write that never becomes durable. Reads still return it, from the cache.
     pub(super) fn write_lost(&mut self, offset: u64, bytes: &[u8]) {
         for piece in pieces(offset, bytes.len()) {
-            let mut sector = self
-                .seen
-                .sector(piece.sector)
-                .unwrap_or_else(|| Arc::new([0; SECTOR_LEN]));
-            Arc::make_mut(&mut sector)[piece.from..piece.from + piece.len]
-                .copy_from_slice(&bytes[piece.taken..piece.taken + piece.len]);
-            self.seen.set_sector(piece.sector, Some(sector));
+            self.seen.write(&piece, bytes);
         }
         self.grow_to(offset + bytes.len() as u64);
     }

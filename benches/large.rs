@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use hdrhistogram::Histogram;
 use plimsoll::Plimsoll;
 use plimsoll::protocol::ReadMode;
 use plimsoll::table::Table;
@@ -106,14 +107,21 @@ async fn load(database: &Plimsoll, rows: u64, bytes: u64) {
     println!("loaded {rows} rows in {seconds:.1} s; {}", held());
 }
 
-async fn transfer(database: Plimsoll, rows: u64, task: u64, moments: Arc<Vec<AtomicU32>>, began: Instant) -> Vec<u32> {
-    let (mut state, mut latencies) = (task, Vec::new());
+async fn transfer(
+    database: Plimsoll,
+    rows: u64,
+    task: u64,
+    moments: Arc<Vec<AtomicU32>>,
+    began: Instant,
+) -> Histogram<u32> {
+    // A list of all latencies would count as memory of the database.
+    let (mut state, mut latencies) = (task, Histogram::new(2).expect("two digits are allowed"));
     loop {
         let (from, to) = (draw(&mut state, rows), draw(&mut state, rows));
         let submitted = Instant::now();
         let moved = database.submit(&Transfer { from, to }).await;
         moved.expect("three replicas are there");
-        latencies.push(submitted.elapsed().as_micros() as u32);
+        latencies += submitted.elapsed().as_micros() as u64;
         let moment = (began.elapsed().as_millis() / MOMENT.as_millis()) as usize;
         let Some(moment) = moments.get(moment) else {
             return latencies;
@@ -147,11 +155,12 @@ async fn measure(database: &Plimsoll, rows: u64, seconds: u64) {
         );
         total += u64::from(sum);
     }
-    let mut latencies: Vec<u32> = tasks.join_all().await.into_iter().flatten().collect();
-    latencies.sort_unstable();
-    let [middle, high] = [0.5, 0.999].map(|part| f64::from(latencies[(latencies.len() as f64 * part) as usize]) / 1e3);
-    let bytes = (written_bytes() - written) / total.max(1);
-    println!("p50 {middle:.1} ms, p99.9 {high:.1} ms; {bytes} bytes written a transfer, of all replicas");
+    let latencies: Histogram<u32> = tasks.join_all().await.into_iter().sum();
+    let [middle, high] = [0.5, 0.999].map(|part| latencies.value_at_quantile(part) as f64 / 1e3);
+    let [bytes, paged] = [0, 1].map(|kind| (written_bytes()[kind] - written[kind]) / total.max(1));
+    println!(
+        "p50 {middle:.1} ms, p99.9 {high:.1} ms; {bytes} bytes written a transfer, {paged} in whole pages, of all replicas"
+    );
     let threads = processor_seconds_by_thread().into_iter().filter_map(|(kind, seconds)| {
         let cost = (seconds - before.get(&kind).unwrap_or(&0.0)) * 1e6 / total.max(1) as f64;
         (cost >= 0.1).then(|| format!("{kind} {cost:.1}"))
@@ -192,9 +201,9 @@ fn of_process(file: &str, name: &str) -> u64 {
     number.and_then(|number| number.parse().ok()).unwrap_or_default()
 }
 
-/// What was handed to the system to be written; a device may write larger pieces.
-fn written_bytes() -> u64 {
-    of_process("io", "wchar:")
+/// What was handed to the system to be written, and the whole pages that this has changed.
+fn written_bytes() -> [u64; 2] {
+    ["wchar:", "write_bytes:"].map(|name| of_process("io", name))
 }
 
 fn held() -> String {

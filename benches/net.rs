@@ -109,6 +109,44 @@ async fn requests(connection: &ClientConnection, under_way: usize, count: usize)
     }
 }
 
+/// A stream of quinn without Plimsoll, whose other end sends back what it gets.
+async fn bare_stream() -> Result<(quinn::SendStream, quinn::RecvStream), Box<dyn std::error::Error>> {
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
+    let serving = quinn::ServerConfig::with_single_cert(vec![made.cert.der().clone()], made.signing_key.into())?;
+    let server = quinn::Endpoint::server(serving, "127.0.0.1:0".parse()?)?;
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(made.cert.der().clone())?;
+    let calling = quinn::ClientConfig::with_root_certificates(roots.into())?;
+    let client = quinn::Endpoint::client("127.0.0.1:0".parse()?)?;
+    let connecting = client.connect_with(calling, server.local_addr()?, "localhost")?;
+    tokio::spawn(async move {
+        let (mut sending, mut receiving) = server.accept().await?.await.ok()?.accept_bi().await.ok()?;
+        let mut bytes = vec![0; 256 << 10];
+        while let Some(count) = receiving.read(&mut bytes).await.ok()? {
+            sending.write_all(&bytes[..count]).await.ok()?;
+        }
+        Some(())
+    });
+    Ok(connecting.await?.open_bi().await?)
+}
+
+/// Sends the bytes of so many requests through it, each round in one write.
+async fn bare_requests(
+    (mut sending, mut receiving): (quinn::SendStream, quinn::RecvStream),
+    under_way: usize,
+    count: usize,
+) {
+    const HEADER_BYTES: usize = 13;
+    let mut bytes = vec![7; under_way * (HEADER_BYTES + REQUEST_BYTES)];
+    let rounds = tokio::spawn(async move {
+        for _ in 0..count / under_way {
+            sending.write_all(&bytes).await.expect("the stream stands");
+            receiving.read_exact(&mut bytes).await.expect("the echo");
+        }
+    });
+    rounds.await.expect("no panic");
+}
+
 #[tokio::main(worker_threads = 2)]
 async fn main() {
     let authority = Authority::new(ClusterId::new(1), None).expect("entropy");
@@ -130,6 +168,13 @@ async fn main() {
     for (under_way, count) in [(1, 20_000), (64, 256_000), (1_024, 512_000)] {
         let what = format!("request of {REQUEST_BYTES} bytes, {under_way} under way");
         measure(&what, count, requests(&connection, under_way, count)).await;
+        let stream = bare_stream().await.expect("a connection");
+        measure(
+            "  the same bytes by quinn alone",
+            count,
+            bare_requests(stream, under_way, count),
+        )
+        .await;
     }
     let chunk = Message::SnapshotChunk(SnapshotChunk {
         epoch: Epoch::FIRST,

@@ -21,8 +21,7 @@ pub(crate) fn processor_seconds() -> f64 {
 }
 
 /// The same of each kind of threads that run now. Their names end behind 15 characters: `pro` is
-/// the protocol of a node, and `exe` an executor. The rest are threads that have ended, as those of
-/// flushes do.
+/// the protocol of a node, and `exe` an executor. The rest are threads that have ended.
 pub(crate) fn processor_seconds_by_thread() -> BTreeMap<String, f64> {
     let mut seconds = BTreeMap::new();
     for thread in std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {

@@ -68,6 +68,12 @@ fn a_member_whose_contributions_are_deleted_takes_a_snapshot() {
 }
 
 #[test]
+fn an_epoch_whose_records_were_dropped_for_room_may_be_forgotten_later() {
+    let report = finished("groups-swarm", "", 4766).report;
+    assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
+}
+
+#[test]
 fn a_member_asks_no_front_for_a_snapshot_of_a_group_that_the_front_does_not_hold() {
     assert_eq!(
         finished("groups-swarm", "workload.retry_wait_ms=20", 189)

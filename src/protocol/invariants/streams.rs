@@ -319,13 +319,12 @@ impl Watcher {
         for forgotten in before..first_kept {
             for slot in 0..self.epochs[forgotten].streams.len() {
                 let stream = &self.epochs[forgotten].streams[slot];
-                if let Some(last) = stream.final_count.checked_sub(1) {
-                    self.check_dropped(
-                        (place, forgotten, slot),
-                        stream.issued[last].hlc,
-                        given,
-                        node.evaluated(),
-                    );
+                // Records are judged once. If an epoch has lost them all for lack of room, to
+                // forget it later frees no bytes, and so does not show that lack.
+                let judged = self.nodes[place].parts[forgotten].holdings[slot].dropped;
+                if stream.final_count > stream.count_to(judged) {
+                    let last = stream.issued[stream.final_count - 1].hlc;
+                    self.check_dropped((place, forgotten, slot), last, given, node.evaluated());
                 }
             }
         }

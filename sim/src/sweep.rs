@@ -59,6 +59,9 @@ pub struct Summary {
     pub judgements: Vec<(u64, Judgement)>,
     /// The runs that failed, by seed.
     pub failures: Vec<Failure>,
+    /// The commands that make the undecided runs again, by seed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undecided: Vec<String>,
     /// Kinds of faults that may be drawn but never happened in a sweep of many seeds. Such a sweep
     /// has not tested everything that it should.
     #[serde(skip)]
@@ -194,6 +197,7 @@ fn summarize(
         false => Vec::new(),
     };
     let reports = || outcomes.iter().map(|outcome| &outcome.finished.report);
+    let undecided = reports().filter(|report| report.judgement() == Judgement::Unknown);
     Summary {
         scenario: name.to_owned(),
         seeds,
@@ -215,6 +219,7 @@ fn summarize(
         slowest_recoveries: slowest_recoveries(outcomes, &replay),
         judgements: reports().map(|report| (report.seed, report.judgement())).collect(),
         failures: failures.collect(),
+        undecided: undecided.map(|report| replay(report.seed)).collect(),
         never_happened,
         recoveries: recoveries.len(),
     }
@@ -318,6 +323,9 @@ impl Summary {
                 "stages         run again {} times for {} transactions that committed; those of one run {} times at most\n",
                 self.stages_run_again, self.committed, self.stages_runs_max
             );
+        }
+        for replay in &self.undecided {
+            text += &format!("undecided      {replay}\n");
         }
         for failure in &self.failures {
             text += &format!("\nseed {}: {}\n  {}\n", failure.seed, failure.violation, failure.replay);

@@ -188,6 +188,9 @@ fn a_run_that_cannot_be_judged_exits_with_2_and_says_why() {
         "{}",
         ended.error
     );
+    let swept = simulator(&["sweep", &scenario, "--seeds", "1..2"]);
+    let is_named = |line: &str| line.starts_with("undecided ") && line.ends_with("--seed 1");
+    assert!(swept.status == 2 && swept.out.lines().any(is_named), "{}", swept.out);
 }
 
 #[test]

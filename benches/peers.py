@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Transfers on three local processes of Plimsoll, PostgreSQL, Redis and etcd, by turns.
 
-Each system answers when two of its three processes have synced. Their programs must be on the PATH,
-and PostgreSQL does not run as root. docs/performance.md says what can be compared. Linux only.
+Each system answers when two of its three processes have synced. Only Redis does not wait for the
+second sync. The programs must be on the PATH, and PostgreSQL does not run as root.
+docs/performance.md says what can be compared. Linux only.
 """
 
 import argparse
@@ -107,9 +108,9 @@ def redis(start):
         until("role:master" if n == 1 else "link_status:up", f"redis-cli -p 743{n} info replication")
 
     async def call(reader, writer, x, y):
-        writer.write(b"MULTI\r\nDECR %d\r\nINCR %d\r\nEXEC\r\nWAITAOF 1 1 0\r\n" % (x, y))
+        writer.write(b"MULTI\r\nDECR %d\r\nINCR %d\r\nEXEC\r\nWAIT 1 0\r\n" % (x, y))
         said = b""
-        while said.count(b"\n") < 9:
+        while said.count(b"\n") < 7:
             said += await reader.read(256) or b"-ERR closed"
             assert b"-ERR" not in said, said
 

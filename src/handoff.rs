@@ -41,18 +41,26 @@ pub struct Evaluated {
 }
 
 /// How far a replica may have evaluated and reported outcomes, in this run and in earlier ones.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Reach {
     /// Every record at or below this bound may have been evaluated.
     pub upto: Hlc,
-    /// The only one of these records that was certainly never evaluated.
-    pub except: Option<Timestamp>,
+    /// Some of these records that were certainly never evaluated, ascending.
+    pub except: Vec<Timestamp>,
 }
 
 impl Reach {
     /// Whether `record` may have been evaluated.
     pub fn covers(&self, record: Timestamp) -> bool {
-        record.hlc <= self.upto && self.except != Some(record)
+        record.hlc <= self.upto && self.except.binary_search(&record).is_err()
+    }
+
+    /// Makes this cover what `other` covers, too.
+    pub(crate) fn join(&mut self, other: &Self) {
+        self.except.retain(|record| !other.covers(*record));
+        self.except
+            .extend(other.except.iter().filter(|record| record.hlc > self.upto));
+        self.upto = self.upto.max(other.upto);
     }
 }
 

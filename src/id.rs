@@ -52,8 +52,9 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// One group of replicas. The groups that own keys are counted from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+/// One group of replicas. The groups that own keys are counted from 1. The default is the root
+/// group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct GroupId(u32);
 
 impl GroupId {

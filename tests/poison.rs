@@ -26,6 +26,9 @@ const FOLDER: &str = "PLIMSOLL_POISON_FOLDER";
 /// What it is to do there.
 const TASK: &str = "PLIMSOLL_POISON_TASK";
 
+/// The end of a task for a database with groups.
+const GROUPS: &str = "-with-groups";
+
 /// Three replicas share the process, and each has to find out for itself: by three ends at the
 /// most.
 const STARTS_MAX: usize = 9;
@@ -58,7 +61,11 @@ impl Thunk for Poison {
     type Output = u64;
 
     fn footprint(&self) -> Footprint {
-        Footprint::new().write("poisoned")
+        // These lie in several groups.
+        ["a", "b", "c", "d"]
+            .into_iter()
+            .fold(Footprint::new(), Footprint::write)
+            .read("e")
     }
 
     fn evaluate(&self, _: &mut Evaluation<'_>) -> Result<u64, Abort> {
@@ -80,8 +87,17 @@ impl Thunk for Poison {
     }
 }
 
+fn has_groups(folder: &Path) -> bool {
+    folder.file_name().unwrap().to_string_lossy().contains(GROUPS)
+}
+
 async fn open(folder: &Path) -> Plimsoll {
-    let builder = Plimsoll::builder().replicas(3).folder(folder).thunk::<Poison>();
+    let groups = if has_groups(folder) { 4 } else { 1 };
+    let builder = Plimsoll::builder()
+        .replicas(3)
+        .groups(groups)
+        .folder(folder)
+        .thunk::<Poison>();
     let opened = builder.evaluate_once().deadline(Duration::from_secs(60)).open().await;
     opened.expect("the database opens, whatever it cannot evaluate")
 }
@@ -111,12 +127,29 @@ async fn process() {
             };
             let id = id_in(Path::new(&folder));
             let submitted = tokio::time::timeout(Duration::from_secs(4), database.submit_as(id, &poison));
-            let (submitted, others) = tokio::join!(submitted, go_on(&database));
+            let meanwhile = async {
+                until_named(&database, id).await;
+                match has_groups(Path::new(&folder)) {
+                    true => Ok(()),
+                    false => go_on(&database).await,
+                }
+            };
+            let (submitted, others) = tokio::join!(submitted, meanwhile);
             assert!(submitted.is_err(), "{submitted:?}");
             others.expect("they do not read what the poison writes");
         }
     }
     database.shutdown().await;
+}
+
+/// Waits until every replica says that it evaluates this transaction for long.
+async fn until_named(database: &Plimsoll, poison: TransactionId) {
+    let since = Instant::now();
+    let names = |standing: &Standing| matches!(standing, Standing::Evaluating { id, .. } if *id == poison);
+    while !database.replicas().await.iter().all(|status| names(&status.standing)) {
+        assert!(since.elapsed() < Duration::from_secs(60), "no status names it");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 /// Commits something else while the poison is evaluated.
@@ -147,6 +180,7 @@ fn run(folder: &Path, task: &str) -> Output {
 /// Has a database evaluate it, starts it again as often as it takes, and has it skipped.
 async fn survives(task: &str, starts_max: usize) {
     let folder = env::temp_dir().join(format!("plimsoll-poison-{task}-{}", std::process::id()));
+    let task = task.trim_end_matches(GROUPS);
     let begun = run(&folder, "begin");
     assert!(begun.status.success(), "{begun:?}");
     let poisoned = run(&folder, task);
@@ -158,7 +192,7 @@ async fn survives(task: &str, starts_max: usize) {
         assert!(starts <= starts_max, "{task} ends the process at each start");
     }
     let database = open(&folder).await;
-    assert!(database.submit(&put("blocked")).await.is_err());
+    assert!(database.submit(&put("a")).await.is_err());
     let since = Instant::now();
     let stop = loop {
         let status = database.replicas().await;
@@ -173,9 +207,9 @@ async fn survives(task: &str, starts_max: usize) {
         .change_members(1, Change::Skip(stop.at))
         .await
         .expect("nobody has evaluated it");
-    database.submit(&put("after")).await.expect("all go on");
+    database.submit(&put("a")).await.expect("all go on");
     assert!(database.get("before").await.unwrap().is_some());
-    if task == "spin" {
+    if task == "spin" && !has_groups(&folder) {
         assert!(
             database.get("meanwhile").await.unwrap().is_some(),
             "its client was told"
@@ -231,4 +265,15 @@ async fn a_thunk_that_panics_while_it_unwinds_is_found_out_and_skipped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thunk_that_never_ends_keeps_nobody_from_stopping_and_is_skipped() {
     survives("spin", 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thunk_over_groups_that_exits_is_found_out_and_skipped() {
+    // Each of four groups may be the one in which the process ends.
+    survives("exit-with-groups", STARTS_MAX * 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thunk_over_groups_that_never_ends_is_named_and_skipped() {
+    survives("spin-with-groups", 0).await;
 }

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use super::sync::{Condvar, Mutex, MutexGuard};
 use crate::executor::{BatchRun, Computed, Schedule, Turn, lacking, merged};
-use crate::handoff::Batch;
-use crate::id::NodeId;
+use crate::handoff::{Batch, Reach};
+use crate::id::{GroupId, NodeId};
 use crate::key::{Direction, Key, KeyRange};
 use crate::limits::AHEAD_BYTES_MAX;
 use crate::query::Query;
@@ -164,13 +164,16 @@ impl Pipeline {
         self.call(&line);
     }
 
-    /// The worker begins a batch, whose next record is at `next`. Returns whether its records are
-    /// noted one by one.
+    /// The worker begins a batch, whose next record is at `next`. Returns whether the notes must
+    /// be told of each record.
     pub(super) fn begin(&self, batch: &Arc<Batch>, next: Option<Timestamp>) -> bool {
-        let is_careful = {
+        let (is_careful, is_doomed) = {
             let mut notes = self.notes();
             notes.begin(batch.upto);
-            notes.is_careful_at(next.map_or(batch.upto, |next| next.hlc))
+            (
+                notes.is_careful_at(next.map_or(batch.upto, |next| next.hlc)),
+                notes.is_doomed(),
+            )
         };
         let mut line = self.line();
         match line.batches.iter().position(|out| Arc::ptr_eq(out, batch)) {
@@ -179,7 +182,20 @@ impl Pipeline {
         }
         line.is_closed = is_careful;
         self.call(&line);
-        is_careful
+        is_careful || is_doomed
+    }
+
+    /// The worker runs the thunk of a record in a group, among others up to `upto`. The batches of
+    /// groups do not pass through the pipeline.
+    pub(super) fn begin_in(&self, group: GroupId, at: Timestamp, upto: Hlc) {
+        self.notes().begin_record((at, group), upto);
+        self.line().turn = Some(at);
+    }
+
+    /// The worker is about to report what these groups have evaluated.
+    pub(super) fn end_groups(&self, evaluated: impl Iterator<Item = (GroupId, Reach)>) {
+        self.line().turn = None;
+        self.notes().end_groups(evaluated);
     }
 
     /// The worker comes to the next record of its batch. Everything below it was taken in.

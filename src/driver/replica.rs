@@ -292,11 +292,14 @@ impl<C: Caller> Driver<C> {
     }
 
     fn step_core(&mut self, observer: &mut impl Observer, now: Now, input: Input<C>, effects: &mut Vec<Effect<C>>) {
-        if self.watchdog.is_held_up(now.monotonic) {
+        if self.watchdog.is_held_up(now.monotonic) && self.groups.is_none() {
             self.tell_ahead(observer, now, effects);
         }
         if let Some((record, lasts)) = self.watchdog.remarkable(now.monotonic) {
-            let (node, transaction) = (self.node.id(), self.node.transaction_at(record));
+            let (node, transaction) = (
+                self.node.id(),
+                self.nodes().find_map(|(_, node)| node.transaction_at(record)),
+            );
             let (id, thunk) = transaction
                 .map(|transaction| (transaction.id, &transaction.thunk))
                 .unzip();
@@ -565,7 +568,7 @@ impl<C: Caller> Driver<C> {
             ..ReplicaStatus::of(&self.node, &self.registry, (self.is_full, long), now)
         };
         if let Some(host) = self.host() {
-            status.add_groups(host, &self.node, &self.registry, now);
+            status.add_groups(host, &self.node, &self.registry, long, now);
         }
         status
     }

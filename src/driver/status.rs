@@ -190,10 +190,23 @@ impl ReplicaStatus {
 
     /// Adds the groups of a host to the status of its root group. What stops one of them counts for
     /// the replica.
-    pub(super) fn add_groups(&mut self, host: &Host, root: &Node, registry: &Registry, now: Now) {
+    pub(super) fn add_groups(
+        &mut self,
+        host: &Host,
+        root: &Node,
+        registry: &Registry,
+        long: Option<(Timestamp, Duration)>,
+        now: Now,
+    ) {
         for (group, node) in host.nodes() {
-            let one = Self::of(node, registry, (false, None), now);
-            if self.standing == Standing::Serving && node.is_member() {
+            let one = Self::of(node, registry, (false, long), now);
+            let comes_first = match (&self.standing, &one.standing) {
+                // A later record may wait for this one at another replica.
+                (Standing::Blocked(known), Standing::Blocked(stop)) => stop.at < known.at,
+                (Standing::Behind { .. }, Standing::Blocked(_) | Standing::Evaluating { .. }) => true,
+                (known, _) => *known == Standing::Serving,
+            };
+            if comes_first && node.is_member() {
                 self.standing = one.standing;
             }
             self.blocked = self.blocked.take().or(one.blocked);

@@ -94,6 +94,11 @@ impl Watchdog {
         is_at_one || self.look.is_costly && now.since(self.batch_since) >= HELD_UP_AFTER
     }
 
+    /// Looks which record the worker evaluates, even if no batch is out: groups have their own.
+    pub(super) fn look_at_groups(&mut self) {
+        self.look.turn = self.pipeline.turn();
+    }
+
     /// Whether to check now which reads can be answered. `waiting` is the number of waiting reads:
     /// a check of many takes time, and is done less often.
     pub(super) fn looks_at_reads(&mut self, waiting: usize, now: Monotonic) -> bool {

@@ -161,7 +161,9 @@ impl<S: ReplicaState> Worker<S> {
             Work::DiscardChunks => self.shared.write().discard()?,
             Work::Load(registry) => {
                 self.shared.pipeline().load(Arc::clone(&registry));
-                self.load_in_groups(&registry, done)?;
+                for part in self.parts.values() {
+                    part.worker.shared.write().set_registry(Arc::clone(&registry));
+                }
                 self.shared.write().set_registry(registry);
             }
             Work::Dump(divergence) => done.push(Done::Dump(self.dump(&divergence))),
@@ -186,14 +188,14 @@ impl<S: ReplicaState> Worker<S> {
         let (shared, mut prices) = (Arc::clone(&self.shared), Prices::default());
         let pipeline = shared.pipeline();
         let mut run = shared.read().executor().begin(batch);
-        let is_careful = pipeline.begin(batch, run.upcoming());
-        let deadly = pipeline.notes().deadly();
+        let is_noted = pipeline.begin(batch, run.upcoming());
+        let deadly = pipeline.notes().deadly().next();
         loop {
             if let Some(next) = run.upcoming()
                 && !deadly.is_some_and(|deadly| run.stop_before(deadly))
-                && is_careful
+                && is_noted
             {
-                pipeline.notes().begin_record(next, batch.upto);
+                pipeline.notes().begin_record((next, GroupId::ROOT), batch.upto);
             }
             match next_of(&shared, &mut run) {
                 Some(computed) => shared.write().apply(&mut run, computed),
@@ -239,29 +241,24 @@ impl<S: ReplicaState> Worker<S> {
     pub fn hold(&self, batch: &Arc<Batch>) -> bool {
         let pipeline = self.shared.pipeline();
         let next = self.shared.read().executor().begin(batch).upcoming();
-        let is_void = self.stands_before.is_some() || pipeline.notes().deadly().is_some();
+        let is_void = self.stands_before.is_some() || pipeline.notes().deadly().next().is_some();
         next.filter(|_| !is_void).is_some_and(|next| {
             pipeline.begin(batch, Some(next));
             pipeline.hold(next)
         })
     }
 
-    /// Simulates a process that ends while it evaluates `record` of this batch: only the notes are
-    /// left that the worker has made by then. Returns whether the worker would evaluate the record;
-    /// if not, nothing happens. For simulators.
+    /// Sets whether the process ends when the worker comes to `record`: nothing is noted
+    /// after that. For simulators.
     #[cfg(feature = "planted")]
-    pub fn ends_in(&mut self, batch: &Batch, record: Timestamp) -> bool {
-        let evaluated = self.evaluated();
-        let mut notes = self.shared.pipeline().notes();
-        let is_due = evaluated < record.hlc && notes.deadly().is_none_or(|deadly| deadly > record);
-        if is_due {
-            notes.begin(batch.upto);
-            let upto = batch.records.partition_point(|(before, _)| *before <= record);
-            for (before, _) in &batch.records[..upto] {
-                notes.begin_record(*before, batch.upto);
-            }
-        }
-        is_due
+    pub fn doom(&self, record: Timestamp, is_doomed: bool) {
+        self.shared.pipeline().notes().doom(record, is_doomed);
+    }
+
+    /// Whether that has happened. Then drop the worker, with the results of its last step.
+    #[cfg(feature = "planted")]
+    pub fn has_ended(&self) -> bool {
+        self.shared.pipeline().notes().has_ended()
     }
 
     /// Does the work that can wait until the driver knows of the last step. It begins a flush if

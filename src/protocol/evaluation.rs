@@ -152,11 +152,6 @@ impl Evaluation {
         self.state == State::Restoring
     }
 
-    /// Notes which thunk stops an executor that keeps its batches. Returns the one before.
-    pub(crate) fn block(&mut self, thunk: Option<ThunkId>) -> Option<ThunkId> {
-        std::mem::replace(&mut self.blocked, thunk)
-    }
-
     /// When a blocked evaluation is tried again.
     pub(crate) fn retry_at(&self) -> Monotonic {
         match self.state {
@@ -170,12 +165,14 @@ impl Evaluation {
     /// the exception.
     ///
     /// `streams` are those of every coordinator of the epoch to which the limit belongs.
-    /// `waits_before` is a record before which evaluation must stop, if there is one.
+    /// `waits_before` is a record before which evaluation must stop, if there is one. The batch
+    /// also ends before the time of the first record for which `stops` is true.
     pub(crate) fn next_batch(
         &mut self,
         (limit, waits_before): (Limit<'_>, Option<Timestamp>),
         streams: &NodeMap<Stream>,
         now: Monotonic,
+        mut stops: impl FnMut(Timestamp, &Record) -> bool,
     ) -> Option<Batch> {
         match self.state {
             State::Open => {}
@@ -225,6 +222,13 @@ impl Evaluation {
             upto = records[BATCH_RECORDS_MAX - 1].0.hlc;
             records.truncate(records.partition_point(|(timestamp, _)| timestamp.hlc <= upto));
         }
+        if let Some((stop, _)) = records.iter().find(|(at, record)| stops(*at, record)) {
+            upto = stop.hlc.prev();
+            records.retain(|(at, _)| at.hlc <= upto);
+        }
+        if upto == from {
+            return None;
+        }
         if records.is_empty() && !self.out.is_empty() {
             self.clear_upto = upto;
             return None;
@@ -272,7 +276,7 @@ impl Evaluation {
             self.state
         );
         *self = Self {
-            reached_before: self.reached_before,
+            reached_before: std::mem::take(&mut self.reached_before),
             overlaps: self.overlaps,
             ..Self::new(bound)
         };
@@ -347,7 +351,11 @@ mod tests {
         let streams = NodeMap::from_iter(streams);
         let (mut evaluation, mut evaluated) = (Evaluation::new(Hlc::ZERO), Vec::new());
         let mut batches = 0;
-        while let Some(batch) = evaluation.next_batch((Limit::Watermark(hlc(last)), None), &streams, Monotonic(0)) {
+        while let Some(batch) =
+            evaluation.next_batch((Limit::Watermark(hlc(last)), None), &streams, Monotonic(0), |_, _| {
+                false
+            })
+        {
             evaluated.extend(batch.records.iter().map(|(timestamp, _)| *timestamp));
             batches += 1;
             let done = Evaluated {
@@ -371,7 +379,7 @@ mod tests {
             stream.extend(&[record(upto)], hlc(upto), SyncMark(upto));
             let streams = NodeMap::from_iter([(node(1), stream.clone())]);
             let now = Monotonic(ms * 1_000);
-            let batch = evaluation.next_batch((Limit::Watermark(hlc(upto)), None), &streams, now)?;
+            let batch = evaluation.next_batch((Limit::Watermark(hlc(upto)), None), &streams, now, |_, _| false)?;
             Some((batch.records.len(), batch.upto))
         };
         assert_eq!(next(&mut evaluation, 1, 0), Some((1, hlc(1))));
@@ -408,7 +416,7 @@ mod tests {
         let mut evaluation = Evaluation::new(hlc(3));
         evaluation.note_reached(Reach {
             upto: hlc(9),
-            except: Some(at(4)),
+            except: vec![at(4)],
         });
         let reached = [None, Some(at(4)), Some(at(5)), Some(at(12))].map(|record| evaluation.reached(record));
         assert_eq!(reached, [hlc(9), hlc(3), hlc(9), hlc(9)]);

@@ -12,7 +12,7 @@ use super::decree::Decree;
 use super::hello::Acquaintance;
 use super::{Acceptor, LogEntry, Reach, SyncMark};
 use crate::id::{Epoch, GroupId, NodeId};
-use crate::time::Hlc;
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::Record;
 
 /// The durable state of a node that is not running.
@@ -29,8 +29,10 @@ pub struct Recovered {
     /// The number of the last run.
     run: u64,
     written: SyncMark,
-    /// How far earlier runs may have evaluated. This does not come from the log.
-    reached: Reach,
+    /// How far earlier runs may have evaluated in each group, and the records that have ended them.
+    /// These do not come from the log.
+    reached: BTreeMap<GroupId, Reach>,
+    deadly: Vec<Timestamp>,
     met: BTreeMap<NodeId, Acquaintance>,
     /// The entries of the groups that own keys.
     groups: BTreeMap<GroupId, Self>,
@@ -84,6 +86,7 @@ impl Recovered {
             GroupId::ROOT => Cow::Borrowed(self),
             _ => Cow::Owned(Self {
                 ceiling: self.ceiling,
+                reached: [(GroupId::ROOT, self.reached(group))].into(),
                 ..self.groups.get(&group).cloned().unwrap_or_default()
             }),
         }
@@ -107,13 +110,23 @@ impl Recovered {
 
     /// Notes how far earlier runs of the node may have evaluated, and told others of it, even if
     /// that is not durable.
-    pub fn note_reached(&mut self, reached: Reach) {
-        self.reached = reached;
+    pub fn note_reached(&mut self, group: GroupId, reached: Reach) {
+        self.reached.insert(group, reached);
+    }
+
+    /// Notes the records that have ended earlier runs repeatedly.
+    pub(crate) fn note_deadly(&mut self, records: Vec<Timestamp>) {
+        self.deadly = records;
+    }
+
+    /// These records.
+    pub(crate) fn deadly(&self) -> &[Timestamp] {
+        &self.deadly
     }
 
     /// How far earlier runs may have evaluated; nowhere if nothing is known.
-    pub(crate) fn reached(&self) -> Reach {
-        self.reached
+    pub(crate) fn reached(&self, group: GroupId) -> Reach {
+        self.reached.get(&group).cloned().unwrap_or_default()
     }
 
     /// The last mark under which something was written.

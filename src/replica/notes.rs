@@ -11,26 +11,28 @@
 //! [skips](crate::protocol::Change::Skip) it. After the thunk was corrected, an operator removes
 //! the file. While records are noted one by one, none is evaluated before its turn.
 //!
+//! Groups share the file. They evaluate in no common order, so each has its own reach in it.
+//!
 //! If the machine loses power, the last notes are lost as well. Tests: in this file, and
 //! `cli/tests/poison.rs`.
 
-use std::io;
+mod file;
+
 use std::sync::Arc;
 
-use xxhash_rust::xxh3::xxh3_64;
-
-use crate::codec;
-use crate::encoding::{Decode, Encode};
 use crate::handoff::Reach;
+use crate::id::GroupId;
+use crate::protocol::Recovered;
 use crate::store::disk::{Disk, File};
 use crate::time::{Hlc, Timestamp};
+use file::{Note, UnderWay};
 
 /// The file of the notes.
 const NAME: &str = "evaluating";
 
-/// Bytes of a note with its checksum. A note always takes the same number, so that it never needs
-/// more space.
-const BYTES: usize = 96;
+/// How many records a note names as never evaluated, so that it fits into one page of memory.
+/// Further ones count as evaluated, and cannot be skipped.
+const EXCEPTIONS_MAX: usize = 256;
 
 /// A record is not evaluated again if the process has ended so often while the record was under
 /// way.
@@ -47,38 +49,8 @@ pub struct Notes {
     ahead: Hlc,
     /// How far earlier processes may have evaluated.
     before: Reach,
-}
-
-/// The content of the file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-struct Note {
-    /// Everything at or below this bound may have been evaluated and reported.
-    reached: Hlc,
-    under_way: UnderWay,
-    /// Up to this bound each record gets its own note, until all of them are evaluated. The process
-    /// may end in between for another reason.
-    careful_upto: Hlc,
-    suspect: Option<Suspect>,
-    /// A record below the reached bound that was still never evaluated.
-    except: Option<Timestamp>,
-}
-
-/// What is being evaluated.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-enum UnderWay {
-    #[default]
-    Nothing,
-    /// Some record up to this bound.
-    Batch(Hlc),
-    Record(Timestamp),
-}
-
-/// A record in which the process has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-struct Suspect {
-    at: Timestamp,
-    /// How often the process has ended in it.
-    ends: u32,
+    /// The records in which a simulated process ends.
+    doomed: Vec<Timestamp>,
 }
 
 impl Notes {
@@ -86,7 +58,7 @@ impl Notes {
     /// cannot be opened or written, nothing is noted, and the log says so.
     pub fn open(disk: &dyn Disk) -> Self {
         let opened = disk.open(NAME).and_then(|file| {
-            let found = read(&*file)?;
+            let found = Note::read(&*file)?;
             Ok((file, found))
         });
         match opened {
@@ -99,34 +71,36 @@ impl Notes {
         }
     }
 
-    fn after(file: Option<Arc<dyn File>>, found: Note) -> Self {
-        let mut note = found;
-        match found.under_way {
+    fn after(file: Option<Arc<dyn File>>, mut note: Note) -> Self {
+        match std::mem::take(&mut note.under_way) {
             UnderWay::Nothing => {}
             UnderWay::Batch(upto) => note.careful_upto = note.careful_upto.max(upto),
             UnderWay::Record(at) => {
-                let before = found.suspect.filter(|suspect| suspect.at == at);
-                let ends = before.map_or(0, |suspect| suspect.ends) + 1;
-                note.suspect = Some(Suspect { at, ends });
+                let ends = note.ends.entry((at, note.group)).or_default();
+                *ends = ends.saturating_add(1);
                 note.careful_upto = note.careful_upto.max(at.hlc);
             }
         }
-        note.under_way = UnderWay::Nothing;
-        let mut notes = Self {
+        Self {
             file,
+            before: note.reached.get(&GroupId::ROOT).cloned().unwrap_or_default(),
             note,
             ..Self::default()
-        };
-        notes.before = notes.reached();
-        notes
+        }
     }
 
-    /// How far this process and earlier ones may have evaluated and reported outcomes.
-    pub fn reached(&self) -> Reach {
-        Reach {
-            upto: self.note.reached,
-            except: self.note.except,
+    /// Adds to the content of the log what earlier processes may have evaluated, and what has
+    /// ended them.
+    pub fn complete(&self, recovered: &mut Recovered) {
+        for (group, reach) in &self.note.reached {
+            recovered.note_reached(*group, reach.clone());
         }
+        recovered.note_deadly(self.deadly().collect());
+    }
+
+    /// How far this process and earlier ones may have evaluated, if there are no groups.
+    fn reached(&mut self) -> &mut Reach {
+        self.note.reached.entry(GroupId::ROOT).or_default()
     }
 
     /// Whether the records of this time are noted one by one.
@@ -134,19 +108,18 @@ impl Notes {
         time <= self.note.careful_upto
     }
 
-    /// The record before which evaluation stops, because it has ended the process repeatedly. None
-    /// if there is no such record.
-    pub fn deadly(&self) -> Option<Timestamp> {
-        let suspect = self.note.suspect.filter(|suspect| suspect.ends >= ENDS_MAX);
-        suspect.map(|suspect| suspect.at)
+    /// The records before which evaluation stops, because they have ended the process repeatedly.
+    /// They are ascending.
+    pub(crate) fn deadly(&self) -> impl Iterator<Item = Timestamp> {
+        let deadly = self.note.ends.iter().filter(|(_, ends)| **ends >= ENDS_MAX);
+        deadly.map(|((at, _), _)| *at)
     }
 
     /// Notes a record whose evaluation does not end, so that the next process does not evaluate it
     /// either. `evaluated` is the evaluated bound.
     pub fn condemn(&mut self, at: Timestamp, evaluated: Hlc) {
-        self.note.reached = self.note.reached.max(evaluated);
-        self.note.except = self.unless_told(at);
-        self.note.suspect = Some(Suspect { at, ends: ENDS_MAX });
+        self.tell_ahead(evaluated, Some(at));
+        self.note.ends.insert((at, self.note.group), ENDS_MAX);
         self.write(UnderWay::Nothing);
     }
 
@@ -166,78 +139,100 @@ impl Notes {
     /// Notes that outcomes up to this bound may be reported. The record `under_way`, if there is
     /// one, is still being evaluated.
     pub(crate) fn tell_ahead(&mut self, upto: Hlc, under_way: Option<Timestamp>) {
-        let before = self.reached();
-        self.note.reached = self.note.reached.max(upto);
-        self.note.except = under_way.and_then(|record| self.unless_told(record));
-        if self.reached() != before {
+        // An earlier process may have evaluated it.
+        let except = Vec::from_iter(under_way.filter(|record| !self.before.covers(*record)));
+        let reach = Reach {
+            upto: upto.max(self.reached().upto),
+            except,
+        };
+        if *self.reached() != reach {
+            *self.reached() = reach;
             self.write(self.note.under_way);
         }
     }
 
-    /// Returns a record that is under way, unless an earlier process may have evaluated it.
-    fn unless_told(&self, under_way: Timestamp) -> Option<Timestamp> {
-        Some(under_way).filter(|record| !self.before.covers(*record))
+    /// Notes that a group is about to evaluate a record, among others up to `upto`.
+    pub(crate) fn begin_record(&mut self, (at, group): (Timestamp, GroupId), upto: Hlc) {
+        self.acquit();
+        self.note.group = group;
+        if self.is_careful_at(at.hlc) {
+            self.write(UnderWay::Record(at));
+        } else if !matches!(self.note.under_way, UnderWay::Batch(noted) if noted >= at.hlc) {
+            self.write(UnderWay::Batch(upto));
+        }
+        if self.doomed.contains(&at) {
+            self.file = None;
+        }
     }
 
-    /// Notes that a record of that batch is about to be evaluated.
-    pub(crate) fn begin_record(&mut self, at: Timestamp, upto: Hlc) {
-        if at.hlc <= self.note.careful_upto {
-            self.write(UnderWay::Record(at));
-        } else if matches!(self.note.under_way, UnderWay::Record(_)) {
-            self.write(UnderWay::Batch(upto));
+    /// Forgets the ends in the record that was under way, as it has not ended this process.
+    fn acquit(&mut self) {
+        if let UnderWay::Record(at) = self.note.under_way {
+            self.note.ends.remove(&(at, self.note.group));
         }
     }
 
     /// Notes that everything up to this bound is evaluated and about to be reported.
     pub(crate) fn end(&mut self, evaluated: Hlc) {
-        self.note.reached = self.note.reached.max(evaluated);
-        self.note.suspect = self.note.suspect.filter(|suspect| suspect.at.hlc > evaluated);
-        self.note.except = self.note.except.filter(|except| except.hlc > evaluated);
-        self.write(match self.ahead > evaluated {
-            true => UnderWay::Batch(self.ahead),
-            false => UnderWay::Nothing,
-        });
+        self.end_groups([(
+            GroupId::ROOT,
+            Reach {
+                upto: evaluated,
+                except: Vec::new(),
+            },
+        )]);
+    }
+
+    /// The same for what each of these groups has evaluated.
+    pub(crate) fn end_groups(&mut self, evaluated: impl IntoIterator<Item = (GroupId, Reach)>) {
+        self.acquit();
+        let (mut is_changed, mut highest) = (false, Hlc::ZERO);
+        for (group, reach) in evaluated {
+            self.note.ends.retain(|(at, of), _| *of != group || !reach.covers(*at));
+            let reached = self.note.reached.entry(group).or_default();
+            let before = (reached.upto, reached.except.len());
+            reached.join(&reach);
+            is_changed |= before != (reached.upto, reached.except.len());
+            highest = highest.max(reach.upto);
+        }
+        let mut room = EXCEPTIONS_MAX;
+        for reached in self.note.reached.values_mut() {
+            reached.except.truncate(room);
+            room -= reached.except.len();
+        }
+        if self.ahead > highest {
+            self.write(UnderWay::Batch(self.ahead));
+        } else if is_changed || self.note.under_way != UnderWay::Nothing {
+            self.write(UnderWay::Nothing);
+        }
+    }
+
+    /// Sets whether a simulated process ends when it begins this record. Then nothing is written.
+    #[cfg(feature = "planted")]
+    pub(crate) fn doom(&mut self, record: Timestamp, is_doomed: bool) {
+        self.doomed.retain(|other| *other != record);
+        self.doomed.extend(is_doomed.then_some(record));
+    }
+
+    /// Whether a simulated process is to end in some record.
+    pub(crate) fn is_doomed(&self) -> bool {
+        !self.doomed.is_empty()
+    }
+
+    /// Whether a [doomed](Notes::doom) record was begun.
+    #[cfg(feature = "planted")]
+    pub(crate) fn has_ended(&self) -> bool {
+        self.is_doomed() && self.file.is_none()
     }
 
     fn write(&mut self, under_way: UnderWay) {
         self.note.under_way = under_way;
         let Some(file) = &self.file else { return };
-        if let Err(error) = file.write(0, &encoded(&self.note)) {
+        if let Err(error) = self.note.write(&**file) {
             tracing::warn!(%error, "what is evaluated cannot be noted any more");
             self.file = None;
         }
     }
-}
-
-/// Encodes a note, filled up with zeros, and its checksum.
-fn encoded(note: &Note) -> [u8; BYTES] {
-    let mut encoded = Vec::with_capacity(BYTES);
-    codec::encode_plain(note, &mut encoded);
-    let mut bytes = [0; BYTES];
-    bytes[0] = encoded.len() as u8;
-    bytes[1..=encoded.len()].copy_from_slice(&encoded);
-    let sum = xxh3_64(&bytes[..BYTES - 8]);
-    bytes[BYTES - 8..].copy_from_slice(&sum.to_le_bytes());
-    bytes
-}
-
-/// Reads the note in a file. The note is empty if the file is new, or was torn when the machine
-/// lost power.
-fn read(file: &dyn File) -> io::Result<Note> {
-    let mut bytes = [0; BYTES];
-    if file.len()? < BYTES as u64 {
-        file.write(0, &encoded(&Note::default()))?;
-        return Ok(Note::default());
-    }
-    file.read(0, &mut bytes)?;
-    let (content, sum) = bytes.split_at(BYTES - 8);
-    let length = usize::from(content[0]);
-    let is_whole = xxh3_64(content).to_le_bytes() == *sum && length + 1 < content.len();
-    // Earlier releases did not write the last field. The zero behind their note is the encoding of
-    // an empty field.
-    let decode = |length| codec::decode_plain(&content[1..=length]).ok();
-    let note = is_whole.then(|| decode(length).or_else(|| decode(length + 1)));
-    Ok(note.flatten().unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -246,16 +241,20 @@ mod tests {
     use crate::store::disk::SimulatedDisk;
     use crate::time::at;
 
+    fn deadly(notes: &Notes) -> Option<Timestamp> {
+        notes.deadly().next()
+    }
+
     /// Evaluates a batch of the records 1 to 9, and ends at the record `deadly`. Returns how many
     /// records were begun.
     fn evaluate(notes: &mut Notes, deadly: u64) -> u64 {
         notes.begin(at(9).hlc);
         for record in 1..=9 {
-            if notes.deadly() == Some(at(record)) {
+            if notes.deadly().next() == Some(at(record)) {
                 notes.end(at(record - 1).hlc);
                 return record - 1;
             }
-            notes.begin_record(at(record), at(9).hlc);
+            notes.begin_record((at(record), GroupId::ROOT), at(9).hlc);
             if record == deadly {
                 return record;
             }
@@ -270,17 +269,17 @@ mod tests {
         // The first end says which batch it was. The second and the third say which record.
         for _ in 0..3 {
             let mut notes = Notes::open(&disk);
-            assert_eq!((notes.deadly(), evaluate(&mut notes, 5)), (None, 5));
+            assert_eq!((deadly(&notes), evaluate(&mut notes, 5)), (None, 5));
         }
         for _ in 0..3 {
             let mut notes = Notes::open(&disk);
-            assert_eq!((notes.deadly(), evaluate(&mut notes, 5)), (Some(at(5)), 4));
+            assert_eq!((deadly(&notes), evaluate(&mut notes, 5)), (Some(at(5)), 4));
             assert_eq!(notes.reached().upto, at(4).hlc);
         }
         disk.remove(NAME).unwrap();
         let mut notes = Notes::open(&disk);
         assert_eq!(evaluate(&mut notes, 0), 9);
-        assert_eq!(Notes::open(&disk).deadly(), None);
+        assert_eq!(Notes::open(&disk).deadly().next(), None);
         assert_eq!(Notes::open(&disk).reached().upto, at(9).hlc);
     }
 
@@ -294,7 +293,7 @@ mod tests {
             drop(Notes::open(&disk));
             Notes::open(&disk).begin(at(1).hlc);
         }
-        assert_eq!(Notes::open(&disk).deadly(), Some(at(5)));
+        assert_eq!(Notes::open(&disk).deadly().next(), Some(at(5)));
     }
 
     #[test]
@@ -302,7 +301,7 @@ mod tests {
         let disk = SimulatedDisk::new(1);
         for killed in [5, 2, 5, 3, 7, 6, 5] {
             let mut notes = Notes::open(&disk);
-            assert_eq!((notes.deadly(), evaluate(&mut notes, killed)), (None, killed));
+            assert_eq!((deadly(&notes), evaluate(&mut notes, killed)), (None, killed));
         }
     }
 
@@ -313,7 +312,7 @@ mod tests {
         evaluate(&mut notes, 3);
         notes.condemn(at(3), at(2).hlc);
         let mut notes = Notes::open(&disk);
-        assert_eq!((notes.deadly(), evaluate(&mut notes, 0)), (Some(at(3)), 2));
+        assert_eq!((deadly(&notes), evaluate(&mut notes, 0)), (Some(at(3)), 2));
     }
 
     #[test]
@@ -322,7 +321,7 @@ mod tests {
         let mut notes = Notes::open(&disk);
         evaluate(&mut notes, 3);
         notes.tell_ahead(at(8).hlc, Some(at(3)));
-        let reached = Notes::open(&disk).reached();
+        let reached = Notes::open(&disk).before;
         assert!(reached.covers(at(2)) && !reached.covers(at(3)) && reached.covers(at(8)) && !reached.covers(at(9)));
         // An earlier process may have reported it.
         let mut notes = Notes::open(&disk);
@@ -331,22 +330,39 @@ mod tests {
         notes.condemn(at(3), at(2).hlc);
         assert!(!notes.reached().covers(at(3)));
         notes.end(at(4).hlc);
-        assert_eq!(notes.reached().except, None);
+        assert_eq!(notes.reached().except, []);
     }
 
     #[test]
-    fn a_note_of_before_is_understood() {
+    fn records_that_end_the_process_by_turns_are_both_found() {
         let disk = SimulatedDisk::new(1);
-        evaluate(&mut Notes::open(&disk), 0);
-        let file = disk.open(NAME).unwrap();
-        let mut bytes = [0; BYTES];
-        file.read(0, &mut bytes).unwrap();
-        // It had one field less, whose encoding is a zero.
-        bytes[0] -= 1;
-        let sum = xxh3_64(&bytes[..BYTES - 8]);
-        bytes[BYTES - 8..].copy_from_slice(&sum.to_le_bytes());
-        file.write(0, &bytes).unwrap();
-        assert_eq!(Notes::open(&disk).reached().upto, at(9).hlc);
+        for (record, group) in [(7, 1), (7, 1), (3, 2), (7, 1), (3, 2)] {
+            Notes::open(&disk).begin_record((at(record), GroupId::new(group)), at(9).hlc);
+        }
+        let mut notes = Notes::open(&disk);
+        // What the root group passes says nothing of the other groups.
+        notes.end(at(9).hlc);
+        assert!(notes.deadly().eq([at(3), at(7)]));
+    }
+
+    #[test]
+    fn a_record_that_waits_is_known_as_unevaluated_only_if_no_process_has_evaluated_it() {
+        let disk = SimulatedDisk::new(1);
+        let report = |upto: u64, waiting: Vec<u64>| {
+            let except = waiting.into_iter().map(at).collect();
+            Notes::open(&disk).end_groups([(
+                GroupId::FIRST,
+                Reach {
+                    upto: at(upto).hlc,
+                    except,
+                },
+            )]);
+            Notes::open(&disk).note.reached[&GroupId::FIRST].except.clone()
+        };
+        assert_eq!(report(6, vec![2, 5]), [at(2), at(5)]);
+        assert_eq!(report(3, vec![1]), [at(5)]);
+        assert_eq!(report(9, vec![2, 5, 8]), [at(5), at(8)]);
+        assert_eq!(report(900, (10..800).collect()).len(), EXCEPTIONS_MAX);
     }
 
     #[test]

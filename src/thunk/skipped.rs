@@ -4,7 +4,7 @@
 //! and every registry knows its outcome.
 
 use crate::key::Value;
-use crate::transaction::{Footprint, ThunkId, Transaction};
+use crate::transaction::{ThunkId, Transaction};
 
 /// The thunk of a transaction that is skipped. It touches nothing, and aborts with
 /// [`Abort::Skipped`](crate::transaction::Abort::Skipped).
@@ -19,7 +19,8 @@ impl Skipped {
         &*thunk.name == Self::NAME
     }
 
-    /// The transaction that is evaluated in place of `transaction`, under the same id.
+    /// The transaction that is evaluated in place of `transaction`, under the same id. It keeps
+    /// the footprint, and so the same groups take part and give the same contributions.
     pub(crate) fn in_place_of(transaction: &Transaction) -> Transaction {
         Transaction {
             id: transaction.id,
@@ -28,7 +29,7 @@ impl Skipped {
                 version: 1,
             },
             arguments: Value::default(),
-            footprint: Footprint::default(),
+            footprint: transaction.footprint.clone(),
         }
     }
 }

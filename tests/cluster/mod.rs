@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use plimsoll::codec;
-use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId, RequestId, StorageId, TransactionId};
+use plimsoll::id::{ClusterId, Epoch, GenesisId, GroupId, NodeId, RequestId, StorageId, TransactionId};
 use plimsoll::key::Value;
 use plimsoll::lattice::Digest;
 use plimsoll::protocol::config::{Membership, NodeConfig, Profile, Start};
@@ -308,10 +308,13 @@ impl Cluster {
     pub(crate) fn recovered(&self, id: NodeId, entries: &[LogEntry]) -> Node {
         let mut recovered = Recovered::from_entries(entries.iter().cloned());
         let last = self.evaluated.get(&id).and_then(|order| order.last());
-        recovered.note_reached(Reach {
-            upto: last.map_or(Hlc::ZERO, |last| last.hlc),
-            except: None,
-        });
+        recovered.note_reached(
+            GroupId::ROOT,
+            Reach {
+                upto: last.map_or(Hlc::ZERO, |last| last.hlc),
+                except: Vec::new(),
+            },
+        );
         let (config, now) = (self.config(id), Monotonic(self.now_us));
         Node::recover(config, self.genesis.clone(), &recovered, self.flushed_of(id), now)
     }

@@ -94,7 +94,7 @@ impl Groups {
                 upto: END,
             };
             let mut run = executor.begin(&bound);
-            while let Some(computed) = participant.next(executor, END) {
+            while let Some(computed) = participant.next(executor, END, drop) {
                 executor.apply(&mut run, computed);
             }
             self.ended.extend(participant.take_ended());

@@ -165,7 +165,7 @@ impl FaultClass {
     pub fn is_possible(self, scenario: &Scenario) -> bool {
         match self {
             Self::MembershipChange | Self::NumberReused => !scenario.spares().is_empty(),
-            Self::OtherGenesis | Self::Placement | Self::Poison => scenario.world.groups.is_none(),
+            Self::OtherGenesis | Self::Placement => scenario.world.groups.is_none(),
             _ => true,
         }
     }

@@ -444,7 +444,7 @@ impl Storage {
         self.flushing = None;
         self.pruning = None;
         let notes = Notes::open(&self.notes);
-        recovered.note_reached(notes.reached());
+        notes.complete(&mut recovered);
         let root = states.remove(&GroupId::ROOT).expect("it was opened first");
         let mut worker = Worker::noting(self.node, root, POLICY, notes);
         if let Some(layout) = &self.layout {

@@ -113,6 +113,7 @@ impl<C: Caller> Driver<C> {
             self.groups = Some(groups);
             return;
         }
+        self.watchdog.look_at_groups();
         for effect in out.effects.drain(..) {
             self.route(now, effect, effects);
         }

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::super::work::{Done, Report, Work};
+use super::super::pipeline::Pipeline;
+use super::super::work::{Done, Report};
 use super::Worker;
 use crate::executor::Participant;
 use crate::groups::{Given, GroupSet, Layout};
@@ -22,7 +23,6 @@ use crate::query::Query;
 use crate::replica::ReplicaState;
 use crate::store::versions::Flushed;
 use crate::store::{History, StoreError, Versions};
-use crate::thunk::Registry;
 use crate::time::Hlc;
 use crate::transaction::Settlement;
 
@@ -45,8 +45,6 @@ pub(super) struct Part<S> {
     news: Vec<News>,
     /// How many bytes of contributions had been made at the last report.
     reported_bytes: u64,
-    /// Whether the host was told of a missing thunk.
-    is_blocked: bool,
     is_quarantined: bool,
 }
 
@@ -77,7 +75,6 @@ impl<S: ReplicaState> Worker<S> {
                 gifts: Vec::new(),
                 news: Vec::new(),
                 reported_bytes: 0,
-                is_blocked: false,
                 is_quarantined: false,
             };
             self.parts.insert(group, part);
@@ -119,27 +116,17 @@ impl<S: ReplicaState> Worker<S> {
         self.evaluate_groups(due, done)
     }
 
-    pub(super) fn load_in_groups<C>(
-        &mut self,
-        registry: &Arc<Registry>,
-        done: &mut Vec<Done<C>>,
-    ) -> Result<(), StoreError> {
-        for part in self.parts.values_mut() {
-            part.worker.step(Work::Load(Arc::clone(registry)), done)?;
-            part.participant.retry();
-        }
-        self.evaluate_groups(self.parts.keys().copied().collect(), done)
-    }
-
     fn evaluate_groups<C>(&mut self, mut due: GroupSet, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
-        let mut touched = due;
+        let (mut touched, pipeline) = (due, self.shared.pipeline());
+        let bounds = self.parts.values().filter_map(|part| part.batches.back());
+        let handed = bounds.map(|batch| batch.upto).max().unwrap_or_default();
         while !due.is_empty() {
             for giver in std::mem::take(&mut due).iter() {
                 let gifts = self
                     .parts
                     .get_mut(&giver)
                     .expect("only groups here are due")
-                    .evaluate()?;
+                    .evaluate(pipeline, handed)?;
                 for gift in gifts {
                     for receiver in gift.receivers.iter() {
                         if let Some(part) = self.parts.get_mut(&receiver) {
@@ -151,6 +138,8 @@ impl<S: ReplicaState> Worker<S> {
             }
             touched = touched.and(due);
         }
+        let parts = self.parts.values().filter(|part| touched.contains(part.group));
+        pipeline.end_groups(parts.map(|part| (part.group, part.participant.reach())));
         let mut news = Vec::new();
         for part in self.parts.values_mut().filter(|part| touched.contains(part.group)) {
             part.report(&mut news)?;
@@ -267,8 +256,9 @@ impl<S: ReplicaState> Part<S> {
     }
 
     /// Evaluates as far as possible. Returns the new contributions. If these are large it stops
-    /// early, so that they can be sent and flushed, and goes on at the next task.
-    fn evaluate(&mut self) -> Result<Vec<Gift>, StoreError> {
+    /// early, so that they can be sent and flushed, and goes on at the next task. No group here has
+    /// a record above `handed`.
+    fn evaluate(&mut self, pipeline: &Pipeline, handed: Hlc) -> Result<Vec<Gift>, StoreError> {
         let shared = self.worker.shared();
         while let Some(upto) = self
             .batches
@@ -285,7 +275,8 @@ impl<S: ReplicaState> Part<S> {
             // The state is shared while a thunk runs.
             let mut next = || {
                 let has_room = self.participant.made_bytes() - self.reported_bytes < AHEAD_BYTES_MAX as u64;
-                has_room.then(|| self.participant.next(shared.read().executor(), upto))?
+                let announce = |at| pipeline.begin_in(self.group, at, handed);
+                has_room.then(|| self.participant.next(shared.read().executor(), upto, announce))?
             };
             while let Some(computed) = next() {
                 shared.write().apply(&mut run, computed);
@@ -343,16 +334,9 @@ impl<S: ReplicaState> Part<S> {
         self.check()?;
         self.pause()?;
         self.reported_bytes = self.participant.made_bytes();
-        let (gifts, ended, lacks) = (
-            std::mem::take(&mut self.gifts),
-            self.participant.take_ended(),
-            self.participant.lacks(),
-        );
+        let (gifts, ended) = (std::mem::take(&mut self.gifts), self.participant.take_ended());
         self.news.extend((!gifts.is_empty()).then_some(News::Gave(gifts)));
         self.news.extend((!ended.is_empty()).then_some(News::Ended(ended)));
-        if std::mem::replace(&mut self.is_blocked, lacks.is_some()) || self.is_blocked {
-            self.news.push(News::Lacks(lacks.cloned()));
-        }
         news.extend(self.news.drain(..).map(|one| (self.group, one)));
         Ok(())
     }

@@ -18,13 +18,13 @@ use super::schedule::Schedule;
 use super::serial::SerialExecutor;
 use super::steps::{Computed, EXPECTED};
 use crate::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, Route, Unread, Values};
-use crate::handoff::{Batch, Gift};
+use crate::handoff::{Batch, Gift, Reach};
 use crate::id::GroupId;
 use crate::limits::{AHEAD_BYTES_MAX, BATCH_RECORDS_MAX, CONTRIBUTION_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX};
 use crate::query::Query;
 use crate::store::Versions;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Footprint, Record, Settlement, ThunkId};
+use crate::transaction::{Footprint, Record, Settlement};
 use verdict::{Case, Verdict};
 use views::{Own, Whole};
 
@@ -48,6 +48,8 @@ pub struct Participant {
     given_bytes: usize,
     /// The size of all contributions so far.
     made_bytes: u64,
+    /// The time of the highest record that has its result.
+    highest: Hlc,
     gifts: Vec<Gift>,
     ended: Vec<Settlement>,
 }
@@ -60,7 +62,7 @@ struct Slot {
     /// Whether the group has looked at the id, and has given what it has to give.
     is_begun: bool,
     given: Option<Arc<Contribution>>,
-    lacks: Option<ThunkId>,
+    has_result: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +88,7 @@ impl Participant {
             received_bytes: 0,
             given_bytes: 0,
             made_bytes: 0,
+            highest: Hlc::ZERO,
             gifts: Vec::new(),
             ended: Vec::new(),
         }
@@ -112,7 +115,7 @@ impl Participant {
                 kind,
                 is_begun: false,
                 given: None,
-                lacks: None,
+                has_result: false,
             });
         }
     }
@@ -144,18 +147,13 @@ impl Participant {
         self.made_bytes
     }
 
-    /// The thunk that the first record needs, and that is not registered.
-    pub fn lacks(&self) -> Option<&ThunkId> {
-        self.slots.front()?.lacks.as_ref()
-    }
-
-    /// Tries the records again whose thunks were not registered.
-    pub fn retry(&mut self) {
-        let lacking = self
-            .slots
-            .iter_mut()
-            .filter_map(|slot| slot.lacks.take().map(|_| slot.at));
-        self.woken.extend(lacking);
+    /// The records that have their results, applied or not.
+    pub fn reach(&self) -> Reach {
+        let below = self.slots.iter().take_while(|slot| slot.at.hlc <= self.highest);
+        Reach {
+            upto: self.highest,
+            except: below.filter(|slot| !slot.has_result).map(|slot| slot.at).collect(),
+        }
     }
 
     /// Removes and returns the contributions that were made since the last call.
@@ -171,13 +169,22 @@ impl Participant {
 
     /// Returns the result of the first record, if that lies at or below `upto`. The caller must
     /// apply it to `executor` before any other call. If the record has to wait, this evaluates all
-    /// later ones that need not, and returns none.
-    pub fn next<V: Versions>(&mut self, executor: &SerialExecutor<V>, upto: Hlc) -> Option<Computed> {
+    /// later ones that need not, and returns none. `announce` is called before each thunk.
+    ///
+    /// # Panics
+    ///
+    /// The thunk of a record is not registered.
+    pub fn next<V: Versions>(
+        &mut self,
+        executor: &SerialExecutor<V>,
+        upto: Hlc,
+        mut announce: impl FnMut(Timestamp),
+    ) -> Option<Computed> {
         self.drop_received(executor.last);
         let first = self.first().filter(|first| first.hlc <= upto)?;
         // While no record waits, none needs the schedule.
         if self.planned == 0
-            && let Some(computed) = self.attempt(0, executor)
+            && let Some(computed) = self.attempt(0, executor, &mut announce)
         {
             return Some(self.pass(computed));
         }
@@ -193,7 +200,9 @@ impl Participant {
                 _ => return None,
             };
             let place = self.place(at).expect("a record that is not evaluated has its slot");
-            if let Some(computed) = self.attempt(place, executor) {
+            if let Some(computed) = self.attempt(place, executor, &mut announce) {
+                self.slots[place].has_result = true;
+                self.highest = self.highest.max(at.hlc);
                 self.schedule.end(computed);
             }
         }
@@ -221,6 +230,7 @@ impl Participant {
             computed.settlement().record,
             "I-26: results are applied in order"
         );
+        self.highest = self.highest.max(slot.at.hlc);
         self.fetched = self.fetched.saturating_sub(1);
         let Some(given) = slot.given else { return computed };
         self.given_bytes -= given.weight();
@@ -234,7 +244,12 @@ impl Participant {
     }
 
     /// Tries a record that waits for no earlier one.
-    fn attempt<V: Versions>(&mut self, place: usize, executor: &SerialExecutor<V>) -> Option<Computed> {
+    fn attempt<V: Versions>(
+        &mut self,
+        place: usize,
+        executor: &SerialExecutor<V>,
+        announce: impl FnOnce(Timestamp),
+    ) -> Option<Computed> {
         self.fetch(place, executor);
         let Slot {
             at,
@@ -242,7 +257,7 @@ impl Participant {
             kind,
             is_begun,
             given,
-            lacks,
+            ..
         } = &mut self.slots[place];
         let (at, transaction) = (*at, &record.transaction);
         let passed = || Computed::passed(at, transaction.id);
@@ -300,18 +315,13 @@ impl Participant {
                 contribution,
             });
         }
-        *lacks = None;
-        match repeated.map_or_else(|| case.verdict(given.as_deref()), Verdict::Ended) {
+        match repeated.map_or_else(|| case.verdict(given.as_deref(), announce), Verdict::Ended) {
             Verdict::Ended(computed) => {
                 self.ended.push(computed.settlement().clone());
                 Some(computed)
             }
             Verdict::Done(computed) => Some(computed),
             Verdict::Pending => None,
-            Verdict::Lacks(thunk) => {
-                *lacks = Some(thunk);
-                None
-            }
         }
     }
 
@@ -342,11 +352,7 @@ impl Participant {
 
     fn awaited_by(&self, slot: &Slot) -> GroupSet {
         match slot.kind {
-            Kind::Routed(route)
-                if route.is_across()
-                    && route.evaluators.contains(self.group)
-                    && !self.schedule.is_evaluated(slot.at) =>
-            {
+            Kind::Routed(route) if route.is_across() && route.evaluators.contains(self.group) && !slot.has_result => {
                 let received = self.received.get(&slot.at).into_iter().flatten();
                 received.fold(route.participants.without(self.group), |rest, (giver, _)| {
                     rest.without(*giver)

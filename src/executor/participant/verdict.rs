@@ -12,7 +12,7 @@ use crate::query::Scan;
 use crate::store::Versions;
 use crate::thunk::{Effects, Resolve};
 use crate::time::Timestamp;
-use crate::transaction::{Abort, Ended, ThunkId, Transaction};
+use crate::transaction::{Abort, Ended, Transaction};
 
 /// A record whose keys and id no earlier record of the group can change any more.
 pub(super) struct Case<'a, V> {
@@ -32,8 +32,6 @@ pub(super) enum Verdict {
     Done(Computed),
     /// A contribution is missing.
     Pending,
-    /// This thunk is not registered.
-    Lacks(ThunkId),
 }
 
 impl<V: Versions> Case<'_, V> {
@@ -79,8 +77,8 @@ impl<V: Versions> Case<'_, V> {
     }
 
     /// The verdict on a record that is not repeated. `given` is this group's contribution, if
-    /// another group needs one.
-    pub(super) fn verdict(&self, given: Option<&Contribution>) -> Verdict {
+    /// another group needs one. `announce` is called before the thunk runs.
+    pub(super) fn verdict(&self, given: Option<&Contribution>, announce: impl FnOnce(Timestamp)) -> Verdict {
         let (group, received) = (self.view.own.group, self.view.received);
         let is_planted = |bug| self.layout.is_planted(bug);
         let is_void = received.iter().any(|(_, given)| *given == Given::Absent) && !is_planted(GroupBug::HeldIsPresent);
@@ -103,14 +101,15 @@ impl<V: Versions> Case<'_, V> {
         if !missing.is_empty() {
             return Verdict::Pending;
         }
-        match self.evaluate(present(received).chain(given)) {
-            Ok(computed) if self.is_home() => Verdict::Ended(computed),
-            Ok(computed) => Verdict::Done(computed.without_outcome()),
-            Err(thunk) => Verdict::Lacks(thunk),
+        announce(self.at);
+        let computed = self.evaluate(present(received).chain(given));
+        match self.is_home() {
+            true => Verdict::Ended(computed),
+            false => Verdict::Done(computed.without_outcome()),
         }
     }
 
-    fn evaluate<'c>(&self, mut contributions: impl Iterator<Item = &'c Contribution>) -> Result<Computed, ThunkId> {
+    fn evaluate<'c>(&self, mut contributions: impl Iterator<Item = &'c Contribution>) -> Computed {
         let (at, transaction, own) = (self.at, self.transaction, &self.view.own);
         if Resolve::is(&transaction.thunk) {
             let targets = contributions.filter_map(|contribution| match contribution {
@@ -118,23 +117,19 @@ impl<V: Versions> Case<'_, V> {
                 Contribution::Values(_) | Contribution::TooLarge | Contribution::Repeated => None,
             });
             let first = targets.chain(self.target()).min_by_key(|ended| ended.effective);
-            return Ok(Computed::resolved(
-                at,
-                transaction,
-                resolution(transaction, at, |_| first),
-            ));
+            return Computed::resolved(at, transaction, resolution(transaction, at, |_| first));
         }
         if contributions.any(|contribution| *contribution == Contribution::TooLarge) {
-            return Ok(self.aborted(Abort::TooWide {
+            return self.aborted(Abort::TooWide {
                 limit: CONTRIBUTION_BYTES_MAX as u64,
-            }));
+            });
         }
         let evaluated = self.executor.registry().evaluate(transaction, at, &self.view);
-        let mut effects = evaluated.map_err(|unknown| unknown.thunk)?;
+        let mut effects = evaluated.expect("a group stops before a record whose code is not declared");
         if self.route.is_across() {
             effects.writes.retain(|key, _| own.map.owner(key) == own.group);
         }
-        Ok(Computed::evaluated(at, transaction, effects))
+        Computed::evaluated(at, transaction, effects)
     }
 
     fn aborted(&self, abort: Abort) -> Computed {

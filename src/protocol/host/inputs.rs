@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::super::message::{HostMessage, Message};
-use super::super::{Input, Refusal, SyncMark};
+use super::super::{Change, Input, Refusal, SyncMark};
 use super::tasks::{News, Seen, Task};
 use super::{Leaving, Step};
 use crate::codec;
@@ -21,9 +21,17 @@ impl Step<'_> {
                     self.refuse(request, refusal);
                 }
             }
-            Input::Change { request, .. } => {
-                let what = "a change of the members or coordinators, or a skip,".into();
-                self.refuse(request, Refusal::NotWithGroups { what });
+            // The members of the root group can only answer for the replicas that they have.
+            Input::Change {
+                change: Change::Skip(_),
+                ..
+            } if self.host.layout.is_uniform() => self.take_at_root(input),
+            Input::Change { request, change } => {
+                let what = match change {
+                    Change::Skip(_) => "a skip over groups on different nodes",
+                    _ => "a change of the members or coordinators",
+                };
+                self.refuse(request, Refusal::NotWithGroups { what: what.into() });
             }
             Input::Resign => self.host.leaving = self.host.leaving.max(Leaving::Finishing),
             Input::Declare { .. } => self.take_in_groups(&input),
@@ -139,9 +147,8 @@ impl Step<'_> {
         let node = &self.host.groups[&group].node;
         match news {
             // The snapshot that is being installed takes the place of these batches.
-            News::Node(Input::Evaluated(_)) | News::Lacks(_) if node.handed().is_none() => {}
+            News::Node(Input::Evaluated(_)) if node.handed().is_none() => {}
             News::Node(input) => self.take_in(group, input),
-            News::Lacks(thunk) => self.with(group, |node, _| node.on_lacking(thunk)),
             News::Forgotten(at) => self.with(group, |node, _| node.on_forgotten(at.hlc)),
             News::Missing(missing) => missing
                 .into_iter()

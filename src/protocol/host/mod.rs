@@ -28,9 +28,9 @@ use super::config::{Membership, NodeConfig, Start};
 use super::message::{HostMessage, Message};
 use super::node::Node;
 use super::{Effect, Input, LogEntry, Placement, Recovered, Refusal};
-use crate::groups::{GroupBug, Layout};
+use crate::groups::{GroupBug, Layout, Route};
 use crate::id::{Epoch, GroupId, NodeId};
-use crate::time::{Hlc, Monotonic, Now};
+use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use exchange::Exchange;
 use frames::Frames;
 use group::Group;
@@ -118,6 +118,7 @@ impl Host {
                 None => Node::new(config, first, Hlc::ZERO),
             };
             node.join_host(peers);
+            node.avoid(restart.map_or(&[], |restart| restart.recovered.deadly()));
             node
         };
         let peers = |group| [layout.members(group), layout.fronts()].concat();
@@ -275,6 +276,17 @@ impl Host {
         self.groups.values_mut().for_each(|group| group.node.plant(bug));
     }
 
+    /// The records before which groups have stopped, and whether each may have been evaluated here.
+    fn stops(&self) -> BTreeMap<Timestamp, bool> {
+        let stop = |(_, node): (_, &Node)| {
+            let at = node.stands_before()?.at;
+            let evaluators = Route::of(node.transaction_at(at)?, self.layout.map()).evaluators;
+            let mut nodes = self.nodes().filter(|(group, _)| evaluators.contains(*group));
+            Some((at, nodes.any(|(_, node)| node.may_have_evaluated(at))))
+        };
+        self.nodes().filter_map(stop).collect()
+    }
+
     fn group_mut(&mut self, group: GroupId) -> &mut Group {
         self.groups.get_mut(&group).expect("the host has a part in the group")
     }
@@ -335,6 +347,7 @@ impl Step<'_> {
         self.root.proceed(self.now, &mut self.host.of_root);
         let peers = self.root.lead(self.now);
         self.end_groups(&peers);
+        self.root.note_stops(self.host.stops());
         self.end_root();
         // Messages of the host to itself arrive at once.
         while let Some(messages) = self.host.frames.take(self.root.id()) {
@@ -371,9 +384,14 @@ impl Step<'_> {
         } = &mut *self.host;
         let is_rootless = layout.is_planted(GroupBug::NoRootWatermark);
         let ignores_tenure = is_rootless || layout.is_planted(GroupBug::RootCutIgnored);
-        let limit = if is_rootless { Hlc::MAX } else { self.root.watermark() };
+        let limit = if is_rootless {
+            Hlc::MAX
+        } else {
+            self.root.limit_of_groups()
+        };
         for group in groups.values_mut() {
-            if !group.is_stepping && now < group.wake_at && !group.node.is_moved_by(limit, peers, now) {
+            let has_skip = group.node.follow_skips(self.root);
+            if !has_skip && !group.is_stepping && now < group.wake_at && !group.node.is_moved_by(limit, peers, now) {
                 continue;
             }
             group.node.follow(limit, &self.root.membership().coordinators, now);

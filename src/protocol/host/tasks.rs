@@ -9,7 +9,7 @@ use crate::groups::{Given, Unread, Values};
 use crate::handoff::Gift;
 use crate::id::{GroupId, NodeId, RequestId};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Settlement, ThunkId};
+use crate::transaction::Settlement;
 
 /// What a host is told.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,7 +49,8 @@ pub struct Gathered {
 /// Work for the executor of one group.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Task {
-    /// Evaluate a batch, and return [`Input::Evaluated`] when all of it is applied.
+    /// Evaluate a batch, and return [`Input::Evaluated`] when all of it is applied. Its thunks
+    /// are among those that were declared.
     Evaluate {
         /// The batch.
         batch: Batch,
@@ -86,8 +87,6 @@ pub enum News {
     Answered((NodeId, GroupId), Vec<(Timestamp, Given)>),
     /// What the group has of a read.
     Found(ReadId, Result<Values, Unread>),
-    /// The next record needs this thunk, which is not registered; or no longer needs one.
-    Lacks(Option<ThunkId>),
     /// This record needs a contribution that its giver has deleted.
     Forgotten(Timestamp),
 }

@@ -112,6 +112,9 @@ impl Node {
 
     /// The record before which evaluation has stopped here; none if it goes on.
     pub fn stands_before(&self) -> Option<Stop> {
+        if self.hosted.is_some() {
+            return self.stop().cloned();
+        }
         let (thunk, evaluated) = (self.blocked_by()?, self.evaluated());
         let streams = self.periods().flat_map(|period| period.streams().iter());
         let next = streams.flat_map(|(coordinator, stream)| {
@@ -130,11 +133,21 @@ impl Node {
 
     /// If the change is a skip, this checks that evaluation has stopped before the record.
     pub(super) fn check_stands_before(&self, change: &Change) -> Result<(), Refusal> {
-        match change {
-            Change::Skip(record) if self.stands_before().is_none_or(|stop| stop.at != *record) => {
-                Err(ChangeError::NotStandingBefore(*record).into())
-            }
-            _ => Ok(()),
+        let Change::Skip(record) = *change else { return Ok(()) };
+        let stands = match &self.hosted {
+            Some(hosted) => hosted.stops.has(record),
+            None => self.stands_before().is_some_and(|stop| stop.at == record),
+        };
+        stands
+            .then_some(())
+            .ok_or(ChangeError::NotStandingBefore(record).into())
+    }
+
+    /// Whether evaluation has gone on, after it had stopped before `record`.
+    pub(super) fn has_passed(&self, record: Timestamp) -> bool {
+        match &self.hosted {
+            Some(hosted) => !hosted.stops.has(record),
+            None => self.evaluated() >= record.hlc,
         }
     }
 
@@ -153,7 +166,7 @@ impl Node {
     /// Checks that evaluation goes on here. While a thunk is missing, nothing that waits for
     /// evaluation finishes.
     pub(crate) fn check_evaluates(&self) -> Result<(), Refusal> {
-        match self.evaluation.blocked_by().cloned() {
+        match self.blocked_by().cloned() {
             Some(thunk) => Err(Refusal::Blocked {
                 node: self.config.id,
                 thunk,
@@ -165,18 +178,18 @@ impl Node {
     /// Reports that evaluation has stopped, or goes on. `before` is the thunk that had stopped it
     /// until now.
     pub(super) fn note_blocked(&mut self, before: Option<&ThunkId>) {
-        let (node, blocked) = (self.config.id, self.evaluation.blocked_by());
-        if blocked == before {
+        let (node, blocked) = (self.config.id, self.blocked_by().cloned());
+        if blocked.as_ref() == before {
             return;
         }
-        match blocked {
+        match &blocked {
             Some(thunk) => {
                 self.counters.blocked += 1;
-                tracing::error!(%node, %thunk, "evaluation has stopped before a thunk that is not registered here: start it with its code");
+                tracing::error!(%node, %thunk, "evaluation has stopped before a thunk that is not registered here, or that ends the process: the status says what to do");
             }
-            None => tracing::info!(%node, "evaluation goes on: the thunk that had stopped it is there"),
+            None => tracing::info!(%node, "evaluation goes on"),
         }
-        self.declarations.on_blocked(blocked);
+        self.declarations.on_blocked(blocked.as_ref());
     }
 
     /// If a missing thunk has stopped evaluation, this answers the callers that wait for it. They

@@ -12,11 +12,11 @@ use super::super::reconfiguration::Progress;
 use super::super::{Batch, Bug, Effect, LogEntry, Query, Refusal, Reply, SyncMark};
 use super::period::{Appended, Period};
 use super::succession::{Aim, Reached};
-use super::{Agreement, Evaluation, Node, Now, Pacing};
+use super::{Agreement, Evaluation, Hosted, Node, Now, Pacing};
 use crate::id::{NodeId, RequestId};
 use crate::limits::CEILING_AHEAD_MAX;
 use crate::time::{Hlc, HybridClock, Monotonic, Timestamp, WallTime};
-use crate::transaction::Transaction;
+use crate::transaction::{Record, Transaction};
 
 /// How many decrees go into one frame. A node that needs more asks again.
 const DECREES_AT_ONCE: usize = 16;
@@ -81,11 +81,19 @@ impl Node {
     /// that the node holds, and above the last promise of streams that have ended, so the next
     /// epoch starts above these. `skip` is the record that the proposer wants to skip, if there is
     /// one.
-    fn reached(period: &Period, clock: &HybridClock, evaluation: &Evaluation, skip: Option<Timestamp>) -> Reached {
+    fn reached(
+        period: &Period,
+        clock: &HybridClock,
+        (evaluation, hosted): (&Evaluation, Option<&Hosted>),
+        skip: Option<Timestamp>,
+    ) -> Reached {
         Reached {
             positions: period.durable_positions(),
             clock: clock.last().max(period.last_record()).max(period.ended_at()),
-            evaluated: evaluation.reached(skip),
+            evaluated: match hosted.zip(skip) {
+                Some((hosted, record)) => hosted.stops.reached(record),
+                None => evaluation.reached(skip),
+            },
         }
     }
 
@@ -109,7 +117,8 @@ impl Node {
                 if !self.membership().is_member(self.config.id) {
                     return;
                 }
-                let (period, clock, evaluation) = (&self.period, &self.clock, &self.evaluation);
+                let (period, clock, evaluation) =
+                    (&self.period, &self.clock, (&self.evaluation, self.hosted.as_deref()));
                 let held = |skip| Self::reached(period, clock, evaluation, skip);
                 let is_new = self.succession.on_prepare(
                     (prepare.ballot, prepare.skip),
@@ -289,7 +298,7 @@ impl Node {
         let (succession, profile) = (&self.succession, &self.config.profile);
         let progress = match self.reconfiguration.skips() {
             Some(record) => {
-                let standing = (self.skipped.contains(&record), evaluated >= record.hlc);
+                let standing = (self.skipped.contains(&record), self.has_passed(record));
                 let epoch = self.period.membership().epoch;
                 self.reconfiguration.progress_of_skip(standing, epoch, now.monotonic)
             }
@@ -399,7 +408,7 @@ impl Node {
     pub(super) fn on_succession_persisted(&mut self, mark: SyncMark) {
         self.installing.take_if(|installing| *installing <= mark);
         let mut said = Vec::new();
-        let (period, clock, evaluation) = (&self.period, &self.clock, &self.evaluation);
+        let (period, clock, evaluation) = (&self.period, &self.clock, (&self.evaluation, self.hosted.as_deref()));
         let reached = |skip| Self::reached(period, clock, evaluation, skip);
         self.succession.on_persisted(mark, reached, &mut said);
         self.say_all(said);
@@ -408,6 +417,7 @@ impl Node {
     /// The next batch. It comes from the oldest epoch that is not completely handed out, and
     /// otherwise from the current one.
     pub(super) fn next_batch(&mut self, now: Monotonic) -> Option<Batch> {
+        self.review_stop();
         let bound_out = self.evaluation.bound_out();
         let unfinished = self.ended.iter().find_map(|period| {
             let decree = period.ended_by().filter(|decree| decree.start > bound_out)?;
@@ -417,17 +427,23 @@ impl Node {
         let waits_before = above_root
             .into_iter()
             .chain(self.succession.acceptor().waits_before)
+            .chain(self.stop().map(|stop| stop.at))
             .min();
-        let mut batch = match unfinished {
-            Some((period, decree)) => {
-                let limit = (Limit::Cut(decree), waits_before);
-                self.evaluation.next_batch(limit, period.streams(), now)?
-            }
-            None => {
-                let limit = (Limit::Watermark(self.watermark()), waits_before);
-                self.evaluation.next_batch(limit, self.period.streams(), now)?
-            }
+        let (limit, streams) = match unfinished {
+            Some((period, decree)) => (Limit::Cut(decree), period.streams()),
+            None => (Limit::Watermark(self.watermark()), self.period.streams()),
         };
+        let mut stop = None;
+        let stops = |at, record: &Record| {
+            let hosted = self.hosted.as_ref().filter(|_| !self.skipped.contains(&at));
+            stop = hosted.and_then(|hosted| hosted.stops.check(at, &record.transaction, &self.declarations));
+            stop.is_some()
+        };
+        let batch = self.evaluation.next_batch((limit, waits_before), streams, now, stops);
+        if stop.is_some() {
+            self.set_stop(stop);
+        }
+        let mut batch = batch?;
         self.pass_over_skipped(&mut batch);
         Some(batch)
     }

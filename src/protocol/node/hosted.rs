@@ -11,10 +11,11 @@ use std::time::Duration;
 use super::super::config::Profile;
 use super::super::{Effect, LogEntry, Refusal, SyncMark};
 use super::Node;
+use super::stops::Stops;
 use crate::id::{Epoch, NodeId};
 use crate::lattice::Row;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
-use crate::transaction::{Record, ThunkId, Transaction};
+use crate::transaction::{Record, Transaction};
 
 /// How often promises are logged while no request waits for them, unless ticks are longer. Each of
 /// their syncs may delay that of a record.
@@ -35,6 +36,7 @@ pub(super) struct Hosted {
     pub(super) void: Vec<Hlc>,
     /// How far promises are durable. None where they need not be.
     pub(super) promises: Option<Promises>,
+    pub(super) stops: Stops,
 }
 
 /// The promises in the log of a member of the root group. They stand for records in other groups,
@@ -71,7 +73,7 @@ impl Node {
         self.begin_hosted_epoch();
     }
 
-    fn hosted(&mut self) -> &mut Hosted {
+    pub(super) fn hosted(&mut self) -> &mut Hosted {
         self.hosted.as_mut().expect("only a host calls this")
     }
 
@@ -337,12 +339,6 @@ impl Node {
     /// installs a snapshot, which makes it drop those that it has not applied.
     pub(crate) fn handed(&self) -> Option<Hlc> {
         (!self.evaluation.is_restoring()).then(|| self.evaluation.bound_out())
-    }
-
-    /// Notes which thunk stops the executor, if any.
-    pub(crate) fn on_lacking(&mut self, thunk: Option<ThunkId>) {
-        let before = self.evaluation.block(thunk);
-        self.note_blocked(before.as_ref());
     }
 
     /// Asks for a snapshot, because the record at `at` needs a contribution that is deleted.

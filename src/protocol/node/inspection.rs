@@ -48,7 +48,7 @@ impl Node {
     /// The thunk that is not registered here and stops this replica's evaluation; none if
     /// evaluation goes on.
     pub fn blocked_by(&self) -> Option<&ThunkId> {
-        self.evaluation.blocked_by()
+        self.evaluation.blocked_by().or(self.stop().map(|stop| &stop.thunk))
     }
 
     /// The size of all records of streams that this node keeps for nodes that may need them, in

@@ -24,6 +24,7 @@ mod restatement;
 mod snapshots;
 mod standing;
 mod step;
+mod stops;
 mod succession;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -58,7 +59,7 @@ use super::transfer::Transfer;
 use super::{
     Acceptor, Divergence, Doubt, Effect, Evaluated, LogEntry, Planted, ReadMode, Recovered, Refusal, SyncMark,
 };
-use crate::id::{NodeId, RequestId};
+use crate::id::{GroupId, NodeId, RequestId};
 use crate::lattice::Row;
 use crate::limits::{CEILING_AHEAD_MAX, UNSTABLE_BYTES_MAX};
 use crate::time::{Hlc, HybridClock, Monotonic, Now, Timestamp};
@@ -224,7 +225,7 @@ impl Node {
         node.pacing = Pacing::new(membership.peers_of(own), now);
         node.agreement = Agreement::new(own, membership.members.len());
         node.evaluation = Evaluation::new(evaluated);
-        node.evaluation.note_reached(recovered.reached());
+        node.evaluation.note_reached(recovered.reached(GroupId::ROOT));
         node.last_step = now;
         node.bounds = (node.watermark(), node.evaluated());
         node
@@ -413,7 +414,7 @@ impl Node {
 
     fn on_evaluated(&mut self, now: Now, evaluated: Evaluated, effects: &mut Vec<Effect>) {
         let retry_at = now.monotonic.plus(self.config.profile.idle_tick);
-        let before = self.evaluation.blocked_by().cloned();
+        let before = self.blocked_by().cloned();
         self.evaluation.on_evaluated(&evaluated, retry_at);
         self.note_blocked(before.as_ref());
         self.counters.evaluated += evaluated.settlements.len() as u64;

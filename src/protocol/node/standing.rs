@@ -81,7 +81,7 @@ pub enum Standing {
 }
 
 /// The transaction before which evaluation has stopped at a node.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Stop {
     /// Its place, which [`Change::Skip`](crate::protocol::Change::Skip) takes.
     pub at: Timestamp,

@@ -288,7 +288,7 @@ fn open(
         state.check_reach(log.needs_versions(group))?;
         groups.insert(group, state);
     }
-    recovered.note_reached(notes.reached());
+    notes.complete(&mut recovered);
     Ok(Opened {
         identity,
         log,

@@ -141,11 +141,6 @@ fn check_supported(scenario: &Scenario, problems: &mut Problems) {
             "no node can begin a cluster alone",
         ),
         (
-            "faults.poison",
-            !faults.poison.is_empty(),
-            "no transaction can be skipped",
-        ),
-        (
             "faults.slow",
             faults.slow.iter().any(|slow| slow.part == SlowPart::Thunk),
             "slow thunks are not simulated",

@@ -1,13 +1,15 @@
 //! A transaction that ends the process which evaluates it, and what an operator does about it.
 
 use plimsoll::client;
-use plimsoll::driver::{Call, Input};
+use plimsoll::driver::{Call, Input, Work};
 use plimsoll::handoff::Batch;
 use plimsoll::id::TransactionId;
 use plimsoll::protocol::Change;
+use plimsoll::protocol::host::Task;
 use plimsoll::thunk::Get;
 use plimsoll::time::Timestamp;
-use plimsoll::transaction::ThunkId;
+use plimsoll::transaction::{Footprint, ThunkId};
+use plimsoll_workload::ranges_of;
 
 use super::super::caller::Caller;
 use super::super::outside::Outside;
@@ -28,7 +30,12 @@ impl Host {
         let running = self.running.as_ref()?;
         let id = TransactionId::from_parts(self.clock.now(time_us).wall.unix_millis(), MARK);
         let arguments = client::arguments(&Get { keys: Vec::new() }).ok()?;
-        let transaction = client::admit(running.driver.registry(), id, ThunkId::of::<Get>(), arguments).ok()?;
+        let mut transaction = client::admit(running.driver.registry(), id, ThunkId::of::<Get>(), arguments).ok()?;
+        if self.storage.layout().is_some() {
+            // So several groups run it, and it waits for other transactions and they for it.
+            let keys = ranges_of(0..1).map(|range| range.start().clone());
+            transaction.footprint = keys.into_iter().fold(Footprint::new(), Footprint::write).read("poison");
+        }
         let ticket = running.gate.enter().ok()?;
         let call = Call::Submit { transaction, ticket };
         self.step(
@@ -45,17 +52,15 @@ impl Host {
     pub(in crate::world) fn set_deadly(&mut self, time_us: u64, is_deadly: bool, outside: &mut Outside) {
         self.is_deadly = is_deadly;
         if !is_deadly {
-            if self.crash(time_us, outside) {
-                outside.fallen.push((self.machine, Some(RESTART_US)));
-            }
+            self.end_and_restart(time_us, outside);
             self.storage.forget_notes();
         }
     }
 
     /// The transaction before which evaluation has stopped here.
     pub(in crate::world) fn stands_before(&self) -> Option<Timestamp> {
-        let stop = self.running.as_ref()?.driver.node().stands_before()?;
-        Some(stop.at)
+        let nodes = self.running.as_ref()?.driver.nodes();
+        nodes.filter_map(|(_, node)| Some(node.stands_before()?.at)).min()
     }
 
     /// An operator lets the node skip it.
@@ -67,21 +72,37 @@ impl Host {
         }
     }
 
-    /// Ends the process if it is about to evaluate such a transaction. Returns whether it did.
-    pub(super) fn dies_of(&mut self, time_us: u64, batch: &Batch, outside: &mut Outside) -> bool {
-        let Some(running) = self.running.as_mut().filter(|_| self.is_deadly) else {
-            return false;
+    /// Makes such transactions in this work end the process that evaluates them.
+    pub(super) fn doom(&self, work: &Work) {
+        let Some(running) = self.running.as_ref().filter(|_| self.is_deadly) else {
+            return;
         };
-        let poison = batch.records.iter().find(|(_, record)| {
-            let transaction = &record.transaction;
-            transaction.id.as_u128().to_be_bytes().ends_with(MARK_KEPT) && transaction.thunk == ThunkId::of::<Get>()
-        });
-        let Some((record, _)) = poison else { return false };
-        if !running.stores.worker.ends_in(batch, *record) {
-            return false;
+        let doom = |batch: &Batch| {
+            for (at, record) in &batch.records {
+                let (id, thunk) = (record.transaction.id.as_u128(), &record.transaction.thunk);
+                if id.to_be_bytes().ends_with(MARK_KEPT) {
+                    // Once it is skipped, it comes again with another thunk.
+                    running.stores.worker.doom(*at, *thunk == ThunkId::of::<Get>());
+                }
+            }
+        };
+        match work {
+            Work::Evaluate { batch, .. } => doom(batch),
+            Work::Groups { tasks, .. } => {
+                for (_, task) in tasks {
+                    if let Task::Evaluate { batch, .. } = task {
+                        doom(batch);
+                    }
+                }
+            }
+            _ => {}
         }
-        self.crash(time_us, outside);
-        outside.fallen.push((self.machine, Some(RESTART_US)));
-        true
+    }
+
+    /// The process ends, and a supervisor starts it again.
+    pub(super) fn end_and_restart(&mut self, time_us: u64, outside: &mut Outside) {
+        if self.crash(time_us, outside) {
+            outside.fallen.push((self.machine, Some(RESTART_US)));
+        }
     }
 }

@@ -119,10 +119,8 @@ impl Host {
     }
 
     pub(super) fn do_task(&mut self, issued_us: u64, mut task: Task, outside: &mut Outside) {
-        if let Task::Work(Work::Evaluate { batch, .. }) = &task
-            && self.dies_of(issued_us, batch, outside)
-        {
-            return;
+        if let Task::Work(work) = &task {
+            self.doom(work);
         }
         let Some(running) = &mut self.running else {
             return;
@@ -180,6 +178,9 @@ impl Host {
             Task::Work(work) => stores.worker.step(work, done),
             Task::Question(question) => stores.reader.step(question, done),
         };
+        if self.is_deadly && stores.worker.has_ended() {
+            return self.end_and_restart(time_us, outside);
+        }
         if let Err(error) = worked {
             return self.fail(time_us, &error, outside);
         }

@@ -48,6 +48,8 @@ struct HostSeen {
 
 #[derive(Clone, Debug)]
 struct RecordSeen {
+    /// Whether a replica was handed it as skipped.
+    is_skipped: bool,
     route: Route,
     /// What the first evaluator reported: a hash of the outcome, or none if it ran no thunk.
     verdict: Option<Option<u64>>,
@@ -200,7 +202,7 @@ impl Look<'_> {
                 .for_each(|gift| self.on_given(group, gift.at, &gift.given())),
             News::Answered(_, given) => given.iter().for_each(|(at, given)| self.on_given(group, *at, given)),
             News::Found(id, Ok(values)) => self.on_found(group, id.at, values),
-            News::Node(_) | News::Found(..) | News::Missing(_) | News::Lacks(_) | News::Forgotten(_) => {}
+            News::Node(_) | News::Found(..) | News::Missing(_) | News::Forgotten(_) => {}
         }
     }
 

@@ -36,7 +36,7 @@ impl Look<'_> {
             return;
         };
         let verdict = was_run(settlement).then(|| print(settlement));
-        let (is_first, is_home) = (seen.verdict.is_none(), seen.route.home == group);
+        let (is_first, is_home, is_skipped) = (seen.verdict.is_none(), seen.route.home == group, seen.is_skipped);
         let is_alike = *seen.verdict.get_or_insert(verdict) == verdict;
         self.require(is_alike, Invariant::Verdict, || {
             format!("ends {id} at {record} in {group} otherwise than another replica of its groups")
@@ -45,7 +45,7 @@ impl Look<'_> {
             self.require(self.exists(effective), Invariant::OneHome, || {
                 format!("gives {id} the outcome at {effective}, which is void")
             });
-        } else if is_home && settlement.outcome == Outcome::Aborted(Abort::Skipped) {
+        } else if is_home && !is_skipped && settlement.outcome == Outcome::Aborted(Abort::Skipped) {
             self.require(!self.exists(record), Invariant::Verdict, || {
                 format!("takes {id} at {record} to be void, and it is final in all its groups")
             });

@@ -1,0 +1,112 @@
+//! Records that a process with groups cannot evaluate, and how they are skipped (I-31).
+//!
+//! The executor of a group keeps its batches, and evaluates out of order. So the node does not hand
+//! it such a record at all. A decree of the root group skips the record in all groups, and the root
+//! group's node answers the prepare for all of them.
+
+use std::collections::BTreeMap;
+
+use super::super::declared::Declarations;
+use super::{Node, Stop};
+use crate::groups::Forget;
+use crate::thunk::{Resolve, required};
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::Transaction;
+
+/// Where the groups of a process stop.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Stops {
+    /// The records that have ended earlier processes.
+    deadly: Vec<Timestamp>,
+    /// The record before which this node's group has stopped.
+    own: Option<Stop>,
+    /// In the root group: those of all groups here, and whether each may have been evaluated here.
+    all: BTreeMap<Timestamp, bool>,
+}
+
+impl Stops {
+    /// Why a record must not be handed out, if so.
+    pub(super) fn check(&self, at: Timestamp, transaction: &Transaction, code: &Declarations) -> Option<Stop> {
+        let lacking = required(transaction).find(|thunk| !code.has(thunk) && !Resolve::is(thunk));
+        let lacking = lacking.filter(|_| Forget::of(transaction).is_none());
+        let is_registered = lacking.is_none();
+        let thunk = lacking.or_else(|| self.deadly.contains(&at).then(|| transaction.thunk.clone()))?;
+        Some(Stop {
+            at,
+            id: transaction.id,
+            thunk,
+            is_registered,
+        })
+    }
+
+    /// The evaluated bound for the answer to a prepare that would skip `record`.
+    pub(super) fn reached(&self, record: Timestamp) -> Hlc {
+        match self.all.get(&record) {
+            Some(false) => record.hlc.prev(),
+            Some(true) | None => Hlc::MAX,
+        }
+    }
+
+    /// Whether a group here has stopped before `record`.
+    pub(super) fn has(&self, record: Timestamp) -> bool {
+        self.all.contains_key(&record)
+    }
+}
+
+/// The node of a group that owns keys.
+impl Node {
+    /// Makes the group stop before these records.
+    pub(crate) fn avoid(&mut self, deadly: &[Timestamp]) {
+        self.hosted().stops.deadly = deadly.to_vec();
+    }
+
+    pub(super) fn stop(&self) -> Option<&Stop> {
+        self.hosted.as_ref()?.stops.own.as_ref()
+    }
+
+    pub(super) fn set_stop(&mut self, stop: Option<Stop>) {
+        let before = std::mem::replace(&mut self.hosted().stops.own, stop);
+        self.note_blocked(before.as_ref().map(|stop| &stop.thunk));
+    }
+
+    /// Ends the stop if the record is skipped, its code has come, or a snapshot covers it.
+    pub(super) fn review_stop(&mut self) {
+        let is_over = |stop: &Stop| {
+            self.skipped.contains(&stop.at)
+                || self.declarations.has(&stop.thunk) != stop.is_registered
+                || self.evaluated() >= stop.at.hlc
+        };
+        if self.stop().is_some_and(is_over) {
+            self.set_stop(None);
+        }
+    }
+
+    /// Takes over the records that the root group skips. Returns whether one is new.
+    pub(crate) fn follow_skips(&mut self, root: &Self) -> bool {
+        let is_new = self.skipped != root.skipped;
+        if is_new {
+            self.skipped.clone_from(&root.skipped);
+        }
+        is_new
+    }
+
+    /// Whether the record was handed out in this run, or may have been evaluated in an earlier one.
+    pub(crate) fn may_have_evaluated(&self, record: Timestamp) -> bool {
+        self.evaluation.reached(Some(record)) >= record.hlc
+    }
+}
+
+/// The node of the root group.
+impl Node {
+    /// Notes where the groups have stopped, and whether each record may have been evaluated here.
+    pub(crate) fn note_stops(&mut self, stops: BTreeMap<Timestamp, bool>) {
+        self.hosted().stops.all = stops;
+    }
+
+    /// How far groups may evaluate: up to the watermark, but not to a record that the end of this
+    /// epoch may skip.
+    pub(crate) fn limit_of_groups(&self) -> Hlc {
+        let skip = self.succession.acceptor().waits_before;
+        skip.map_or(Hlc::MAX, |record| record.hlc.prev()).min(self.watermark())
+    }
+}

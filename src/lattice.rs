@@ -63,35 +63,19 @@ impl Row {
 
     /// How far the node durably holds the stream of `coordinator`.
     pub fn position(&self, coordinator: NodeId) -> Hlc {
-        self.position_near(0, coordinator)
-    }
-
-    /// Returns the same. `place` is the place of the coordinator among all coordinators. A row that
-    /// names them all has it there.
-    #[inline]
-    fn position_near(&self, place: usize, coordinator: NodeId) -> Hlc {
-        match self.find(place, coordinator) {
-            Ok(place) => self.positions[place].1,
-            Err(_) => Hlc::ZERO,
-        }
+        self.place(coordinator)
+            .map_or(Hlc::ZERO, |place| self.positions[place].1)
     }
 
     #[inline]
-    fn find(&self, place: usize, coordinator: NodeId) -> Result<usize, usize> {
-        match self.positions.get(place) {
-            Some((node, _)) if *node == coordinator => Ok(place),
-            _ => coordinator.find_in(&self.positions, |(node, _)| *node),
-        }
+    fn place(&self, coordinator: NodeId) -> Result<usize, usize> {
+        coordinator.find_in(&self.positions, |(node, _)| *node)
     }
 
     /// Raises the position in the stream of `coordinator`. A lower position changes nothing.
-    pub fn raise_position(&mut self, coordinator: NodeId, position: Hlc) {
-        self.raise_near(0, coordinator, position);
-    }
-
     #[inline]
-    fn raise_near(&mut self, place: usize, coordinator: NodeId, position: Hlc) {
-        match self.find(place, coordinator) {
+    pub fn raise_position(&mut self, coordinator: NodeId, position: Hlc) {
+        match self.place(coordinator) {
             Ok(place) => self.positions[place].1 = self.positions[place].1.max(position),
             Err(place) => self.positions.insert(place, (coordinator, position)),
         }
@@ -117,8 +101,8 @@ impl Row {
             self.epoch = other.epoch;
             self.positions.clone_from(&other.positions);
         } else if other.epoch == self.epoch {
-            for (place, (coordinator, position)) in other.positions.iter().enumerate() {
-                self.raise_near(place, *coordinator, *position);
+            for (coordinator, position) in &other.positions {
+                self.raise_position(*coordinator, *position);
             }
         }
         self.evaluated = self.evaluated.max(other.evaluated);
@@ -220,16 +204,10 @@ impl Matrix {
     }
 
     /// Whether the [stable](Matrix::stable) position in a stream lies above `bound`. This costs
-    /// less than to compute it. The stream is given by its place among all, and its coordinator.
-    pub(crate) fn is_stable_above(
-        &self,
-        bound: Hlc,
-        epoch: Epoch,
-        members: &[NodeId],
-        (among, coordinator): (usize, NodeId),
-    ) -> bool {
+    /// less than to compute it.
+    pub(crate) fn is_stable_above(&self, bound: Hlc, epoch: Epoch, members: &[NodeId], coordinator: NodeId) -> bool {
         let rows = members.iter().filter_map(|member| self.row(*member));
-        let passed = rows.filter(|row| row.epoch == epoch && row.position_near(among, coordinator) > bound);
+        let passed = rows.filter(|row| row.epoch == epoch && row.position(coordinator) > bound);
         passed.count() >= quorum::majority(members.len())
     }
 }

@@ -92,13 +92,8 @@ impl Watermark {
         );
         self.matrix.join(row);
         let coordinators = &self.membership.coordinators;
-        for (place, (coordinator, position)) in row.positions.iter().enumerate() {
-            // If a row names all coordinators, they are in the same places.
-            let place = match coordinators.get(place) == Some(coordinator) {
-                true => Ok(place),
-                false => coordinators.binary_search(coordinator),
-            };
-            if let Ok(place) = place {
+        for (coordinator, position) in &row.positions {
+            if let Ok(place) = coordinator.find_in(coordinators, |node| *node) {
                 self.told[place] = self.told[place].max(*position);
             }
         }
@@ -111,17 +106,16 @@ impl Watermark {
     }
 
     /// See [`Matrix::is_stable_above`].
-    pub(crate) fn is_stable_above(&self, bound: Hlc, stream: (usize, NodeId)) -> bool {
+    pub(crate) fn is_stable_above(&self, bound: Hlc, coordinator: NodeId) -> bool {
         let Membership { epoch, members, .. } = &self.membership;
-        self.matrix.is_stable_above(bound, *epoch, members, stream)
+        self.matrix.is_stable_above(bound, *epoch, members, coordinator)
     }
 
     /// Computes the watermark again. Returns whether it went up.
     pub(crate) fn advance(&mut self) -> bool {
         let coordinators = &self.membership.coordinators;
-        let streams = || coordinators.iter().copied().enumerate();
-        let mut unpassed = streams().skip(self.waited_for.passed);
-        if let Some((passed, behind)) = unpassed.find(|stream| !self.is_stable_above(self.watermark, *stream)) {
+        let mut unpassed = coordinators.iter().copied().enumerate().skip(self.waited_for.passed);
+        if let Some((passed, behind)) = unpassed.find(|(_, node)| !self.is_stable_above(self.watermark, *node)) {
             let coordinator = Some(behind);
             self.waited_for = WaitedFor { coordinator, passed };
             return false;
@@ -129,8 +123,8 @@ impl Watermark {
         // The stream that came last is likely the lowest.
         let last = coordinators[self.waited_for.passed];
         let mut reached = self.stable(last);
-        for stream @ (_, coordinator) in streams() {
-            if coordinator != last && !self.is_stable_above(reached.prev(), stream) {
+        for &coordinator in coordinators {
+            if coordinator != last && !self.is_stable_above(reached.prev(), coordinator) {
                 reached = self.stable(coordinator);
             }
         }

@@ -38,9 +38,8 @@ const SHOWN_BYTES_MAX: usize = 4 << 10;
 /// The records that were evaluated last, in order.
 #[derive(Debug, Default)]
 pub struct Recent {
-    records: VecDeque<(Timestamp, Arc<Record>)>,
-    /// The weight of each, so that an old record need not be loaded to weigh it.
-    weights: VecDeque<usize>,
+    /// Each with its weight, so that an old record need not be loaded to weigh it.
+    records: VecDeque<(Timestamp, Arc<Record>, usize)>,
     bytes: usize,
 }
 
@@ -48,20 +47,19 @@ impl Recent {
     /// Notes that a batch was evaluated up to `upto`.
     pub fn note(&mut self, batch: &Batch, upto: Hlc) {
         // A batch that was stopped is handed out again from there.
-        let last = self.records.back().map(|(timestamp, _)| *timestamp);
+        let last = self.records.back().map(|(timestamp, ..)| *timestamp);
         for (timestamp, record) in &batch.records {
             if last.is_none_or(|last| *timestamp > last) && timestamp.hlc <= upto {
                 let weight = record.weight();
                 self.bytes += weight;
-                self.weights.push_back(weight);
-                self.records.push_back((*timestamp, Arc::clone(record)));
+                self.records.push_back((*timestamp, Arc::clone(record), weight));
             }
         }
         let oldest = upto.minus(DIGEST_INTERVAL * RECENT_INTERVALS);
-        while let Some((timestamp, _)) = self.records.front()
+        while let Some((timestamp, _, weight)) = self.records.front()
             && (timestamp.hlc < oldest || self.bytes > RECENT_BYTES_MAX || self.records.len() > RECENT_RECORDS_MAX)
         {
-            self.bytes -= self.weights.pop_front().expect("each record has one");
+            self.bytes -= weight;
             self.records.pop_front();
         }
     }
@@ -95,16 +93,16 @@ impl Recent {
         let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
         let _ = writeln!(text, "That of {} is {:016x}.", peers.join(", "), majority.value);
         let within = |timestamp: &Timestamp| timestamp.hlc > *agreed && timestamp.hlc <= own.boundary;
-        let suspects = self.records.iter().filter(|(timestamp, _)| within(timestamp));
+        let suspects = self.records.iter().filter(|(timestamp, ..)| within(timestamp));
         let count = suspects.clone().count();
         let _ = writeln!(text, "{count} transactions between the two are held:");
-        if self.records.front().is_none_or(|(first, _)| first.hlc > *agreed) {
+        if self.records.front().is_none_or(|(first, ..)| first.hlc > *agreed) {
             let _ = writeln!(
                 text,
                 "(There may have been others before them, which are held no more.)"
             );
         }
-        for (shown, (timestamp, record)) in suspects.enumerate() {
+        for (shown, (timestamp, record, _)) in suspects.enumerate() {
             if text.len() > DUMP_BYTES_MAX {
                 let _ = writeln!(text, "\n{} more are left out.", count - shown);
                 break;
@@ -132,7 +130,7 @@ impl Recent {
         let (above, upto) = (divergence.agreed, divergence.own.boundary);
         let records = self.records.iter();
         records
-            .filter(|(timestamp, _)| timestamp.hlc > above && timestamp.hlc <= upto)
+            .filter(|(timestamp, ..)| timestamp.hlc > above && timestamp.hlc <= upto)
             .count()
     }
 }

@@ -312,7 +312,7 @@ impl Watcher {
         let at = nodes[place].run.epoch;
         for slot in 0..epochs[at].streams.len() {
             let seen = &epochs[at].streams[slot];
-            if node.is_stable_above(seen.believed, (slot, seen.coordinator)) {
+            if node.is_stable_above(seen.believed, seen.coordinator) {
                 let stable = node.stable(seen.coordinator);
                 epochs[at].streams[slot].believed = stable;
                 let count = epochs[at].streams[slot].count_to(stable);

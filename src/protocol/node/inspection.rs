@@ -106,8 +106,8 @@ impl Node {
     }
 
     /// Whether that lies above `bound`, for the stream with this place and coordinator.
-    pub(crate) fn is_stable_above(&self, bound: Hlc, stream: (usize, NodeId)) -> bool {
-        self.period.watermark().is_stable_above(bound, stream)
+    pub(crate) fn is_stable_above(&self, bound: Hlc, coordinator: NodeId) -> bool {
+        self.period.watermark().is_stable_above(bound, coordinator)
     }
 
     /// The streams of the epochs that this node still keeps. The oldest epoch comes first, and its

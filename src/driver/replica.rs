@@ -20,18 +20,19 @@ use super::observer::Observer;
 use super::policy::Policy;
 use super::published::{Published, Publisher};
 use super::queues::Queues;
+use super::shape::Shape;
 use super::status::ReplicaStatus;
 use super::traces::Traces;
 use super::watchdog::Watchdog;
 use super::work::{Prices, Question, Report, Work};
 use super::worker::Worker;
 use crate::executor::{self, Search};
-use crate::id::{NodeId, RequestId};
-use crate::protocol::config::{Membership, NodeConfig};
-use crate::protocol::host::HostInput;
+use crate::id::{GroupId, NodeId, RequestId};
+use crate::protocol::config::NodeConfig;
+use crate::protocol::host::{Host, HostInput, Restart};
 use crate::protocol::message::Message;
 use crate::protocol::node::Node;
-use crate::protocol::{self, LogEntry, Query, ReadMode, Recovered, Refusal, Reply, SyncMark};
+use crate::protocol::{self, LogEntry, Query, ReadMode, Refusal, Reply, SyncMark};
 use crate::replica::ReplicaState;
 use crate::store::TableSizes;
 use crate::store::versions::Flush;
@@ -167,28 +168,24 @@ enum Waiting<C> {
 }
 
 impl<C: Caller> Driver<C> {
-    /// The driver of a new replica, which has written and evaluated nothing.
-    pub fn new(config: NodeConfig, genesis: Membership, policy: Policy, gate: Arc<Gate>) -> Self {
-        Self::of(Node::new(config, genesis, Hlc::ZERO), policy, gate)
-    }
-
-    /// The driver of a replica that starts again. It takes the members of the first epoch, what was
-    /// found in the log, and the bound up to which the versions are durable.
-    pub fn recover(
+    /// The driver of a replica. Without `restart` it has written and evaluated nothing.
+    pub fn new(
         config: NodeConfig,
-        genesis: Membership,
-        (recovered, flushed): (&Recovered, Hlc),
-        now: Monotonic,
+        shape: Shape,
+        restart: Option<Restart<'_>>,
         policy: Policy,
         gate: Arc<Gate>,
     ) -> Self {
-        Self::of(Node::recover(config, genesis, recovered, flushed, now), policy, gate)
-    }
-
-    fn of(node: Node, policy: Policy, gate: Arc<Gate>) -> Self {
+        let (node, groups) = match shape {
+            Shape::Whole(first) => (Restart::node(restart, GroupId::ROOT, config, first), None),
+            Shape::Groups(layout) => {
+                let (host, root) = Host::new(&config, layout, restart);
+                (root, Some(Box::new(groups::Groups::new(host))))
+            }
+        };
         Self {
             node,
-            groups: None,
+            groups,
             registry: Arc::default(),
             policy,
             gate,

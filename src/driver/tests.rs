@@ -73,7 +73,7 @@ impl<S: ReplicaState> Replica<S> {
         let registry = Arc::new(Registry::with_builtins());
         let worker = Worker::new(id, state, policy);
         let mut replica = Self {
-            driver: Driver::new(config, membership, policy, Arc::clone(&gate)),
+            driver: Driver::new(config, Shape::Whole(membership), None, policy, Arc::clone(&gate)),
             reader: Reader::beside(&worker),
             worker,
             log: LogWriter::new(log),

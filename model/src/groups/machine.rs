@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll::driver::{Caller, Driver, Gate, Policy, Reader, Worker, Write};
+use plimsoll::driver::{Caller, Driver, Gate, Policy, Reader, Shape, Worker, Write};
 use plimsoll::executor::{Checkpoint, ChunkCursor};
 use plimsoll::groups::{GroupId, Layout};
 use plimsoll::limits::SNAPSHOT_CHUNK_BYTES_MAX;
@@ -108,7 +108,13 @@ impl Machine {
         };
         self.config.seed += 1;
         let restart = (now_ms > 0).then_some(restart);
-        let driver = Driver::of_groups(&self.config, Arc::clone(layout), restart, policy, Arc::clone(&gate));
+        let driver = Driver::new(
+            self.config.clone(),
+            Shape::Groups(Arc::clone(layout)),
+            restart,
+            policy,
+            Arc::clone(&gate),
+        );
         let reader = Reader::beside(&worker);
         (self.log, self.process) = (
             log,

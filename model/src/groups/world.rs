@@ -8,7 +8,7 @@ use plimsoll::driver::{Answer, Call, Done, Effect, Input, Question, Report, Work
 use plimsoll::executor::Checkpoint;
 use plimsoll::groups::{GroupBug, GroupId, Layout};
 use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::protocol::host::{Host, News, Task};
+use plimsoll::protocol::host::{News, Task};
 use plimsoll::protocol::message::Message;
 use plimsoll::protocol::node::Node;
 use plimsoll::protocol::{self, validation};
@@ -226,13 +226,7 @@ impl World {
             .machines
             .values()
             .filter_map(|machine| Some(&machine.process.as_ref()?.driver));
-        drivers.flat_map(|driver| {
-            driver
-                .host()
-                .into_iter()
-                .flat_map(Host::nodes)
-                .chain([(GroupId::ROOT, driver.node())])
-        })
+        drivers.flat_map(|driver| driver.nodes())
     }
 }
 

@@ -147,10 +147,7 @@ impl Host {
     ) -> Self {
         let running = (genesis.is_member(config.id) || storage.layout().is_some()).then(|| {
             let gate = Gate::new(config.profile.submissions_max);
-            let driver = match storage.layout().cloned() {
-                Some(layout) => Driver::of_groups(&config, layout, None, POLICY, Arc::clone(&gate)),
-                None => Driver::new(config.clone(), genesis.clone(), POLICY, Arc::clone(&gate)),
-            };
+            let driver = Driver::new(config.clone(), storage.shape(&genesis), None, POLICY, Arc::clone(&gate));
             let found = storage
                 .open()
                 .unwrap_or_else(|_| unreachable!("the disk is empty and sound"));

@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll::driver::{Done, LogWriter, Policy, Reader, Synced, Work, Worker, Write};
+use plimsoll::driver::{Done, LogWriter, Policy, Reader, Shape, Synced, Work, Worker, Write};
 use plimsoll::groups::{GroupId, Layout};
 use plimsoll::id::{ClusterId, NodeId, StorageId};
+use plimsoll::protocol::config::Membership;
 use plimsoll::protocol::config::NodeConfig;
 use plimsoll::protocol::host::Task;
 use plimsoll::protocol::{Effect, LogEntry, Recovered};
@@ -461,6 +462,13 @@ impl Storage {
             recovered,
             unsaid,
         })
+    }
+
+    /// The shape of the cluster, which began with these members unless it has groups.
+    pub(super) fn shape(&self, first: &Membership) -> Shape {
+        self.layout
+            .clone()
+            .map_or_else(|| Shape::Whole(first.clone()), Shape::Groups)
     }
 
     fn open_identity(&self, disk: &dyn disk::Disk) -> Result<(), Trouble> {

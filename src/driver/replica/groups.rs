@@ -1,21 +1,17 @@
 //! The driver of a process with groups: its core is a [`Host`] beside the root group's node.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::call::{Answer, Call, Caller, Page};
-use super::super::gate::Gate;
 use super::super::ledger::HeldBytes;
 use super::super::observer::Observer;
-use super::super::policy::Policy;
 use super::super::work::{Question, Work};
 use super::{Driver, Effect, Waiting};
 use crate::executor::{self, SnapshotError};
-use crate::groups::{Layout, Unread};
+use crate::groups::Unread;
 use crate::id::GroupId;
 use crate::limits::CONTRIBUTION_BYTES_MAX;
-use crate::protocol::config::NodeConfig;
-use crate::protocol::host::{Gathered, Host, HostEffects, HostInput, Restart};
+use crate::protocol::host::{Gathered, Host, HostEffects, HostInput};
 use crate::protocol::node::Node;
 use crate::protocol::{Refusal, Reply, Scan};
 use crate::thunk::{Portion, Resolve, View};
@@ -36,6 +32,15 @@ pub(super) struct Groups {
 }
 
 impl Groups {
+    pub(super) fn new(host: Host) -> Self {
+        Self {
+            host,
+            out: HostEffects::default(),
+            readable: None,
+            watched: None,
+        }
+    }
+
     /// Checks that a call can be answered from the replicas here, if it has to be.
     pub(super) fn admit(&mut self, call: &Call, now: Now) -> Result<(), Refusal> {
         if let Call::Changes(_) = call {
@@ -56,28 +61,6 @@ impl Groups {
 }
 
 impl<C: Caller> Driver<C> {
-    /// The driver of a process in a cluster of groups. Without `restart` it has written and
-    /// evaluated nothing. Its worker needs [the same groups](super::Worker::with_groups).
-    pub fn of_groups(
-        config: &NodeConfig,
-        layout: Arc<Layout>,
-        restart: Option<Restart<'_>>,
-        policy: Policy,
-        gate: Arc<Gate>,
-    ) -> Self {
-        let (host, root) = Host::new(config, layout, restart);
-        let groups = Groups {
-            host,
-            out: HostEffects::default(),
-            readable: None,
-            watched: None,
-        };
-        Self {
-            groups: Some(Box::new(groups)),
-            ..Self::of(root, policy, gate)
-        }
-    }
-
     /// The groups beside the root group, for inspection; none in a cluster without groups.
     pub fn host(&self) -> Option<&Host> {
         self.groups.as_ref().map(|groups| &groups.host)

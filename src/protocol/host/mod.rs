@@ -82,6 +82,17 @@ pub struct Restart<'a> {
     pub now: Monotonic,
 }
 
+impl Restart<'_> {
+    /// The node of a group, with what the process has found. Without a restart it is a new one.
+    pub(crate) fn node(restart: Option<Self>, group: GroupId, config: NodeConfig, first: Membership) -> Node {
+        let Some(found) = restart else {
+            return Node::new(config, first, Hlc::ZERO);
+        };
+        let flushed = found.flushed.get(&group).copied().unwrap_or_default();
+        Node::recover(config, first, &found.recovered.of(group), flushed, found.now)
+    }
+}
+
 /// The members and coordinators of a group's first epoch.
 pub fn first_membership(layout: &Layout, group: GroupId) -> Membership {
     let (members, fronts) = (layout.members(group).iter().copied(), layout.fronts().iter().copied());
@@ -106,17 +117,7 @@ impl Host {
                 },
                 first_membership(&layout, group),
             );
-            let mut node = match restart {
-                Some(Restart {
-                    recovered,
-                    flushed,
-                    now,
-                }) => {
-                    let flushed = flushed.get(&group).copied().unwrap_or_default();
-                    Node::recover(config, first, &recovered.of(group), flushed, now)
-                }
-                None => Node::new(config, first, Hlc::ZERO),
-            };
+            let mut node = Restart::node(restart, group, config, first);
             node.join_host(peers);
             node.avoid(restart.map_or(&[], |restart| restart.recovered.deadly()));
             node

@@ -9,7 +9,6 @@ use std::time::Duration;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::error::ReadError;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
-use crate::runtime::mail::calls::Caller;
 use crate::runtime::mail::code::Code;
 
 use super::failure::OpenError;
@@ -21,7 +20,7 @@ use crate::runtime::mail::transport::Channels;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::{Clocks, wall};
 
-use crate::driver::{Driver, Gate, LogWriter, Policy, Worker};
+use crate::driver::{Driver, LogWriter, Policy, Shape, Worker};
 use crate::groups::{GroupMap, Layout, Rule};
 use crate::id::{ClusterId, Epoch, GroupId, NodeId, StorageId};
 use crate::limits::MEMBERS_MAX;
@@ -221,9 +220,9 @@ impl Builder {
                 limit: MEMBERS_MAX,
             })?;
         let layout = Layout::new(GroupMap::new(self.groups, self.rules)?, |_| nodes.clone())?;
-        let shape = Shape {
-            membership,
-            layout: (self.groups > 1).then(|| Arc::new(layout)),
+        let (partition, shape) = match self.groups {
+            1 => (None, Shape::Whole(membership)),
+            _ => (Some(Partition::of(layout.map())), Shape::Groups(Arc::new(layout))),
         };
         let code = Code::new(self.thunks.into_registry()?);
         let registry = code.current();
@@ -234,7 +233,6 @@ impl Builder {
         if let Some(folder) = folder.clone() {
             let (nodes, registry) = (nodes.clone(), Arc::clone(&registry));
             let cache_bytes = self.cache_bytes / nodes.len();
-            let partition = shape.layout.as_ref().map(|layout| Partition::of(layout.map()));
             let opening = tokio::task::spawn_blocking(move || {
                 storage::open_all(&folder, &nodes, partition, &registry, cache_bytes)
             });
@@ -290,17 +288,19 @@ impl Builder {
                         &states.map(|(group, state)| (*group, state.flushed())).collect(),
                     );
                     replica::start(Parts {
-                        driver: shape.driver(
+                        driver: Driver::new(
                             config,
+                            shape.clone(),
                             Some(Restart {
                                 recovered,
                                 flushed,
                                 now,
                             }),
+                            Policy::default(),
                             gate,
                         ),
                         log: LogWriter::new(log),
-                        worker: shape.worker(Worker::noting(id, state, Policy::default(), notes), groups),
+                        worker: shaped(Worker::noting(id, state, Policy::default(), notes), &shape, groups),
                         evaluation_threads: self.evaluation_threads,
                         transport,
                         clocks,
@@ -314,9 +314,9 @@ impl Builder {
                     let state = || MemoryState::new(Arc::clone(&registry));
                     let groups = (1..=self.groups).map(|group| (GroupId::new(group), state()));
                     replica::start(Parts {
-                        driver: shape.driver(config, None, gate),
+                        driver: Driver::new(config, shape.clone(), None, Policy::default(), gate),
                         log: LogWriter::new(log),
-                        worker: shape.worker(Worker::new(id, state(), Policy::default()), groups),
+                        worker: shaped(Worker::new(id, state(), Policy::default()), &shape, groups),
                         evaluation_threads: self.evaluation_threads,
                         transport,
                         clocks,
@@ -379,33 +379,14 @@ async fn read_after_replay(database: &Plimsoll) -> Result<(), ReadError> {
     }
 }
 
-/// The members of a database, and its groups if it has several.
-struct Shape {
-    membership: Membership,
-    layout: Option<Arc<Layout>>,
-}
-
-impl Shape {
-    fn driver(&self, config: NodeConfig, restart: Option<Restart<'_>>, gate: Arc<Gate>) -> Driver<Caller> {
-        let (first, policy) = (self.membership.clone(), Policy::default());
-        match (self.layout.clone(), restart) {
-            (Some(layout), _) => Driver::of_groups(&config, layout, restart, policy, gate),
-            (
-                None,
-                Some(Restart {
-                    recovered,
-                    flushed,
-                    now,
-                }),
-            ) => Driver::recover(config, first, (recovered, flushed[&GroupId::ROOT]), now, policy, gate),
-            (None, None) => Driver::new(config, first, policy, gate),
-        }
-    }
-
-    fn worker<S: ReplicaState>(&self, worker: Worker<S>, groups: impl IntoIterator<Item = (GroupId, S)>) -> Worker<S> {
-        match &self.layout {
-            Some(layout) => worker.with_groups(layout, groups.into_iter().collect()),
-            None => worker,
-        }
+/// Gives a worker the states of its groups, if the database has several.
+fn shaped<S: ReplicaState>(
+    worker: Worker<S>,
+    shape: &Shape,
+    groups: impl IntoIterator<Item = (GroupId, S)>,
+) -> Worker<S> {
+    match shape {
+        Shape::Whole(_) => worker,
+        Shape::Groups(layout) => worker.with_groups(layout, groups.into_iter().collect()),
     }
 }

@@ -20,11 +20,12 @@ use super::machine;
 use super::shares::{Client, Door, Shares};
 use super::storage;
 use super::thunks::Thunks;
-use crate::driver::{Answer, Call, Driver, LogWriter, Policy, Worker};
+use crate::driver::{Answer, Call, Driver, LogWriter, Policy, Shape, Worker};
 use crate::executor::Changes;
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 use crate::net::{self, Address, AnswerBytes, Bounds, Caller, Credentials, Endpoint, Peers, Service};
 use crate::protocol::config::{NodeConfig, Profile, Start};
+use crate::protocol::host::Restart;
 use crate::protocol::{Refusal, Reply};
 use crate::replica::Genesis;
 use crate::runtime::elsewhere::allowed::{ADMINISTRATION, check, check_found, check_transaction};
@@ -272,9 +273,14 @@ impl NodeBuilder {
                 peers.set_address(node, address);
             }
         }
-        let (found, now) = ((&opened.recovered, opened.state.flushed()), clocks.now().monotonic);
+        let restart = Restart {
+            recovered: &opened.recovered,
+            flushed: &[(GroupId::ROOT, opened.state.flushed())].into(),
+            now: clocks.now().monotonic,
+        };
         let gate = Arc::clone(&inbox.gate);
-        let driver = Driver::recover(config, genesis.first.clone(), found, now, Policy::default(), gate);
+        let shape = Shape::Whole(genesis.first.clone());
+        let driver = Driver::new(config, shape, Some(restart), Policy::default(), gate);
         let places = Arc::new(Places {
             own,
             genesis,

@@ -289,22 +289,16 @@ impl Host {
             seed: content_of(&(self.config.seed, self.incarnation, self.machine as u64)),
             ..self.config.clone()
         };
-        let genesis = self.genesis.clone();
-        let gate = Gate::new(config.profile.submissions_max);
-        let driver = match self.storage.layout().cloned() {
-            Some(layout) => {
-                let restart = Restart {
-                    recovered: &recovered,
-                    flushed: &flushed,
-                    now,
-                };
-                Driver::of_groups(&config, layout, Some(restart), POLICY, Arc::clone(&gate))
-            }
-            None => {
-                let found = (&recovered, flushed[&GroupId::ROOT]);
-                Driver::recover(config, genesis, found, now, POLICY, Arc::clone(&gate))
-            }
+        let (shape, gate) = (
+            self.storage.shape(&self.genesis),
+            Gate::new(config.profile.submissions_max),
+        );
+        let restart = Restart {
+            recovered: &recovered,
+            flushed: &flushed,
+            now,
         };
+        let driver = Driver::new(config, shape, Some(restart), POLICY, Arc::clone(&gate));
         self.trails
             .iter_mut()
             .for_each(|(group, trail)| trail.cut(flushed[group]));

@@ -265,6 +265,11 @@ impl ClientConnection {
         self.owner.connection.rtt()
     }
 
+    /// The shortest round trip so far.
+    pub(crate) fn shortest_round_trip(&self) -> Duration {
+        self.owner.connection.min_rtt()
+    }
+
     /// How many packets have gone to the node, and how many have come from it. A running node
     /// acknowledges each request by a packet at once, long before it has an answer.
     pub fn packets(&self) -> (u64, u64) {

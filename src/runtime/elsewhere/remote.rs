@@ -2,7 +2,7 @@
 //! process.
 
 use std::net::{Ipv6Addr, SocketAddr};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -61,6 +61,8 @@ pub(crate) struct Remote {
     common: Arc<Common>,
     /// How many calls are under way at this node.
     calls: AtomicUsize,
+    /// The shortest round trip that was seen on the checked connection, in microseconds.
+    round_trip_us: AtomicU64,
     connection: Mutex<Connecting>,
     /// The last connection on which the node has shown that it belongs to the cluster.
     checked: watch::Sender<Option<ClientConnection>>,
@@ -118,6 +120,7 @@ impl Remote {
         Arc::new(Self {
             common,
             calls: AtomicUsize::new(0),
+            round_trip_us: AtomicU64::new(u64::MAX),
             node,
             endpoint,
             address: watch::Sender::new(address),
@@ -128,6 +131,21 @@ impl Remote {
 
     pub(crate) fn node(&self) -> NodeId {
         self.node
+    }
+
+    /// How many calls are under way, and the shortest round trip. `None` without a connection.
+    pub(crate) fn load(&self) -> Option<(usize, Duration)> {
+        self.checked()?;
+        let round_trip = Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed));
+        Some((self.calls.load(Ordering::Relaxed), round_trip))
+    }
+
+    /// Copies the round trip for [`Remote::load`], so that calls need not lock the connection.
+    pub(crate) fn note_round_trip(&self) {
+        if let Some(connection) = self.checked() {
+            self.round_trip_us
+                .store(connection.shortest_round_trip().as_micros() as u64, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn set_address(&self, address: Address) {
@@ -223,6 +241,7 @@ impl Remote {
         }
         self.connection.lock().await.was_there = true;
         self.checked.send_replace(Some(connection.clone()));
+        self.note_round_trip();
         self.common.calls.send_modify(|_| ());
         Ok(())
     }

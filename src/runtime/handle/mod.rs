@@ -11,6 +11,7 @@ mod register;
 mod renew;
 pub(crate) mod shared;
 pub(crate) mod snapshot;
+pub(crate) mod spread;
 pub(crate) mod staged;
 pub(crate) mod standing;
 mod suspects;

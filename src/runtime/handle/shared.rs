@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::error::{ReadError, Unavailable};
 use super::pace::Pace;
+use super::spread::{self, Load};
 use super::suspects::Suspects;
 use super::together::StrictReads;
 use crate::driver::Page;
@@ -43,6 +44,11 @@ pub(crate) trait Network: Send + Sync {
 
     /// The endpoint where its connections begin.
     fn endpoint(&self) -> &Endpoint;
+
+    /// How busy the handle keeps a node. `None` without a connection for calls.
+    fn load(&self, _: NodeId) -> Option<Load> {
+        None
+    }
 }
 
 pub(crate) struct Shared {
@@ -150,9 +156,25 @@ impl Shared {
     }
 
     /// Returns the replicas in the order in which to ask them. If all replicas are in this process,
-    /// they take turns at being first. Otherwise a replica that answers stays first.
+    /// they take turns at being first. Otherwise a replica that answers stays first, until it has
+    /// [many calls](spread).
     pub(crate) fn by_turns(&self) -> Turns {
-        self.beginning_at(self.turn())
+        let turns = self.beginning_at(self.turn());
+        Turns {
+            relief: self.relief(&turns),
+            ..turns
+        }
+    }
+
+    /// The place of a replica that should be asked before the first one of these.
+    fn relief(&self, turns: &Turns) -> Option<usize> {
+        let network = self.network.as_ref()?;
+        // Those before the first one were passed over.
+        let rest = turns.replicas.iter().enumerate().skip(turns.first);
+        let heard = rest.filter(|(_, replica)| !turns.suspects.contains(&replica.node));
+        let mut loads = heard.map(|(place, replica)| Some((place, network.load(replica.node)?)));
+        let (_, first) = loads.next()??;
+        spread::relief(first, loads.flatten())
     }
 
     /// Reads a page on this thread, without a call. It uses the first replica of this process, in
@@ -258,6 +280,7 @@ impl Shared {
         Turns {
             replicas,
             first,
+            relief: None,
             suspects,
         }
     }
@@ -307,6 +330,8 @@ impl Shared {
 pub(crate) struct Turns {
     replicas: Arc<[Calls]>,
     first: usize,
+    /// Comes before the first one, which is busy.
+    relief: Option<usize>,
     suspects: Vec<NodeId>,
 }
 
@@ -317,7 +342,8 @@ impl Turns {
         let is_suspect = |place: &usize| self.suspects.contains(&self.replicas[*place].node);
         let heard = places().filter(move |place| !is_suspect(place));
         let order = heard.chain(places().filter(move |place| is_suspect(place)));
-        order.map(|place| Replica {
+        let rest = order.filter(|place| Some(*place) != self.relief);
+        self.relief.into_iter().chain(rest).map(|place| Replica {
             all: Arc::clone(&self.replicas),
             place,
         })
@@ -375,6 +401,12 @@ impl Network for Elsewhere {
     fn endpoint(&self) -> &Endpoint {
         unreachable!("nobody connects")
     }
+
+    /// Nodes from 10 on are connected, and n10 is busy.
+    fn load(&self, node: NodeId) -> Option<Load> {
+        let (calls, round_trip) = (if node.number() == 10 { 10_000 } else { 0 }, Duration::ZERO);
+        (node.number() >= 10).then_some(Load { calls, round_trip })
+    }
 }
 
 #[cfg(test)]
@@ -424,5 +456,20 @@ mod tests {
         assert_eq!(shared.turn(), 1);
         shared.on_answer(ways[0].node);
         assert_eq!(shared.turn(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_busy_replica_is_relieved_by_one_that_is_connected_and_heard() {
+        let ways = [10, 2, 11, 12].map(|node| Calls::new(NodeId::new(node), Gate::new(1)).0);
+        let code = Code::new(Registry::with_builtins());
+        let shared = Shared::elsewhere(ways.to_vec(), code, DEADLINE, Box::new(Elsewhere));
+        for (silent, order) in [
+            (vec![], [11, 10, 2, 12]),
+            (vec![ways[2].node], [12, 10, 2, 11]),
+            (vec![ways[2].node, ways[3].node], [10, 2, 11, 12]),
+        ] {
+            shared.on_word(ways[0].node, &silent);
+            assert!(shared.by_turns().iter().map(|replica| replica.node.number()).eq(order));
+        }
     }
 }

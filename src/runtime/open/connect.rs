@@ -18,6 +18,7 @@ use crate::runtime::elsewhere::directory::Directory;
 use crate::runtime::elsewhere::remote::{Common, Remote, anywhere};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Network, Shared, check_runtime};
+use crate::runtime::handle::spread::Load;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::thunk::{Registry, Thunk, ThunkList};
@@ -61,7 +62,8 @@ impl RemoteBuilder {
     }
 
     /// Adds a node and its address. One node is enough as long as it answers: the handle learns the
-    /// others from it. Calls go to the first node first, so name the nearest one first.
+    /// others from it. Calls go to the first node first, so name the nearest one first. Beyond 512
+    /// calls under way, they also go to the nodes that are as near.
     pub fn node(mut self, node: u32, address: Address) -> Self {
         self.nodes.push((NodeId::new(node), address));
         self
@@ -182,6 +184,11 @@ impl Network for Arc<Remotes> {
     fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
+
+    fn load(&self, node: NodeId) -> Option<Load> {
+        let (calls, round_trip) = self.known().remotes.get(&node)?.load()?;
+        Some(Load { calls, round_trip })
+    }
 }
 
 impl Remotes {
@@ -222,6 +229,7 @@ async fn follow(shared: Weak<Shared>, remotes: Arc<Remotes>) {
             remotes.known().tasks.push(listening.abort_handle());
         }
         for remote in all {
+            remote.note_round_trip();
             let Some(theirs) = remote.directory(Directory::default()).await else {
                 continue;
             };

@@ -14,7 +14,7 @@ use plimsoll::Plimsoll;
 use plimsoll::executor::Known;
 use plimsoll::id::TransactionId;
 use plimsoll::protocol::Change;
-use plimsoll::protocol::node::Standing;
+use plimsoll::protocol::node::{Standing, Stop};
 use plimsoll::runtime::SubmitError;
 use plimsoll::thunk::{Evaluation, Put, Resolution, Thunk};
 use plimsoll::transaction::{Abort, Footprint, Outcome};
@@ -40,6 +40,8 @@ enum Poison {
     Exit,
     PanicTwice,
     Spin,
+    /// Commits, and ends only the processes that evaluate it again.
+    ExitAtReplay,
 }
 
 struct PanicsInDrop;
@@ -71,7 +73,8 @@ impl Thunk for Poison {
     fn evaluate(&self, _: &mut Evaluation<'_>) -> Result<u64, Abort> {
         match self {
             Self::Overflow => Ok(recurse(0)),
-            Self::Exit => std::process::exit(7),
+            Self::ExitAtReplay if env::var(TASK).is_ok_and(|task| task == "commit") => Ok(1),
+            Self::Exit | Self::ExitAtReplay => std::process::exit(7),
             Self::PanicTwice => {
                 let _guard = PanicsInDrop;
                 panic!("the first panic");
@@ -114,10 +117,26 @@ async fn process() {
     let (Ok(folder), Ok(task)) = (env::var(FOLDER), env::var(TASK)) else {
         return;
     };
+    if task == "lack" {
+        let opened = Plimsoll::builder().replicas(3).groups(4).folder(folder).open().await;
+        return opened.err().into_iter().for_each(|error| println!("{error}"));
+    }
     let database = open(Path::new(&folder)).await;
     match task.as_str() {
         "begin" => drop(database.submit(&put("before")).await.expect("nothing is wrong yet")),
         "look" => {}
+        "commit" => {
+            database
+                .submit(&Poison::ExitAtReplay)
+                .await
+                .expect("nothing is wrong yet");
+            std::process::exit(0);
+        }
+        "skip" => {
+            let (node, stop) = stop_of(&database).await;
+            let refused = database.change_members(node, Change::Skip(stop.at)).await.unwrap_err();
+            println!("{refused}");
+        }
         _ => {
             let poison: Poison = match task.as_str() {
                 "overflow" => Poison::Overflow,
@@ -148,6 +167,20 @@ async fn until_named(database: &Plimsoll, poison: TransactionId) {
     let names = |standing: &Standing| matches!(standing, Standing::Evaluating { id, .. } if *id == poison);
     while !database.replicas().await.iter().all(|status| names(&status.standing)) {
         assert!(since.elapsed() < Duration::from_secs(60), "no status names it");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Waits until a replica has stopped before a transaction.
+async fn stop_of(database: &Plimsoll) -> (u32, Stop) {
+    let since = Instant::now();
+    loop {
+        for status in database.replicas().await {
+            match status.standing {
+                Standing::Blocked(stop) => return (status.node.number(), stop),
+                other => assert!(since.elapsed() < Duration::from_secs(30), "{other:?}"),
+            }
+        }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -193,18 +226,10 @@ async fn survives(task: &str, starts_max: usize) {
     }
     let database = open(&folder).await;
     assert!(database.submit(&put("a")).await.is_err());
-    let since = Instant::now();
-    let stop = loop {
-        let status = database.replicas().await;
-        match status.first().map(|status| &status.standing) {
-            Some(Standing::Blocked(stop)) => break stop.clone(),
-            other => assert!(since.elapsed() < Duration::from_secs(30), "{other:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    };
+    let (node, stop) = stop_of(&database).await;
     assert_eq!((stop.id, stop.is_registered), (id_in(&folder), true));
     database
-        .change_members(1, Change::Skip(stop.at))
+        .change_members(node, Change::Skip(stop.at))
         .await
         .expect("nobody has evaluated it");
     database.submit(&put("a")).await.expect("all go on");
@@ -276,4 +301,23 @@ async fn a_thunk_over_groups_that_exits_is_found_out_and_skipped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thunk_over_groups_that_never_ends_is_named_and_skipped() {
     survives("spin-with-groups", 0).await;
+}
+
+#[test]
+fn a_commit_over_groups_is_not_skipped_if_its_thunk_is_missing_or_deadly_at_the_next_start() {
+    let folder = env::temp_dir().join(format!("plimsoll-poison-told{GROUPS}-{}", std::process::id()));
+    for attempt in 1.. {
+        assert!(attempt <= 10 && run(&folder, "commit").status.success());
+        // It opens if a flush has come between the commit and the end of the process.
+        if String::from_utf8_lossy(&run(&folder, "lack").stdout).contains("thunk poison") {
+            break;
+        }
+    }
+    let mut starts = (0..=STARTS_MAX * 2).map(|_| run(&folder, "skip"));
+    let said = starts.find(|output| output.status.code() != Some(7)).unwrap();
+    assert!(
+        String::from_utf8_lossy(&said.stdout).contains("is not skipped"),
+        "{said:?}"
+    );
+    std::fs::remove_dir_all(folder).unwrap();
 }

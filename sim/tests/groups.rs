@@ -187,3 +187,19 @@ fn bugs_within_a_group_are_caught_with_groups_too() {
     assert_caught("continued-stream", ("groups-swarm", 4.0), "I-1 ");
     assert_caught("carried-read", ("causal-reverse", 3.2), "I-11");
 }
+
+#[test]
+fn a_transaction_over_groups_is_skipped_only_if_no_replica_has_evaluated_it() {
+    let poison = |nodes| {
+        format!("swarm.classes=['duplicate'] world.load_s=8 faults.poison=[{{at_s=1,mended_s=7,nodes={nodes}}}]")
+    };
+    let is_skipped = |run: Finished| run.report.faults.contains_key("skip");
+    assert!(is_skipped(passed("groups-poison", &poison("[1,2,3]"))));
+    assert!(!is_skipped(passed("groups-poison", &poison("[1,2]"))));
+    let planted = format!("{} faults.bug='skip-above-evaluated-ignored'", poison("[1,2]"));
+    let violations = finished("groups-poison", &planted, 1).report.violations;
+    assert!(
+        violations.iter().any(|found| found.violation.message.contains("I-23")),
+        "{violations:?}"
+    );
+}

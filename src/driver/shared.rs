@@ -202,8 +202,19 @@ impl<S: ReplicaState> Shared<S> {
                 evaluated,
                 known: Known::NotYet,
             },
-            |known, state| Ok(known.and(state.read().status(id)?)),
+            |known, state| Ok(known.and(state.noted_status(id)?)),
         )
+    }
+
+    /// What a group knows of a transaction, as far as its notes reach. The rest may still be
+    /// skipped if another group's thunk ends the process (I-31).
+    fn noted_status(&self, id: TransactionId) -> Result<Status, StoreError> {
+        let evaluated = self.published.bound().unwrap_or_default();
+        let known = match self.read().status(id)?.known {
+            Known::Settled { effective, .. } if effective.hlc > evaluated => Known::NotYet,
+            known => known,
+        };
+        Ok(Status { evaluated, known })
     }
 }
 

@@ -195,15 +195,22 @@ impl Notes {
             is_changed |= before != (reached.upto, reached.except.len());
             highest = highest.max(reach.upto);
         }
-        let mut room = EXCEPTIONS_MAX;
-        for reached in self.note.reached.values_mut() {
-            reached.except.truncate(room);
-            room -= reached.except.len();
-        }
+        self.trim();
         if self.ahead > highest {
             self.write(UnderWay::Batch(self.ahead));
         } else if is_changed || self.note.under_way != UnderWay::Nothing {
             self.write(UnderWay::Nothing);
+        }
+    }
+
+    /// Keeps the lowest exceptions. Later records may wait for these, but not the other way round.
+    fn trim(&mut self) {
+        let all = self.note.reached.values().flat_map(|reached| &reached.except);
+        if all.clone().count() > EXCEPTIONS_MAX {
+            let beyond = *Vec::from_iter(all.copied()).select_nth_unstable(EXCEPTIONS_MAX).1;
+            for reached in self.note.reached.values_mut() {
+                reached.except.retain(|record| *record < beyond);
+            }
         }
     }
 

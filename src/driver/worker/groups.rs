@@ -8,6 +8,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::super::pipeline::Pipeline;
+use super::super::published::Publisher;
 use super::super::work::{Done, Report};
 use super::Worker;
 use crate::executor::Participant;
@@ -31,6 +32,8 @@ use crate::transaction::Settlement;
 pub(super) struct Part<S> {
     /// Has the state, and flushes it.
     pub(super) worker: Worker<S>,
+    /// Tells readers how far the state is in the notes.
+    noted: Publisher,
     group: GroupId,
     layout: Arc<Layout>,
     participant: Participant,
@@ -63,8 +66,12 @@ impl<S: ReplicaState> Worker<S> {
             "each group has a state"
         );
         for (group, state) in states {
+            let worker = Self::new(self.node, state, self.policy);
+            let noted = Publisher::new(Arc::clone(worker.shared.published()));
+            noted.publish(Some(worker.evaluated()));
             let part = Part {
-                worker: Self::new(self.node, state, self.policy),
+                worker,
+                noted,
                 group,
                 layout: Arc::clone(layout),
                 participant: Participant::new(group, Arc::clone(layout)),
@@ -333,6 +340,7 @@ impl<S: ReplicaState> Part<S> {
         });
         self.check()?;
         self.pause()?;
+        self.noted.publish(Some(self.worker.evaluated()));
         self.reported_bytes = self.participant.made_bytes();
         let (gifts, ended) = (std::mem::take(&mut self.gifts), self.participant.take_ended());
         self.news.extend((!gifts.is_empty()).then_some(News::Gave(gifts)));

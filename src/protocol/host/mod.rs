@@ -278,14 +278,15 @@ impl Host {
     }
 
     /// The records before which groups have stopped, and whether each may have been evaluated here.
-    fn stops(&self) -> BTreeMap<Timestamp, bool> {
-        let stop = |(_, node): (_, &Node)| {
-            let at = node.stands_before()?.at;
-            let evaluators = Route::of(node.transaction_at(at)?, self.layout.map()).evaluators;
+    fn stops(&self, root: &Node) -> BTreeMap<Timestamp, bool> {
+        let judge = |at| {
+            let transaction = self.nodes().find_map(|(_, node)| node.transaction_at(at))?;
+            let evaluators = Route::of(transaction, self.layout.map()).evaluators;
             let mut nodes = self.nodes().filter(|(group, _)| evaluators.contains(*group));
             Some((at, nodes.any(|(_, node)| node.may_have_evaluated(at))))
         };
-        self.nodes().filter_map(stop).collect()
+        let stops = self.nodes().filter_map(|(_, node)| Some(node.stands_before()?.at));
+        stops.chain(root.may_skip()).filter_map(judge).collect()
     }
 
     fn group_mut(&mut self, group: GroupId) -> &mut Group {
@@ -348,7 +349,7 @@ impl Step<'_> {
         self.root.proceed(self.now, &mut self.host.of_root);
         let peers = self.root.lead(self.now);
         self.end_groups(&peers);
-        self.root.note_stops(self.host.stops());
+        self.root.note_stops(self.host.stops(self.root));
         self.end_root();
         // Messages of the host to itself arrive at once.
         while let Some(messages) = self.host.frames.take(self.root.id()) {

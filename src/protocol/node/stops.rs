@@ -27,8 +27,11 @@ pub(super) struct Stops {
 impl Stops {
     /// Why a record must not be handed out, if so.
     pub(super) fn check(&self, at: Timestamp, transaction: &Transaction, code: &Declarations) -> Option<Stop> {
-        let lacking = required(transaction).find(|thunk| !code.has(thunk) && !Resolve::is(thunk));
-        let lacking = lacking.filter(|_| Forget::of(transaction).is_none());
+        // These run no registered code, and their footprints do not name their groups.
+        if Resolve::is(&transaction.thunk) || Forget::of(transaction).is_some() {
+            return None;
+        }
+        let lacking = required(transaction).find(|thunk| !code.has(thunk));
         let is_registered = lacking.is_none();
         let thunk = lacking.or_else(|| self.deadly.contains(&at).then(|| transaction.thunk.clone()))?;
         Some(Stop {
@@ -103,10 +106,15 @@ impl Node {
         self.hosted().stops.all = stops;
     }
 
-    /// How far groups may evaluate: up to the watermark, but not to a record that the end of this
-    /// epoch may skip.
+    /// The lowest record that the end of this epoch may skip. All groups here stop before it.
+    pub(crate) fn may_skip(&self) -> Option<Timestamp> {
+        self.succession.acceptor().waits_before
+    }
+
+    /// How far groups may evaluate.
     pub(crate) fn limit_of_groups(&self) -> Hlc {
-        let skip = self.succession.acceptor().waits_before;
-        skip.map_or(Hlc::MAX, |record| record.hlc.prev()).min(self.watermark())
+        self.may_skip()
+            .map_or(Hlc::MAX, |record| record.hlc.prev())
+            .min(self.watermark())
     }
 }

@@ -391,11 +391,11 @@ pub enum Doubt {
         /// The snapshot's bound.
         bound: Hlc,
     },
-    /// This replica has stopped before a thunk that it does not have, and has not come to the
+    /// This replica has stopped before a thunk that it cannot run, and has not come to the
     /// transaction.
     #[error(
-        "{node} was stopped by thunk {thunk}, which is not registered there, before the transaction was evaluated: ask another node \
-         for its outcome, and start {node} with the code of {thunk}"
+        "{node} was stopped by thunk {thunk}, which is not registered there or ends the process, before the transaction was evaluated: ask another node \
+         for its outcome, and see the status of {node} for what to do"
     )]
     Blocked {
         /// This node.
@@ -537,11 +537,11 @@ pub enum Refusal {
         /// The members that lack it, ascending.
         nodes: Vec<NodeId>,
     },
-    /// This replica does not have a thunk that it needs next. It evaluates nothing more until it
-    /// has it.
+    /// This replica lacks the thunk of its next transaction, or that thunk has ended the process.
+    /// Its status says which.
     #[error(
-        "{node} has stopped before a transaction of thunk {thunk}, which is not registered there: use another node, and start \
-         {node} with the code of {thunk}"
+        "{node} has stopped before a transaction of thunk {thunk}, which is not registered there or ends the process: use \
+         another node, and see the status of {node} for what to do"
     )]
     Blocked {
         /// This node.

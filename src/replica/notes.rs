@@ -9,7 +9,7 @@
 //! middle of a batch, each record of that batch gets its own note. A record in which the process
 //! has ended twice is not evaluated again. Evaluation stops before it, until a decree
 //! [skips](crate::protocol::Change::Skip) it. After the thunk was corrected, an operator removes
-//! the file. While records are noted one by one, none is evaluated before its turn.
+//! the file. While records are noted one by one, no helper evaluates any.
 //!
 //! Groups share the file. They evaluate in no common order, so each has its own reach in it.
 //!
@@ -173,14 +173,9 @@ impl Notes {
     }
 
     /// Notes that everything up to this bound is evaluated and about to be reported.
-    pub(crate) fn end(&mut self, evaluated: Hlc) {
-        self.end_groups([(
-            GroupId::ROOT,
-            Reach {
-                upto: evaluated,
-                except: Vec::new(),
-            },
-        )]);
+    pub(crate) fn end(&mut self, upto: Hlc) {
+        let except = Vec::new();
+        self.end_groups([(GroupId::ROOT, Reach { upto, except })]);
     }
 
     /// The same for what each of these groups has evaluated.

@@ -67,14 +67,10 @@ impl ByteString {
 /// behind them, and then the length. The length decides between two strings that differ only in
 /// zeros at the end: the shorter one comes first.
 #[inline]
-fn rank(length: u8, bytes: &[u8; SHORT_BYTES]) -> (u128, u64) {
-    let (front, back) = bytes
-        .split_first_chunk::<16>()
-        .expect("there are more than sixteen bytes");
-    let mut rest = [0; 8];
-    rest[..back.len()].copy_from_slice(back);
-    rest[7] = length;
-    (u128::from_be_bytes(*front), u64::from_be_bytes(rest))
+fn rank(length: u8, bytes: &[u8; SHORT_BYTES]) -> (u64, u64, u64, u8) {
+    let word = |at: usize| u64::from_be_bytes(*bytes[at..].first_chunk().expect("eight bytes follow"));
+    // The last word overlaps the one before. To pad it in memory would stall the processor.
+    (word(0), word(8), word(SHORT_BYTES - 8), length)
 }
 
 impl Default for ByteString {

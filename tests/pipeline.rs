@@ -12,7 +12,7 @@ use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::protocol::{Batch, Evaluated, SyncMark};
 use plimsoll::replica::MemoryState;
-use plimsoll::thunk::{Append, Evaluation, Increment, Registry, Thunk};
+use plimsoll::thunk::{Append, Evaluation, Increment, Put, Registry, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
 use plimsoll::{Plimsoll, client};
 use proptest::prelude::*;
@@ -208,6 +208,24 @@ fn nothing_behind_a_lacking_thunk_is_evaluated_and_batches_that_were_out_come_ba
     let evaluated = evaluate(&mut worker, &again);
     assert_eq!((evaluated.upto, evaluated.blocked.clone()), (at_ms(60), None));
     assert_eq!(output::<Increment>(&evaluated, 3), Ok(5));
+}
+
+#[test]
+fn helpers_come_for_a_record_that_takes_long_and_not_for_one_that_only_has_many_keys() {
+    for (keys, is_helped) in [(1_u16, true), (1_000, false)] {
+        let put = |ms: u64| {
+            let entries = (0..keys)
+                .map(|key| (format!("{ms}/{key}").into(), "x".into()))
+                .collect();
+            stamped(at_ms(ms), 1, id_made_at_ms(ms, 0), &Put { entries })
+        };
+        let mut worker = worker(full_registry());
+        let (helper, pipeline) = (worker.helper(), worker.pipeline());
+        evaluate(&mut worker, &Arc::new(batch(&[&put(1)], at_ms(1))));
+        pipeline.note_effort(Duration::from_millis(3));
+        pipeline.push(Arc::new(batch(&[&put(2), &put(3)], at_ms(3))));
+        assert_eq!(helper.step(), is_helped, "{keys} keys");
+    }
 }
 
 /// Whether [`Held`] may come to its end.

@@ -27,11 +27,14 @@ use crate::transaction::{Record, Settlement, Versioned};
 /// beside each other.
 const HELP_FROM: Duration = Duration::from_micros(50);
 
+/// A record counts once more for so many keys in its footprint.
+const KEYS_AS_RECORD: usize = 5;
+
 /// How much processor time the worker uses before the time for one record is judged. In a batch of
 /// one record, the batch itself takes longer than the record.
 const JUDGED_AFTER: Duration = Duration::from_millis(1);
 
-/// How many records are added to the schedule at once.
+/// How many records are added to the schedule at once, [by their keys](count_of).
 const PLANNED_AT_ONCE: usize = 64;
 
 /// How often records are added at most for one look of the driver, which has more to do.
@@ -63,7 +66,7 @@ struct Line {
     generation: u64,
     registry: Arc<Registry>,
     /// How many records the worker has evaluated since its time was last judged, and the processor
-    /// time that it has used for them.
+    /// time that it has used for them. Records with many keys [count more](count_of).
     evaluated: u32,
     busy: Duration,
     /// Whether a record takes the worker so long that helpers are worth their price.
@@ -200,15 +203,18 @@ impl Pipeline {
 
     /// The worker comes to the next record of its batch. Everything below it was taken in.
     pub(super) fn come_to(&self, at: Timestamp, run: &mut BatchRun<'_>) -> Turn {
+        let count = run.upcoming_record().map_or(1, count_of) as u32;
         let mut line = self.line();
         line.turn = Some(at);
         line.settled.append(run.settled());
         if line.schedule.is_empty() || std::mem::take(&mut line.is_held) {
-            line.evaluated += 1;
+            line.evaluated += count;
             return Turn::Open;
         }
         let turn = line.schedule.come_to(at);
-        line.evaluated += u32::from(matches!(turn, Turn::Open));
+        if matches!(turn, Turn::Open) {
+            line.evaluated += count;
+        }
         self.call(&line);
         turn
     }
@@ -498,12 +504,18 @@ impl Line {
                 {
                     self.schedule.come_to(turn);
                 }
-                added += of_time.len();
+                added += of_time.iter().map(|(_, record)| count_of(record)).sum::<usize>();
                 rest = behind;
             }
         }
         added > 0
     }
+}
+
+/// For how many records one counts. The schedule takes time for each key, and helpers do not spare
+/// the worker the writing. So they would only slow down a bulk load.
+fn count_of(record: &Record) -> usize {
+    1 + record.transaction.footprint.len() / KEYS_AS_RECORD
 }
 
 impl Task<'_> {

@@ -46,6 +46,11 @@ impl BatchRun<'_> {
         self.batch.records.get(self.next).map(|(timestamp, _)| *timestamp)
     }
 
+    /// What the next record holds.
+    pub(crate) fn upcoming_record(&self) -> Option<&Record> {
+        self.batch.records.get(self.next).map(|(_, record)| &**record)
+    }
+
     /// Skips the next record in this run. It was evaluated before its turn, and the caller
     /// [applies](SerialExecutor::apply) it now.
     pub fn pass(&mut self) {

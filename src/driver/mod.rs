@@ -68,6 +68,7 @@ mod sync;
 #[cfg(test)]
 mod tests;
 mod traces;
+mod unwritten;
 mod watchdog;
 mod watches;
 mod work;

@@ -23,6 +23,7 @@ use super::queues::Queues;
 use super::shape::Shape;
 use super::status::ReplicaStatus;
 use super::traces::Traces;
+use super::unwritten::Unwritten;
 use super::watchdog::Watchdog;
 use super::work::{Prices, Question, Report, Work};
 use super::worker::Worker;
@@ -32,7 +33,7 @@ use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{Host, HostInput, Restart};
 use crate::protocol::message::Message;
 use crate::protocol::node::Node;
-use crate::protocol::{self, LogEntry, Query, ReadMode, Refusal, Reply, SyncMark};
+use crate::protocol::{self, Query, ReadMode, Refusal, Reply, SyncMark};
 use crate::replica::ReplicaState;
 use crate::store::TableSizes;
 use crate::store::versions::Flush;
@@ -126,7 +127,7 @@ pub struct Driver<C> {
     /// The last mark of the core: it covers everything in `unwritten`.
     mark: SyncMark,
     /// The entries that accumulate for the log until [`Driver::write_out`].
-    unwritten: Vec<LogEntry>,
+    unwritten: Unwritten,
     /// Bytes of logged records since the driver last checked what the log can drop.
     unpruned_bytes: usize,
     /// Everything up to this mark is durable.
@@ -195,7 +196,7 @@ impl<C: Caller> Driver<C> {
             resigning: Vec::new(),
             has_resigned: false,
             mark: SyncMark::default(),
-            unwritten: Vec::new(),
+            unwritten: Unwritten::default(),
             unpruned_bytes: 0,
             durable: SyncMark::default(),
             is_full: false,
@@ -376,8 +377,8 @@ impl<C: Caller> Driver<C> {
 
     /// Hands the accumulated entries to the log, so that one sync makes them durable.
     pub fn write_out(&mut self, effects: &mut Vec<Effect<C>>) {
-        if !self.unwritten.is_empty() {
-            let (mark, entries) = (self.mark, std::mem::take(&mut self.unwritten));
+        let (mark, entries) = (self.mark, self.unwritten.take());
+        if !entries.is_empty() {
             effects.push(Effect::Write(Write::Entries { mark, entries }));
         }
     }
@@ -591,8 +592,9 @@ impl<C: Caller> Driver<C> {
             protocol::Effect::Persist { mark, entries } => {
                 assert!(self.mark < mark, "the node names {mark:?} after {:?}", self.mark);
                 self.mark = mark;
-                self.unpruned_bytes += entries.iter().map(|entry| entry.bulk().1).sum::<usize>();
-                self.unwritten.extend(entries);
+                for entry in entries {
+                    self.unpruned_bytes += self.unwritten.add(entry);
+                }
                 return;
             }
             protocol::Effect::Evaluate(batch) => {

@@ -235,7 +235,7 @@ fn transactions_that_come_together_share_a_sync_and_are_answered_behind_it() {
     let [Write::Entries { entries, .. }] = &replica.writes[..] else {
         panic!("{:?}", replica.writes);
     };
-    assert!(entries.len() >= 2, "{entries:?}");
+    assert!(entries.iter().any(|entry| entry.records().len() == 2), "{entries:?}");
     assert_eq!(replica.answers, [], "nothing is durable yet");
     replica.sync();
     replica.pass(50);

@@ -199,7 +199,7 @@ impl Gate {
     }
 
     /// The transactions that are not answered yet.
-    pub(super) fn transactions(&self) -> Queue {
+    pub(crate) fn transactions(&self) -> Queue {
         Queue::new(self.submitted.load(Ordering::Relaxed), self.submitted_max)
     }
 

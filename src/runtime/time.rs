@@ -58,6 +58,18 @@ pub(crate) fn of_this_thread() -> Option<Duration> {
     None
 }
 
+/// The same for all threads of this process together.
+#[cfg(target_os = "linux")]
+pub(crate) fn of_this_process() -> Option<Duration> {
+    let taken = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    taken.try_into().ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn of_this_process() -> Option<Duration> {
+    None
+}
+
 /// Wakes a thread that is parked.
 struct Unpark(Thread);
 

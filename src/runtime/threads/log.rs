@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::driver::{Input, LogWriter, MayBeFull, Synced, Write};
+use super::load::Load;
+use crate::driver::{Gate, Input, LogWriter, MayBeFull, Synced, Write};
 use crate::protocol::LogEntry;
 use crate::runtime::mail::calls::Caller;
-use crate::runtime::time::Clocks;
+use crate::runtime::time::{Clocks, of_this_process};
 use crate::store::Log;
 use crate::time::Monotonic;
 
@@ -22,20 +23,18 @@ const FULL_PAUSE: Duration = Duration::from_millis(100);
 /// Each look writes as much as there is space for.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The least time between two syncs while records keep all processors busy. Each sync takes
+/// The least time between two syncs while the processors are [the limit](Load). Each sync takes
 /// processor time, and more of them would answer no client sooner.
 const SYNC_EVERY: Duration = Duration::from_millis(2);
 
-/// The least processor time that a record costs a machine, from its client to the last replica.
-const RECORD_COSTS: Duration = Duration::from_micros(45);
-
-/// How long records are counted before the thread judges whether they keep the processors busy.
-/// Records come in bursts, because clients send the next ones when they get answers.
-const JUDGED_EVERY: Duration = Duration::from_millis(20);
-
 /// Writes until all senders are gone or the disk fails. After a failure it tells the driver why.
-pub(crate) fn run<L>(writer: LogWriter<L>, writes: &Receiver<Write>, driver: &UnboundedSender<Input<Caller>>)
-where
+/// `gate` tells how many transactions wait at the replica.
+pub(crate) fn run<L>(
+    writer: LogWriter<L>,
+    writes: &Receiver<Write>,
+    driver: &UnboundedSender<Input<Caller>>,
+    gate: &Gate,
+) where
     L: Log<Entry = LogEntry>,
     L::Error: MayBeFull,
 {
@@ -43,6 +42,7 @@ where
         writer,
         writes,
         driver,
+        gate,
         clocks: Clocks::start(),
         looked_at: None,
         load: Load::on(thread::available_parallelism().map_or(1, |count| count.get() as u32)),
@@ -53,45 +53,11 @@ where
     }
 }
 
-/// Measures whether the written records keep all processors busy.
-struct Load {
-    processors: u32,
-    records: u32,
-    /// When the present count began.
-    since: Monotonic,
-    is_full: bool,
-}
-
-impl Load {
-    fn on(processors: u32) -> Self {
-        Self {
-            processors,
-            records: 0,
-            since: Monotonic(0),
-            is_full: false,
-        }
-    }
-
-    fn note(&mut self, write: &Write) {
-        let Write::Entries { entries, .. } = write else { return };
-        let records = entries.iter().map(|entry| entry.records().len() as u32);
-        self.records += records.sum::<u32>();
-    }
-
-    fn is_full(&mut self, now: Monotonic) -> bool {
-        let passed = now.since(self.since);
-        if passed >= JUDGED_EVERY {
-            self.is_full = RECORD_COSTS * self.records > passed * self.processors;
-            (self.records, self.since) = (0, now);
-        }
-        self.is_full
-    }
-}
-
 struct LogThread<'a, L> {
     writer: LogWriter<L>,
     writes: &'a Receiver<Write>,
     driver: &'a UnboundedSender<Input<Caller>>,
+    gate: &'a Gate,
     clocks: Clocks,
     /// When the thread last looked for free space; `None` while there is some. The driver knows the
     /// same.
@@ -127,11 +93,12 @@ where
         }
     }
 
-    /// Waits for more writes before the next sync, while records keep the processors busy.
+    /// Waits for more writes before the next sync, while the processors are the limit.
     fn gather(&mut self) {
         let now = self.clocks.now().monotonic;
         let passed = now.since(self.began);
-        if self.load.is_full(now) && passed < SYNC_EVERY {
+        self.load.note(now, self.gate.transactions().length, of_this_process);
+        if self.load.is_full() && passed < SYNC_EVERY {
             pause(SYNC_EVERY - passed);
         }
         self.began = self.clocks.now().monotonic;
@@ -139,11 +106,11 @@ where
 
     /// Writes `first` and all other writes that wait, with one sync.
     fn write_all(&mut self, first: Write) -> Result<(), L::Error> {
-        self.add(first)?;
+        self.writer.add(first)?;
         while self.writer.is_open()
             && let Ok(next) = self.writes.try_recv()
         {
-            self.add(next)?;
+            self.writer.add(next)?;
         }
         loop {
             let began = self.clocks.now().monotonic;
@@ -167,11 +134,6 @@ where
             }
         }
         self.writer.prune()
-    }
-
-    fn add(&mut self, write: Write) -> Result<(), L::Error> {
-        self.load.note(&write);
-        self.writer.add(write)
     }
 
     /// Tells the driver when the log has no space left, and when there is space again.
@@ -220,44 +182,15 @@ fn pause(lasts: Duration) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, mpsc};
+    use std::sync::mpsc;
 
     use tokio::sync::mpsc::unbounded_channel;
 
     use super::*;
-    use crate::client::resolve;
     use crate::driver::log_writer;
-    use crate::id::{Epoch, NodeId, TransactionId};
     use crate::protocol::SyncMark;
     use crate::store::disk::SimulatedDisk;
     use crate::time::Hlc;
-    use crate::transaction::Record;
-
-    #[test]
-    fn processors_are_busy_with_many_records_and_not_with_a_burst_of_them() {
-        let record = |id: u64| {
-            let of = TransactionId::from_u128(id.into());
-            let (hlc, transaction) = (Hlc::from_bits(id), resolve(of, of));
-            Arc::new(Record { hlc, transaction })
-        };
-        let write = |count| Write::Entries {
-            mark: SyncMark(1),
-            entries: vec![LogEntry::Records {
-                epoch: Epoch::FIRST,
-                coordinator: NodeId::new(1),
-                records: (0..count).map(record).collect(),
-            }],
-        };
-        let mut load = Load::on(2);
-        let mut is_full = |records, ms: u64| {
-            load.note(&write(records));
-            load.is_full(Monotonic(ms * 1_000))
-        };
-        assert!(!is_full(200, 5), "40 a millisecond, for a moment");
-        assert!(!is_full(600, 20), "40 a millisecond");
-        assert!(is_full(1_000, 40), "50 a millisecond");
-        assert!(is_full(0, 50) && !is_full(0, 60), "for as long as it is judged anew");
-    }
 
     #[test]
     fn the_thread_of_a_log_without_room_ends_with_its_replica() {
@@ -271,6 +204,6 @@ mod tests {
         writes.send(Write::Entries { mark, entries }).expect("it is there");
         drop(inputs);
         // If `run` did not end, this call would never return.
-        run(writer, &to_write, &driver);
+        run(writer, &to_write, &driver, &Gate::new(1));
     }
 }

@@ -83,10 +83,10 @@ where
     let name = |part: &str| format!("plimsoll-{id}-{part}");
     let (flushes, to_flush) = mpsc::channel();
     let flush_thread = start_flusher(name("flush"), to_flush, work.clone(), inputs_in.clone())?;
-    let (log, log_inputs) = (parts.log, inputs_in.clone());
+    let (log, log_inputs, gate) = (parts.log, inputs_in.clone(), Arc::clone(&parts.inbox.gate));
     let log_thread = thread::Builder::new().name(name("log")).spawn(move || {
         loud(&log_inputs, "the log's thread", || {
-            log::run(log, &to_write, &log_inputs)
+            log::run(log, &to_write, &log_inputs, &gate)
         });
     })?;
     let worker = parts.worker;

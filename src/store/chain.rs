@@ -1,8 +1,7 @@
 //! The versions of one key in memory.
 //!
-//! The layout serves reads of the newest version, which nearly every read is. A search in a tree of
-//! keys and chains follows no pointer out of the tree's nodes, so it has few misses in the
-//! processor's caches.
+//! The layout serves reads of the newest version, which nearly every read is. That version lies
+//! beside its key, so the read follows no further pointer.
 
 use crate::key::Value;
 use crate::time::{Hlc, Timestamp};

@@ -1,10 +1,13 @@
-//! The store in memory: a tree of version chains, and a log that can lose its tail. Tests: here and
-//! in `tests/store/`.
+//! The store in memory: chains of versions by key, and a log that can lose its tail. Tests: here
+//! and in `tests/store/`.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
+
+use ahash::RandomState;
+use indexmap::IndexMap;
+use indexmap::map::Entry;
 
 use super::chain::Chain;
 use super::{History, Log, Portion, VersionVisitor, Versions, second_of};
@@ -15,11 +18,13 @@ use crate::transaction::Versioned;
 
 /// Versions in memory: for each key its versions, ascending.
 ///
-/// *Cost*: a read is a search in a tree and in a short list. Collecting looks only at keys that
-/// were overwritten or deleted.
+/// *Cost*: a key is found by its hash. Only a scan and a new key need a search in a tree.
+/// Collecting looks only at keys that were overwritten or deleted.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryVersions {
-    chains: BTreeMap<Key, Chain>,
+    chains: IndexMap<Key, Chain, RandomState>,
+    /// The place of each key in `chains`.
+    order: BTreeMap<Key, usize>,
     /// The keys with a version that covered an older one or was a deletion, by the second of the
     /// version's timestamp. When the bound passes this second, there is something to collect in
     /// their chains. A key may stand in one second more than once.
@@ -31,7 +36,7 @@ pub struct MemoryVersions {
 impl MemoryVersions {
     /// The newest value of every key that has one, ascending. It serves to compare replicas.
     pub fn newest(&self) -> impl Iterator<Item = (Key, Timestamp, &Value)> {
-        self.chains.iter().filter_map(|(key, chain)| {
+        self.chains_within(..).filter_map(|(key, chain)| {
             let (timestamp, value) = chain.newest();
             Some((key.clone(), *timestamp, value.as_ref()?))
         })
@@ -42,6 +47,11 @@ impl MemoryVersions {
         self.chains.values().map(Chain::len).sum()
     }
 
+    /// The chains of these keys, ascending.
+    fn chains_within(&self, keys: impl RangeBounds<Key>) -> impl DoubleEndedIterator<Item = (&Key, &Chain)> {
+        self.order.range(keys).map(|(key, place)| (key, &self.chains[*place]))
+    }
+
     /// Drops the versions in the chain of `key` that are covered at the oldest snapshot. If only a
     /// deletion is left that no snapshot needs, it drops the chain.
     fn collect_key(&mut self, key: &Key) {
@@ -50,7 +60,11 @@ impl MemoryVersions {
         };
         chain.prune(self.oldest);
         if chain.is_gone(self.oldest) {
-            self.chains.remove(key);
+            let place = self.order.remove(key).expect("every chain has a place");
+            self.chains.swap_remove_index(place);
+            if let Some((moved, _)) = self.chains.get_index(place) {
+                self.order.insert(moved.clone(), place);
+            }
         }
     }
 }
@@ -72,7 +86,7 @@ impl History for MemoryVersions {
 
     fn history(&self, oldest: Hlc, after: Option<(&Key, Timestamp)>, visit: &mut VersionVisitor<'_>) {
         let start = after.map_or(Bound::Unbounded, |(key, _)| Bound::Included(key));
-        for (key, chain) in self.chains.range((start, Bound::Unbounded)) {
+        for (key, chain) in self.chains_within((start, Bound::Unbounded)) {
             let is_passed = |at: Timestamp| after.is_some_and(|(after, passed)| key == after && at <= passed);
             for (at, value) in chain.history(oldest).filter(|(at, _)| !is_passed(*at)) {
                 if visit(key, *at, value.as_ref()).is_break() {
@@ -99,7 +113,7 @@ impl Versions for MemoryVersions {
             return Vec::new();
         }
         let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
-        let chains = self.chains.range((Bound::Included(range.start()), end));
+        let chains = self.chains_within((Bound::Included(range.start()), end));
         let entry = |(key, chain): (&Key, &Chain)| {
             let visible = chain.visible(at)?;
             Some((key.clone(), visible))
@@ -115,6 +129,7 @@ impl Versions for MemoryVersions {
         let is_noted = match self.chains.entry(key.clone()) {
             Entry::Vacant(place) => {
                 let is_deletion = value.is_none();
+                self.order.insert(key.clone(), place.index());
                 place.insert(Chain::new((at, value)));
                 !is_deletion
             }

@@ -97,8 +97,12 @@ async fn while_a_thunk_runs_for_long_snapshots_are_read_and_dry_runs_made() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_replica_shows_its_callers_in_every_snapshot_what_they_have_written() {
-    let database = Plimsoll::builder().open().await.expect("a thread and memory");
+async fn replicas_of_a_process_show_their_callers_in_every_snapshot_what_they_have_written() {
+    let database = Plimsoll::builder()
+        .replicas(3)
+        .open()
+        .await
+        .expect("threads and memory");
     for number in 0..200 {
         let text = number.to_string();
         let committed = database.submit(&put("a", &text)).await.expect("nothing is in the way");
@@ -107,7 +111,8 @@ async fn a_lone_replica_shows_its_callers_in_every_snapshot_what_they_have_writt
         if rows.at < committed.timestamp.hlc {
             // If the machine pauses in the middle of a batch, callers are answered before its end.
             let status = database.replicas().await;
-            assert!(status[0].counters.answered_ahead > 0, "{rows:?} after {committed:?}");
+            let is_ahead = status.iter().any(|status| status.counters.answered_ahead > 0);
+            assert!(is_ahead, "{rows:?} after {committed:?}");
             continue;
         }
         let found = rows.answer.keys[0].as_ref().expect("it was written");
@@ -155,7 +160,6 @@ async fn a_replica_that_has_stopped_is_not_read() {
             == Some("new".into())
     };
     let all_are_new = async {
-        // Each replica has its turn three times.
         let mut in_a_row = 0;
         while in_a_row < 9 {
             in_a_row = if is_new().await { in_a_row + 1 } else { 0 };

@@ -225,7 +225,7 @@ impl Plimsoll {
         };
         match answered {
             Ok(Some(settlement)) => {
-                self.shared.saw(settlement.record.hlc);
+                self.shared.on_settled(settlement.record.hlc);
                 return Ok(settlement);
             }
             Ok(None) => {}

@@ -109,7 +109,7 @@ impl Pages {
         let shared = database.shared();
         if self.mode == ReadMode::Strict
             && query.parts() > 0
-            && let Some(at) = shared.strict_snapshot().await?
+            && let Some(at) = Box::pin(shared.strict_snapshot()).await?
         {
             self.mode = ReadMode::At(at);
         }

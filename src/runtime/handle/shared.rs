@@ -22,7 +22,7 @@ use crate::protocol::{Query, ReadMode, Refusal};
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::ReplicaHandle;
-use crate::time::Hlc;
+use crate::time::{Hlc, Timestamp};
 
 /// How often to try the first replica while another one is asked first.
 const PROBE_EVERY: Duration = Duration::from_secs(5);
@@ -35,6 +35,15 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(10);
 pub(crate) fn check_runtime() -> Result<(), Unavailable> {
     let here = tokio::runtime::Handle::try_current();
     here.map(drop).map_err(|_| Unavailable::NoRuntime)
+}
+
+/// A number that threads get one after the other, when they first ask for it.
+fn number_of_thread() -> usize {
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    thread_local! {
+        static NUMBER: usize = NEXT.fetch_add(1, Ordering::Relaxed);
+    }
+    NUMBER.with(|number| *number)
 }
 
 /// What a handle uses of the network.
@@ -74,6 +83,8 @@ pub(crate) struct Shared {
     strict_reads: StrictReads,
     /// The newest timestamp that any answer has named, in milliseconds since the Unix epoch.
     newest_ms: AtomicU64,
+    /// The bits of the newest timestamp of a transaction that was answered.
+    answered: AtomicU64,
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -119,6 +130,7 @@ impl Shared {
             suspects: Suspects::default(),
             strict_reads: StrictReads::default(),
             newest_ms: AtomicU64::new(0),
+            answered: AtomicU64::new(0),
             threads: Mutex::new(Vec::new()),
         })
     }
@@ -144,6 +156,12 @@ impl Shared {
         if self.newest_ms() < hlc.unix_millis() {
             self.newest_ms.fetch_max(hlc.unix_millis(), Ordering::Relaxed);
         }
+    }
+
+    /// Notes the timestamp of a transaction that is about to be answered.
+    pub(super) fn on_settled(&self, hlc: Hlc) {
+        self.saw(hlc);
+        self.answered.fetch_max(hlc.bits(), Ordering::Relaxed);
     }
 
     /// The newest timestamp that was seen, in milliseconds since the Unix epoch.
@@ -177,23 +195,25 @@ impl Shared {
         spread::relief(first, loads.flatten())
     }
 
-    /// Reads a page on this thread, without a call. It uses the first replica of this process, in
-    /// the order of [turns](Shared::by_turns), that can read the page. Returns `None` if none can:
-    /// then ask a replica, whose turn has not moved on.
+    /// Reads a page on this thread, without a call. Returns `None` if no replica of this process
+    /// can: then ask one.
+    ///
+    /// Each thread prefers one replica. So it has less to keep in its processor's caches, and two
+    /// threads do not pass a lock back and forth. It passes over a replica that lags, which is one
+    /// without the newest transaction that was answered here.
     pub(super) fn read_here(&self, mode: ReadMode, query: &Query) -> Option<Page> {
-        let (before, from) = match self.own.as_slice() {
-            [] => return None,
-            [only] => return only.calls.read_here(mode, query),
-            own => own.split_at(self.next.fetch_add(1, Ordering::Relaxed) % own.len()),
+        let (before, from) = self.own.split_at(number_of_thread().checked_rem(self.own.len())?);
+        let replicas = from.iter().chain(before);
+        let read = |mode| {
+            replicas
+                .clone()
+                .find_map(|replica| replica.calls.read_here(mode, query))
         };
-        let found = from
-            .iter()
-            .chain(before)
-            .find_map(|replica| replica.calls.read_here(mode, query));
-        if found.is_none() {
-            self.next.fetch_sub(1, Ordering::Relaxed);
+        let answered = || Timestamp::last_at(Hlc::from_bits(self.answered.load(Ordering::Relaxed)));
+        match mode {
+            ReadMode::Snapshot => read(ReadMode::After(answered())).or_else(|| read(mode)),
+            _ => read(mode),
         }
-        found
     }
 
     /// Returns the snapshot for a strict read that begins now. Returns `None` if a replica must be

@@ -24,6 +24,7 @@ mod forwarding;
 mod found;
 mod identity;
 mod lattice;
+mod leases;
 mod membership;
 mod nodes;
 mod parking;

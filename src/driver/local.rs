@@ -13,6 +13,7 @@ use super::published::Published;
 use super::shared::Shared;
 use super::snapshot::{Room, Snapshot};
 use super::worker::Worker;
+use crate::executor::{Lease, SnapshotError};
 use crate::limits::{PAGE_BYTES_MAX, QUERY_PARTS_MAX};
 use crate::query::{Query, ReadMode};
 use crate::replica::ReplicaState;
@@ -23,20 +24,27 @@ use crate::time::Hlc;
 pub struct LocalReader {
     published: Arc<Published>,
     /// The state ends with the threads of the replica. After that its files can be opened again.
-    state: Weak<dyn ReadsSlices>,
+    state: Weak<dyn AnyState>,
 }
 
 /// A state of any type.
-trait ReadsSlices: Send + Sync {
+trait AnyState: Send + Sync {
     /// The first slice of what a query finds at an evaluated snapshot. Returns `None` if the
     /// snapshot cannot be read, or not at once.
     fn read_slice(&self, at: Hlc, query: &Query) -> Option<Page>;
+
+    /// See [`Shared::lease`].
+    fn lease(&self, at: Hlc) -> Option<Result<Vec<Lease>, SnapshotError>>;
 }
 
-impl<S: ReplicaState> ReadsSlices for Shared<S> {
+impl<S: ReplicaState> AnyState for Shared<S> {
     fn read_slice(&self, at: Hlc, query: &Query) -> Option<Page> {
         let mut room = Room::new(PAGE_BYTES_MAX);
         Snapshot::at_once(self, at).read(query, &mut room).ok()
+    }
+
+    fn lease(&self, at: Hlc) -> Option<Result<Vec<Lease>, SnapshotError>> {
+        Self::lease(self, at)
     }
 }
 
@@ -69,6 +77,19 @@ impl LocalReader {
             return None;
         }
         self.state.upgrade()?.read_slice(at, query)
+    }
+
+    /// Keeps the snapshot at `at` until the leases are dropped: one for each group. Returns `None`
+    /// if the state is being changed for longer than a moment. Try again then.
+    ///
+    /// # Errors
+    ///
+    /// The snapshot is no longer kept, or the replica does not serve.
+    pub fn lease(&self, at: Hlc) -> Option<Result<Vec<Lease>, SnapshotError>> {
+        match self.published.bound().and(self.state.upgrade()) {
+            Some(state) => state.lease(at),
+            None => Some(Err(SnapshotError::Failed)),
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use super::ledger::AnswerLedger;
 use super::pipeline::Pipeline;
 use super::published::Published;
 use super::sync::{AtomicU8, Ordering, RwLock, RwLockReadGuard, RwLockWriteGuard, spin_loop};
-use crate::executor::{Known, Status};
+use crate::executor::{Known, Lease, SnapshotError, Status};
 use crate::groups::Layout;
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, KeyRange};
@@ -186,6 +186,19 @@ impl<S> Shared<S> {
 }
 
 impl<S: ReplicaState> Shared<S> {
+    /// Leases the snapshot at `at` in every state that has keys. Returns `None` if that is not
+    /// possible [at once](Shared::read_at_once).
+    ///
+    /// The worker collects versions while it holds the state alone. So it either sees a lease, or
+    /// the lease is refused.
+    pub(super) fn lease(&self, at: Hlc) -> Option<Result<Vec<Lease>, SnapshotError>> {
+        let owners = self
+            .owners(&KeyRange::from(Key::default()))
+            .unwrap_or_else(|| vec![self]);
+        let lease = |owner: &Self| Some(owner.read_at_once()?.executor().lease(at));
+        owners.into_iter().map(lease).collect()
+    }
+
     /// What the process knows of a transaction.
     pub(super) fn status(&self, id: TransactionId) -> Result<Status, StoreError> {
         let Some(Groups { layout, states }) = self.groups.get() else {

@@ -12,7 +12,6 @@ use super::serial::SerialExecutor;
 use crate::store::versions::{DiskVersions, Flush, FlushReport, Flushed, FlushedVersions, Standing};
 use crate::store::{History, StoreError};
 use crate::thunk::Registry;
-use crate::time::Hlc;
 
 impl SerialExecutor<DiskVersions> {
     /// An executor that continues at the place of the last flush of `versions`. It equals one that
@@ -66,16 +65,6 @@ impl SerialExecutor<DiskVersions> {
     /// Panics if no flush was begun.
     pub fn end_flush(&mut self, flushed: Flushed) -> Result<FlushReport, StoreError> {
         self.outcomes.end_flush(&mut self.versions, flushed)
-    }
-
-    /// Keeps the snapshot at `at` readable, see [`DiskVersions::hold`].
-    pub fn hold(&mut self, at: Hlc) -> bool {
-        self.versions.hold(at)
-    }
-
-    /// Releases a snapshot that was held, see [`DiskVersions::release`].
-    pub fn release(&mut self, at: Hlc) {
-        self.versions.release(at);
     }
 
     /// The state at the bound of the last flush, to send it to other replicas while evaluation

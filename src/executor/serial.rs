@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::checkpoint::Checkpoint;
 use super::digest::DigestFold;
+use super::leases::{Lease, Leases};
 use super::outcomes::{Ledger, Outcomes};
 use super::recent::Recent;
 use super::resolve::Status;
@@ -32,6 +33,7 @@ pub struct SerialExecutor<V> {
     pub(super) digest: DigestFold,
     /// The last record evaluated. A batch that is handed out again after a stop begins above it.
     pub(super) last: Timestamp,
+    pub(super) leases: Leases,
     /// The last changes, if a watch asks for them. A watch changes this state when it asks, while
     /// others read the versions.
     recent: Mutex<Recent>,
@@ -138,6 +140,7 @@ impl<V: Versions> SerialExecutor<V> {
             outcomes,
             digest,
             last,
+            leases: Leases::default(),
             recent: Mutex::default(),
         }
     }
@@ -230,6 +233,19 @@ impl<V: Versions> SerialExecutor<V> {
             keys: keys.collect::<Result<_, _>>()?,
             ranges: query.ranges.iter().map(scan).collect::<Result<_, _>>()?,
         })
+    }
+
+    /// Keeps the snapshot at `at`, and all newer ones, until the lease is dropped. An executor that
+    /// is [restored](SerialExecutor::restore) in the place of this one knows nothing of it.
+    ///
+    /// *Cost*: no version that is replaced after `at` is collected meanwhile.
+    ///
+    /// # Errors
+    ///
+    /// The snapshot is older than those that are kept.
+    pub fn lease(&self, at: Hlc) -> Result<Lease, SnapshotError> {
+        self.check_kept(at)?;
+        Ok(self.leases.take(at))
     }
 
     /// The value at one key of the snapshot at `at`, see [`read`](SerialExecutor::read).

@@ -296,7 +296,7 @@ impl<V: Versions> SerialExecutor<V> {
         self.digest.pass(upto);
         self.outcomes.expire(upto);
         if upto.minus(VERSION_RETENTION + COLLECT_EVERY) >= self.versions.oldest() {
-            self.versions.collect(upto.minus(VERSION_RETENTION));
+            self.versions.collect(self.leases.oldest(upto.minus(VERSION_RETENTION)));
         }
         let evaluated = Evaluated {
             upto,

@@ -504,23 +504,3 @@ fn a_merge_that_takes_several_flushes_loses_nothing() {
         assert_eq!(found, (!is_deleted(number)).then_some(number as u8));
     }
 }
-
-#[test]
-fn a_snapshot_that_is_held_is_read_until_it_is_released_whatever_is_flushed_and_merged() {
-    let mut versions = open(&Memory::default());
-    let write = |versions: &mut DiskVersions, number: u64| {
-        versions.put("k".into(), second(number), Some(Value::new([number as u8])));
-        versions.set_evaluated(second(number).hlc);
-        versions.collect(second(number).hlc);
-        flush(versions).expect("the medium does not fail");
-    };
-    write(&mut versions, 1);
-    assert!(versions.hold(second(1).hlc));
-    (2..20).for_each(|number| write(&mut versions, number));
-    let found = versions.get(&"k".into(), second(1)).expect("it is held");
-    assert_eq!((found.value.as_bytes(), versions.oldest()), (&[1][..], second(1).hlc));
-    versions.release(second(1).hlc);
-    write(&mut versions, 20);
-    assert_eq!(versions.oldest(), second(20).hlc);
-    assert!(!versions.hold(second(1).hlc), "it is collected");
-}

@@ -9,7 +9,7 @@ use loom::thread::{self, JoinHandle};
 
 use super::super::shared::Shared;
 use super::*;
-use crate::handoff::Batch;
+use crate::handoff::{Batch, Evaluated};
 use crate::thunk::Increment;
 use crate::transaction::Record;
 
@@ -30,6 +30,43 @@ fn permute(test: fn()) {
 fn spawn<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     let thread = thread::Builder::new().stack_size(STACK_WORDS);
     thread.spawn(run).expect("memory")
+}
+
+fn worker_in_memory() -> Worker<MemoryState> {
+    let state = MemoryState::new(Arc::new(Registry::with_builtins()));
+    Worker::new(NodeId::new(1), state, Policy::default())
+}
+
+/// A record that adds one to a key, so many seconds after the start.
+fn increment(second: u64, key: &str) -> (Timestamp, Arc<Record>) {
+    let (ms, node) = (START_MS + second * 1_000, NodeId::new(1));
+    let (key, amount) = (key.into(), 1);
+    let arguments = client::arguments(&Increment { key, amount }).expect("plain data");
+    let (id, thunk) = (TransactionId::from_parts(ms, [0; 10]), ThunkId::of::<Increment>());
+    let admitted = client::admit(&Registry::with_builtins(), id, thunk, arguments);
+    let (hlc, transaction) = (Hlc::from_unix_millis(ms), admitted.expect("a sound transaction"));
+    (Timestamp { hlc, node }, Arc::new(Record { hlc, transaction }))
+}
+
+fn batch(records: Vec<(Timestamp, Arc<Record>)>) -> Arc<Batch> {
+    let upto = records.last().expect("one at least").0.hlc;
+    Arc::new(Batch { records, upto })
+}
+
+fn evaluate<S: ReplicaState>(worker: &mut Worker<S>, batch: &Arc<Batch>) -> Evaluated {
+    let (batch, behind) = (Arc::clone(batch), SyncMark::default());
+    let mut done = Vec::<Done<u64>>::new();
+    let stepped = worker.step(Work::Evaluate { batch, behind }, &mut done);
+    match (stepped, done.pop()) {
+        (Ok(()), Some(Done::Report(Report::Evaluated(evaluated, _)))) => evaluated,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// When the version of "a" was written that the snapshot at `at` shows.
+fn written<S: ReplicaState>(shared: &Shared<S>, at: Hlc) -> Option<Hlc> {
+    let found = shared.read().get(at, &"a".into()).expect("the snapshot is kept");
+    found.map(|found| found.timestamp.hlc)
 }
 
 #[test]
@@ -107,39 +144,7 @@ fn a_watch_that_waits_hears_of_every_change() {
 #[test]
 fn what_a_helper_evaluates_beside_the_worker_is_taken_in_once_and_in_order() {
     permute(|| {
-        let registry = Arc::new(Registry::with_builtins());
-        let state = MemoryState::new(Arc::clone(&registry));
-        let mut worker = Worker::new(NodeId::new(1), state, Policy::default());
-        let increment = |count: u64, key: &str| {
-            let (hlc, node) = (
-                Hlc::from_unix_millis(START_MS).plus(Duration::from_millis(count)),
-                NodeId::new(1),
-            );
-            let increment = Increment {
-                key: key.into(),
-                amount: 1,
-            };
-            let arguments = client::arguments(&increment).expect("plain data");
-            let id = TransactionId::from_parts(START_MS, [count as u8; 10]);
-            let admitted = client::admit(&registry, id, ThunkId::of::<Increment>(), arguments);
-            let transaction = admitted.expect("a sound transaction");
-            (Timestamp { hlc, node }, Arc::new(Record { hlc, transaction }))
-        };
-        let evaluate = |worker: &mut Worker<MemoryState>, batch: &Arc<Batch>| {
-            let (batch, behind) = (Arc::clone(batch), SyncMark::default());
-            let mut done = Vec::<Done<u64>>::new();
-            worker
-                .step(Work::Evaluate { batch, behind }, &mut done)
-                .expect("memory");
-            match done.pop() {
-                Some(Done::Report(Report::Evaluated(evaluated, _))) => evaluated,
-                other => panic!("{other:?}"),
-            }
-        };
-        let batch = |records: Vec<(Timestamp, Arc<Record>)>| {
-            let upto = records.last().expect("one at least").0.hlc;
-            Arc::new(Batch { records, upto })
-        };
+        let mut worker = worker_in_memory();
         let first = batch(vec![increment(1, "a")]);
         evaluate(&mut worker, &first);
         let pipeline = worker.pipeline();
@@ -156,5 +161,42 @@ fn what_a_helper_evaluates_beside_the_worker_is_taken_in_once_and_in_order() {
         let outputs = evaluated.settlements.iter();
         let outputs: Vec<_> = outputs.map(|end| client::output::<Increment>(&end.outcome)).collect();
         assert_eq!(outputs, [Ok(Ok(2)), Ok(Ok(1)), Ok(Ok(3))]);
+    });
+}
+
+#[test]
+fn a_lease_that_is_taken_while_versions_are_collected_keeps_its_snapshot_or_is_refused() {
+    permute(|| {
+        let mut worker = worker_in_memory();
+        let at = evaluate(&mut worker, &batch(vec![increment(1, "a")])).upto;
+        let shared = worker.shared();
+        let leasing = spawn(move || shared.lease(at));
+        evaluate(&mut worker, &batch(vec![increment(2, "a"), increment(60, "b")]));
+        match leasing.join().expect("it has not panicked") {
+            Some(Ok(_leases)) => assert_eq!(written(&worker.shared(), at), Some(at)),
+            _ => assert!(worker.state().get(at, &"a".into()).is_err(), "nothing keeps it"),
+        }
+    });
+}
+
+#[test]
+fn a_reader_finds_its_versions_while_their_layer_is_handed_over_to_the_disk() {
+    permute(|| {
+        let (disk, registry) = (Arc::new(SimulatedDisk::new(1)), Arc::new(Registry::with_builtins()));
+        let state = DiskState::open(disk, registry, StateOptions::default()).expect("a sound disk");
+        let mut worker = Worker::new(NodeId::new(1), state, Policy::default());
+        let records = vec![increment(1, "a"), increment(2, "a")];
+        let times = [records[0].0.hlc, records[1].0.hlc];
+        evaluate(&mut worker, &batch(records));
+        let shared = worker.shared();
+        let reading = spawn(move || times.map(|at| written(&shared, at)));
+        let mut done = Vec::<Done<u64>>::new();
+        worker.follow_up(&mut done);
+        let Some(Done::Report(Report::Flush { flush, .. })) = done.pop() else {
+            panic!("no flush begins");
+        };
+        let ended = worker.step(Work::EndFlush(flush.write()), &mut done);
+        ended.expect("a sound disk");
+        assert_eq!(reading.join().expect("it has not panicked"), times.map(Some));
     });
 }

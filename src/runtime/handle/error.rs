@@ -9,6 +9,7 @@ use crate::codec::{DecodeError, EncodeError};
 use crate::executor::SnapshotError;
 use crate::id::TransactionId;
 use crate::key::Key;
+use crate::limits::VERSION_RETENTION;
 use crate::protocol::{Doubt, Refusal};
 use crate::table::RowError;
 use crate::time::{Hlc, Timestamp};
@@ -209,6 +210,13 @@ pub enum ReadError {
     /// the stored value or the table's type.
     #[error(transparent)]
     Row(#[from] RowError),
+    /// A snapshot was to be [leased](crate::runtime::Snapshot::leased), and this process has no
+    /// replica. Trying again does not help.
+    #[error(
+        "only replicas of this process lease a snapshot, and this handle has none: lease it in the process of a node, or \
+         read it within {VERSION_RETENTION:?}"
+    )]
+    NoReplicaHere,
 }
 
 /// Why a dry run has no result. Nothing happened in any case.

@@ -2,14 +2,18 @@
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use futures_util::stream::{Stream, try_unfold};
 use serde::de::DeserializeOwned;
+use tokio::time::{sleep, timeout};
 
-use super::database::Plimsoll;
+use super::database::{PAUSE, Plimsoll};
 use super::error::ReadError;
 use super::read::Pages;
-use crate::executor::Answer;
+use super::shared::check_runtime;
+use crate::driver::LocalReader;
+use crate::executor::{Answer, Lease, SnapshotError};
 use crate::key::{Key, Value};
 use crate::protocol::{Query, ReadMode, Scan};
 use crate::table::{Indexing, Table, TableKey};
@@ -19,16 +23,17 @@ use crate::transaction::Versioned;
 /// A database as it was at one moment. All reads of it are consistent with each other.
 ///
 /// Replicas keep it for at least [`VERSION_RETENTION`](crate::limits::VERSION_RETENTION). Later
-/// reads fail with [`SnapshotError::Collected`](crate::executor::SnapshotError::Collected).
+/// reads fail with [`SnapshotError::Collected`], unless it is [leased](Snapshot::leased).
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     database: Plimsoll,
     at: Hlc,
+    _leases: Option<Arc<[Lease]>>,
 }
 
 /// The entries of a range, one after the other. At most one page of them is in memory.
 pub struct Entries {
-    database: Plimsoll,
+    snapshot: Snapshot,
     pages: Pages,
     ready: VecDeque<(Key, Versioned)>,
 }
@@ -36,7 +41,6 @@ pub struct Entries {
 /// The rows of a table, one after the other. At most one page of them is in memory.
 pub struct TableRows<K, V, I = ()> {
     table: Table<K, V, I>,
-    at: Hlc,
     entries: Entries,
     row: PhantomData<fn() -> (K, V)>,
 }
@@ -49,8 +53,11 @@ impl Plimsoll {
     /// No replica could say which snapshot that is. Trying again is safe.
     pub async fn snapshot(&self, mode: ReadMode) -> Result<Snapshot, ReadError> {
         let at = self.read(mode, Query::default()).await?.at;
-        let database = self.clone();
-        Ok(Snapshot { database, at })
+        Ok(Snapshot {
+            database: self.clone(),
+            at,
+            _leases: None,
+        })
     }
 }
 
@@ -59,6 +66,58 @@ impl Snapshot {
     /// [`ReadMode::At`] reads it as well.
     pub fn at(&self) -> Hlc {
         self.at
+    }
+
+    /// Returns the same snapshot with a lease. The replicas of this process keep it as long as the
+    /// result, a clone of it, or one of its scans exists. Use this for reads that take minutes.
+    ///
+    /// A replica forgets the snapshot nevertheless if it falls so far behind that it takes over the
+    /// state of a peer. No lease outlives the process.
+    ///
+    /// *Cost*: the replicas keep every version that is written meanwhile, in memory and on disk.
+    /// So drop the snapshot when it is read.
+    ///
+    /// ```
+    /// # use plimsoll::prelude::*;
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let database = Plimsoll::builder().open().await?;
+    /// const ORDERS: Table<u64, i64> = Table::new("orders");
+    ///
+    /// let snapshot = database.snapshot(ReadMode::Strict).await?.leased().await?;
+    /// let mut orders = snapshot.rows(ORDERS, Scan::forward(ORDERS.all(), usize::MAX));
+    /// while let Some((number, amount)) = orders.next().await? {
+    ///     println!("{number},{amount}");
+    /// }
+    /// # database.shutdown().await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Nothing is leased.
+    ///
+    /// - [`ReadError::NoReplicaHere`]: the handle is one on a database elsewhere.
+    /// - [`ReadError::Snapshot`]: no replica of this process serves and still has the snapshot.
+    /// - [`ReadError::Deadline`]: a replica was busy for so long. Trying again is safe.
+    pub async fn leased(&self) -> Result<Self, ReadError> {
+        check_runtime()?;
+        let (shared, mut leases, mut failure) = (self.database.shared(), Vec::new(), ReadError::NoReplicaHere);
+        for reader in shared.own.iter().filter_map(|replica| replica.calls.reader().get()) {
+            let leased = timeout(shared.deadline, lease(reader, self.at)).await;
+            match leased.map_err(|_| ReadError::Deadline(shared.deadline))? {
+                Ok(of_replica) => leases.extend(of_replica),
+                Err(error) => failure = error.into(),
+            }
+        }
+        if leases.is_empty() {
+            return Err(failure);
+        }
+        Ok(Self {
+            _leases: Some(leases.into()),
+            ..self.clone()
+        })
     }
 
     /// Returns the value of a key, or `None` if there is none.
@@ -104,7 +163,6 @@ impl Snapshot {
     ) -> TableRows<K, V, I> {
         TableRows {
             table,
-            at: self.at,
             entries: self.scan(scan),
             row: PhantomData,
         }
@@ -113,9 +171,19 @@ impl Snapshot {
     /// Returns the entries that a scan finds, one after the other.
     pub fn scan(&self, scan: Scan) -> Entries {
         Entries {
-            database: self.database.clone(),
+            snapshot: self.clone(),
             pages: Pages::new(ReadMode::At(self.at), Query::scan(scan)),
             ready: VecDeque::new(),
+        }
+    }
+}
+
+/// Leases a snapshot at one replica, as soon as the replica is not busy.
+async fn lease(reader: &LocalReader, at: Hlc) -> Result<Vec<Lease>, SnapshotError> {
+    loop {
+        match reader.lease(at) {
+            Some(leased) => return leased,
+            None => sleep(PAUSE).await,
         }
     }
 }
@@ -133,7 +201,7 @@ impl Entries {
             if let Some(entry) = self.ready.pop_front() {
                 return Ok(Some(entry));
             }
-            let Some(page) = self.pages.next(&self.database).await? else {
+            let Some(page) = self.pages.next(&self.snapshot.database).await? else {
                 return Ok(None);
             };
             self.ready.extend(page.found.ranges.into_iter().flatten());
@@ -163,7 +231,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> TableRows<K, V, I> {
     pub async fn next(&mut self) -> Result<Option<(K, V)>, ReadError> {
         while let Some((key, found)) = self.entries.next().await? {
             let (key, value) = self.table.decode_row(&key, &found.value)?;
-            if self.table.is_seen(key.borrowed(), &value, self.at) {
+            if self.table.is_seen(key.borrowed(), &value, self.entries.snapshot.at) {
                 return Ok(Some((key, value)));
             }
         }

@@ -11,7 +11,6 @@
 mod arena;
 mod fault;
 mod flush;
-mod held;
 mod layer;
 mod manifest;
 mod merge;
@@ -37,7 +36,6 @@ use crate::transaction::{Ended, Versioned};
 
 use flush::{Covered, Frozen};
 pub use flush::{Flush, FlushReport, Flushed};
-use held::HeldSnapshots;
 use layer::Layer;
 use retained::RetainedLayers;
 pub use snapshot::FlushedVersions;
@@ -68,7 +66,6 @@ pub struct DiskVersions {
     retained: RetainedLayers,
     evaluated: Hlc,
     oldest: Hlc,
-    held: HeldSnapshots,
 }
 
 /// How much data is on disk.
@@ -102,7 +99,6 @@ impl DiskVersions {
             retained: RetainedLayers::default(),
             evaluated: reader.state.evaluated,
             oldest: reader.state.oldest,
-            held: HeldSnapshots::default(),
             reader,
         })
     }
@@ -188,27 +184,6 @@ impl DiskVersions {
             outcomes: rows(&self.reader.outcomes),
             runs: self.reader.versions.len(),
         }
-    }
-
-    /// Keeps the snapshot at `at`, and all above it, until it is [released](DiskVersions::release).
-    /// This serves a reader that comes back to it, or a member that is behind.
-    ///
-    /// Returns whether the snapshot still exists.
-    pub fn hold(&mut self, at: Hlc) -> bool {
-        let is_there = at >= self.oldest;
-        if is_there {
-            self.held.hold(at);
-        }
-        is_there
-    }
-
-    /// Releases a snapshot that was held.
-    ///
-    /// # Panics
-    ///
-    /// Panics if the snapshot is not held.
-    pub fn release(&mut self, at: Hlc) {
-        self.held.release(at);
     }
 
     /// Begins a flush of everything that was put so far. Reads still find it in memory until the
@@ -454,7 +429,6 @@ impl Versions for DiskVersions {
     }
 
     fn collect(&mut self, oldest: Hlc) {
-        let oldest = self.held.lowest().map_or(oldest, |held| held.min(oldest));
         self.oldest = self.oldest.max(oldest);
         self.retained.release(self.oldest);
         if self.active.keys() == 0 {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 
 /// Bits of an [`Hlc`] that count within one millisecond.
-const COUNTER_BITS: u32 = 22;
+pub(crate) const COUNTER_BITS: u32 = 22;
 /// Milliseconds from the Unix epoch to 2024-01-01, where an [`Hlc`] begins to count.
 const HLC_EPOCH_UNIX_MILLIS: u64 = 1_704_067_200_000;
 

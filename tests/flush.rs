@@ -309,3 +309,22 @@ fn an_outcome_is_found_behind_later_flushes_of_older_ids() {
         assert_eq!(found.map(|(at, _)| at.hlc), Some(at_ms(ms)));
     }
 }
+
+#[test]
+fn outcomes_on_disk_have_a_filter_only_beside_an_id_of_the_future_and_are_found_either_way() {
+    const COUNT: u64 = 4_000;
+    let bytes_stored = |ahead_ms: u64| {
+        let medium = Memory::default();
+        let mut executor = open(&medium);
+        let id = |ms| id_made_at_ms(if ms == COUNT { ms + ahead_ms } else { ms }, 0);
+        let record = |ms| stamped(at_ms(ms), 1, id(ms), &Get { keys: Vec::new() });
+        let records: Vec<Stamped> = (1..=COUNT).map(record).collect();
+        let all = batch(&records.iter().collect::<Vec<_>>(), at_ms(COUNT));
+        executor.evaluate(&all).expect("the medium does not fail");
+        flush(&mut executor);
+        let has_outcome = |id| executor.outcome(id).expect("the medium does not fail").is_some();
+        assert!((1..=COUNT).all(|ms| has_outcome(id(ms)) && !has_outcome(id_made_at_ms(ms, 1))));
+        medium.bytes_stored()
+    };
+    assert!(bytes_stored(5_000) > bytes_stored(0) + COUNT);
+}

@@ -41,7 +41,8 @@ pub(in crate::store) struct RunWriter {
 }
 
 impl RunWriter {
-    /// Begins the run of this number beside the file `owner`. It may have at most `keys_max` keys.
+    /// Begins the run of this number beside the file `owner`. Its filter has room for `keys_max`
+    /// keys. With many more, it rules out no key.
     pub(in crate::store) fn create(
         disk: &dyn Disk,
         owner: &str,

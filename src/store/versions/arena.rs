@@ -29,16 +29,24 @@ pub(super) struct Stored<'a> {
     /// None is a deletion.
     pub(super) value: Option<&'a [u8]>,
     /// The place of the version of its key before it.
-    pub(super) before: Option<usize>,
+    before: Option<usize>,
     /// The place of the last version of its key in an earlier stretch, or else of the first one.
     leap: usize,
 }
 
-impl Stored<'_> {
-    /// A copy for a reader.
+/// A version whose value lies elsewhere. None is a deletion.
+pub(super) type Borrowed<'a> = (Timestamp, Option<&'a [u8]>);
+
+/// A copy for a reader.
+#[inline]
+pub(super) fn owned((at, value): Borrowed<'_>) -> Version {
+    (at, value.map(Value::new))
+}
+
+impl<'a> Stored<'a> {
     #[inline]
-    pub(super) fn owned(self) -> Version {
-        (self.at, self.value.map(Value::new))
+    pub(super) fn version(self) -> Borrowed<'a> {
+        (self.at, self.value)
     }
 }
 
@@ -46,10 +54,6 @@ impl Arena {
     pub(super) fn with_capacity(bytes: usize) -> Self {
         let bytes = Vec::with_capacity(bytes);
         Self { bytes, base: 0 }
-    }
-
-    pub(super) fn shrink(&mut self) {
-        self.bytes.shrink_to_fit();
     }
 
     /// How many bytes the versions take.
@@ -84,7 +88,7 @@ impl Arena {
     /// The version at a place.
     #[inline]
     pub(super) fn get(&self, place: usize) -> Stored<'_> {
-        let mut bytes = self.bytes[place..].iter();
+        let mut bytes = &self.bytes[place..];
         let hlc = Hlc::from_bits(self.base.wrapping_add(read_number(&mut bytes)));
         let node = NodeId::new(read_number(&mut bytes) as u32);
         let before = place - read_number(&mut bytes) as usize;
@@ -92,7 +96,7 @@ impl Arena {
         let length = read_number(&mut bytes).checked_sub(1);
         Stored {
             at: Timestamp { hlc, node },
-            value: length.map(|length| &bytes.as_slice()[..length as usize]),
+            value: length.map(|length| &bytes[..length as usize]),
             before: (before < place).then_some(before),
             leap,
         }
@@ -127,7 +131,7 @@ impl Arena {
 
 /// Writes seven bits a byte, the lowest first. The high bit says that more follow.
 #[inline]
-fn write_number(mut number: u64, out: &mut Vec<u8>) {
+pub(super) fn write_number(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;
@@ -135,10 +139,11 @@ fn write_number(mut number: u64, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
+/// Reads what [`write_number`] has written, and moves past it.
 #[inline]
-fn read_number(bytes: &mut std::slice::Iter<'_, u8>) -> u64 {
+pub(super) fn read_number(bytes: &mut &[u8]) -> u64 {
     let (mut number, mut shift) = (0, 0);
-    for byte in bytes {
+    while let Some(byte) = bytes.split_off_first() {
         number |= u64::from(byte & 0x7f) << shift;
         if *byte < 0x80 {
             break;

@@ -1,17 +1,22 @@
 //! One flush: a layer, and the state that belongs to it, in one commit.
 
-use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::super::runs::RowName;
 use super::super::{OutcomeTable, StoreError};
-use super::arena::Stored;
+use super::arena::Borrowed;
 use super::layer::Layer;
+use super::packed::Packed;
 use super::retained::Discarded;
 use super::state::{Settled, State, outcome_key};
 use super::store::{Store, Writing};
+use crate::id::TransactionId;
 use crate::limits::OUTCOME_WINDOW;
 use crate::time::Hlc;
+
+/// How far the clock of a sound client may be ahead.
+const CLOCKS_DIFFER: Duration = Duration::from_millis(100);
 
 /// The content of a flush: the state at one evaluated bound.
 #[derive(Debug)]
@@ -22,13 +27,15 @@ pub(super) struct Frozen {
     pub(super) outcomes: OutcomeTable,
     /// The oldest snapshot that may still be read, also from memory.
     pub(super) oldest: Hlc,
+    /// The bound of the flush before.
+    pub(super) since: Hlc,
     pub(super) covered: Covered,
 }
 
 /// Where the versions are kept that are covered within a layer, but can still be read.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Covered {
-    /// Only in memory, with the layer.
+    /// Only in memory, packed.
     Retained,
     /// On disk.
     Written,
@@ -50,8 +57,8 @@ pub struct Flush {
 #[must_use = "a flush has to be ended before the next one begins"]
 pub struct Flushed {
     pub(super) result: Result<FlushReport, StoreError>,
-    /// What is to be retained in the place of the whole layer.
-    pub(super) trimmed: Option<Box<Layer>>,
+    /// The versions to be retained, if covered ones were not written.
+    pub(super) retained: Option<Packed>,
 }
 
 /// What a flush has done.
@@ -94,9 +101,13 @@ impl Flush {
             discarded,
         } = self;
         discarded.retire();
+        let mut retained = match frozen.covered {
+            Covered::Retained => Some(Packed::above(frozen.since)),
+            Covered::Written => None,
+        };
         let result = store.write((frozen.oldest, frozen.layer.bytes()), |writing| {
             writing.next.state = frozen.state.clone();
-            let written = write_versions(writing, &frozen)?;
+            let written = write_versions(writing, &frozen, retained.as_mut())?;
             Ok(FlushReport {
                 written,
                 dropped: frozen.layer.versions() - written,
@@ -105,19 +116,21 @@ impl Flush {
                 expired: expire_outcomes(writing),
             })
         });
-        let trimmed = match (frozen.covered, &result) {
-            (Covered::Retained, Ok(_)) => frozen.layer.trimmed().map(Box::new),
-            _ => None,
-        };
+        retained.iter_mut().for_each(Packed::shrink);
         Flushed {
-            trimmed,
+            retained,
             result: result.map(|(report, collected)| FlushReport { collected, ..report }),
         }
     }
 }
 
-/// Writes the versions of a layer that are kept into a run. Returns how many there are.
-fn write_versions(writing: &mut Writing<'_>, frozen: &Frozen) -> Result<u64, StoreError> {
+/// Writes the versions of a layer that are kept into a run, and returns how many there are. With
+/// `retained` it writes only the newest version of each key. Keys that have more are added there.
+fn write_versions(
+    writing: &mut Writing<'_>,
+    frozen: &Frozen,
+    mut retained: Option<&mut Packed>,
+) -> Result<u64, StoreError> {
     let layer = &frozen.layer;
     if layer.keys() == 0 {
         return Ok(0);
@@ -125,13 +138,23 @@ fn write_versions(writing: &mut Writing<'_>, frozen: &Frozen) -> Result<u64, Sto
     let is_first = writing.next.versions.is_empty();
     let mut run = writing.begin_versions(layer.keys() as u64)?;
     let (mut written, mut name, mut versions) = (0, RowName::default(), Vec::new());
-    for (key, chain) in layer.chains_from(Bound::Unbounded, frozen.state.oldest) {
+    let oldest = if retained.is_some() {
+        frozen.oldest
+    } else {
+        frozen.state.oldest
+    };
+    for (key, chain) in layer.chains_from(None, oldest) {
         versions.extend(chain);
+        versions.reverse();
+        if let Some(retained) = retained.as_mut().filter(|_| versions.len() > 1) {
+            retained.add(key, &versions);
+            versions.drain(..versions.len() - 1);
+        }
         // A deletion at or below the oldest snapshot is only needed to hide older rows. There are
         // no older rows below the first run.
-        let is_void = |version: &Stored<'_>| is_first && version.at.hlc <= frozen.oldest && version.value.is_none();
-        for version in versions.drain(..).rev().skip_while(is_void) {
-            run.add(name.of(key, version.at), version.value)?;
+        let is_void = |(at, value): &Borrowed<'_>| is_first && at.hlc <= frozen.oldest && value.is_none();
+        for (at, value) in versions.drain(..).skip_while(is_void) {
+            run.add(name.of(key, at), value)?;
             written += 1;
         }
     }
@@ -147,7 +170,12 @@ fn write_outcomes(writing: &mut Writing<'_>, outcomes: &OutcomeTable) -> Result<
     if count == 0 {
         return Ok(0);
     }
-    let mut run = writing.begin_run(count)?;
+    // Ids begin with their time, so later ones lie behind the run, unless a client's clock is
+    // ahead. Only then is a filter worth its memory, which it takes until the outcomes expire.
+    let present_ms = writing.next.state.evaluated.plus(CLOCKS_DIFFER).unix_millis();
+    let ahead = TransactionId::from_parts(present_ms, [u8::MAX; 10]);
+    let is_ahead = outcomes.behind(Some(ahead)).next().is_some();
+    let mut run = writing.begin_run(if is_ahead { count } else { 0 })?;
     let (mut value, mut name) = (Vec::new(), RowName::default());
     for (id, ended) in outcomes.behind(None) {
         let settled = Settled { id, ended };

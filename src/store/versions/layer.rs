@@ -8,9 +8,8 @@ use std::ops::Bound;
 
 use indexmap::map::{Entry, RawEntryApiV1};
 
-use super::arena::{Arena, Stored};
+use super::arena::{Arena, Borrowed, Stored};
 use super::order::{Chains, Order};
-use crate::key::Direction;
 use crate::key::{Key, KeyRange, Value};
 use crate::store::touch::touch;
 use crate::time::{Hlc, Timestamp};
@@ -21,9 +20,6 @@ const KEY_BYTES: u64 = 64;
 
 /// How many keys a walk in their order touches at once.
 const TOUCHED_AT_ONCE: usize = 32;
-
-/// What a snapshot sees of a layer, key by key.
-pub(super) type SeenLayer<'a> = Box<dyn Iterator<Item = (&'a Key, Stored<'a>)> + 'a>;
 
 /// The versions that were written since the last flush began, or that a flush is writing. A
 /// deletion in a layer hides what lies below.
@@ -55,16 +51,10 @@ impl Layer {
         }
     }
 
-    /// Gives back room that the layer has not come near to using.
-    pub(super) fn shrink(&mut self) {
-        self.chains.shrink_to(4 * self.keys());
-        self.arena.shrink();
-    }
-
     /// The newest version of `key` at or below `at`, which may be a deletion. If it is `None`, the
     /// reader sees what lies below the layer.
-    pub(super) fn reached(&self, key: &Key, at: Timestamp) -> Option<Stored<'_>> {
-        self.arena.reached(*self.chains.get(key)?, at)
+    pub(super) fn reached(&self, key: &Key, at: Timestamp) -> Option<Borrowed<'_>> {
+        self.arena.reached(*self.chains.get(key)?, at).map(Stored::version)
     }
 
     /// The timestamp of the newest version of `key`.
@@ -89,27 +79,28 @@ impl Layer {
         touch(entries.map(|(_, head)| self.arena.touch(**head)));
     }
 
-    /// The keys of `range`, with the version that a snapshot at `at` sees of each. Keys of which
-    /// the snapshot sees only what lies below are left out.
-    pub(super) fn scan(&self, range: &KeyRange, at: Timestamp, direction: Direction) -> SeenLayer<'_> {
+    /// The keys of `range`, ascending, with the version that a snapshot at `at` sees of each. Keys
+    /// of which the snapshot sees only what lies below are left out.
+    pub(super) fn scan(
+        &self,
+        range: &KeyRange,
+        at: Timestamp,
+    ) -> impl DoubleEndedIterator<Item = (&[u8], Borrowed<'_>)> + use<'_> {
         let start = Bound::Included(range.start());
         let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
         let chains = (!range.is_empty()).then(|| self.order.between(&self.chains, (start, end)));
         let chains = chains.into_iter().flatten();
-        let seen = chains.filter_map(move |(key, head)| Some((key, self.arena.reached(*head, at)?)));
-        match direction {
-            Direction::Forward => Box::new(seen),
-            Direction::Backward => Box::new(seen.rev()),
-        }
+        chains.filter_map(move |(key, head)| Some((key.as_bytes(), self.arena.reached(*head, at)?.version())))
     }
 
     /// The keys from `start` on, ascending. Each comes with the versions that a snapshot at or
     /// above `oldest` can see, the newest first.
     pub(super) fn chains_from<'a>(
         &'a self,
-        start: Bound<&Key>,
+        start: Option<&Key>,
         oldest: Hlc,
-    ) -> impl Iterator<Item = (&'a [u8], impl Iterator<Item = Stored<'a>> + use<'a>)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a [u8], impl Iterator<Item = Borrowed<'a>> + use<'a>)> + use<'a> {
+        let start = start.map_or(Bound::Unbounded, Bound::Included);
         let mut ordered = self.order.between(&self.chains, (start, Bound::Unbounded));
         let touched = std::iter::from_fn(move || {
             let next: Vec<_> = ordered.by_ref().take(TOUCHED_AT_ONCE).collect();
@@ -117,7 +108,7 @@ impl Layer {
             (!next.is_empty()).then_some(next)
         });
         let chains = touched.flatten();
-        chains.map(move |(key, head)| (key.as_bytes(), self.arena.kept(*head, oldest)))
+        chains.map(move |(key, head)| (key.as_bytes(), self.arena.kept(*head, oldest).map(Stored::version)))
     }
 
     /// Adds a version. It must be above all versions of its key that lie below this layer. Panics
@@ -147,33 +138,19 @@ impl Layer {
 
     /// Adds the versions of a newer layer.
     pub(super) fn absorb(&mut self, newer: &Self) {
-        self.copy(newer, |_| true);
-    }
-
-    /// A copy without the keys that have one version only. Once the newest versions are on disk, it
-    /// serves all reads as well as the whole layer. Returns `None` if it might save little.
-    pub(super) fn trimmed(&self) -> Option<Self> {
-        let covered = self.versions - self.keys() as u64;
-        (covered * 4 <= self.versions).then(|| {
-            let mut trimmed = Self::default();
-            trimmed.copy(self, |newest| newest.before.is_some());
-            trimmed
-        })
-    }
-
-    /// Adds those chains of another layer whose newest versions are wanted.
-    fn copy(&mut self, other: &Self, is_wanted: impl Fn(Stored<'_>) -> bool) {
         let mut versions = Vec::new();
-        for (key, head) in other
-            .chains
-            .iter()
-            .filter(|(_, head)| is_wanted(other.arena.get(**head)))
-        {
-            versions.extend(other.arena.kept(*head, Hlc::ZERO));
+        for (key, head) in &newer.chains {
+            versions.extend(newer.arena.kept(*head, Hlc::ZERO));
             for version in versions.drain(..).rev() {
                 self.put(key.clone(), version.at, version.value);
             }
         }
+    }
+
+    /// Whether its keys were written again and again, so that they will likely be read next.
+    pub(super) fn is_hot(&self) -> bool {
+        let covered = self.versions - self.keys() as u64;
+        covered * 4 > self.versions
     }
 
     pub(super) fn highest(&self) -> Option<Timestamp> {

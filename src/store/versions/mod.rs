@@ -15,6 +15,7 @@ mod layer;
 mod manifest;
 mod merge;
 mod order;
+mod packed;
 mod plan;
 mod read;
 mod retained;
@@ -37,6 +38,7 @@ use crate::transaction::{Ended, Versioned};
 use flush::{Covered, Frozen};
 pub use flush::{Flush, FlushReport, Flushed};
 use layer::Layer;
+use read::InMemory;
 use retained::RetainedLayers;
 pub use snapshot::FlushedVersions;
 use state::State;
@@ -62,7 +64,7 @@ pub struct DiskVersions {
     /// The layer that is being flushed.
     frozen: Option<Arc<Frozen>>,
     active: Layer,
-    /// The layers that were flushed without their covered versions.
+    /// The covered versions that flushes have left out.
     retained: RetainedLayers,
     evaluated: Hlc,
     oldest: Hlc,
@@ -200,6 +202,7 @@ impl DiskVersions {
         let next = self.active.next();
         let layer = std::mem::replace(&mut self.active, next);
         self.retained.release(self.oldest);
+        self.retained.release_last();
         // Only snapshots below its bound read a retained layer. The versions of a checkpoint that
         // is being received lie above the bound.
         let is_evaluated = layer.highest().is_none_or(|highest| highest.hlc <= self.evaluated);
@@ -225,6 +228,7 @@ impl DiskVersions {
             state,
             outcomes: outcomes.into(),
             oldest,
+            since: self.reader.state.evaluated,
             covered,
         });
         self.frozen = Some(Arc::clone(&frozen));
@@ -260,14 +264,9 @@ impl DiskVersions {
                     self.reader.state, frozen.state,
                     "the flush that ends is the last commit"
                 );
-                let State { evaluated, flushes, .. } = frozen.state;
-                match (frozen.covered, flushed.trimmed) {
-                    (Covered::Retained, None) => self.retained.keep(frozen.layer, evaluated, flushes),
-                    (Covered::Retained, Some(trimmed)) => {
-                        self.retained.keep(*trimmed, evaluated, flushes);
-                        self.retained.discard(frozen.layer);
-                    }
-                    (Covered::Written, _) => self.retained.discard(frozen.layer),
+                match flushed.retained {
+                    Some(versions) => self.retained.keep(versions, frozen.layer, frozen.state.evaluated),
+                    None => self.retained.discard(frozen.layer),
                 }
                 Ok(report)
             }
@@ -290,19 +289,26 @@ impl DiskVersions {
         })
     }
 
-    /// The layers in which a snapshot at `at` sees versions that are not on disk, newest first.
-    fn layers(&self, at: Timestamp) -> impl Iterator<Item = &Layer> {
+    /// The layers that are not on disk yet, newest first.
+    fn unflushed(&self) -> impl Iterator<Item = &Layer> {
         let frozen = self.frozen.as_ref().map(|frozen| &frozen.layer);
-        [&self.active]
-            .into_iter()
-            .chain(frozen)
-            .chain(self.retained.seen_at(at))
+        [&self.active].into_iter().chain(frozen)
     }
 
-    /// The layers with versions above `oldest` that may not be on disk, newest first.
-    fn layers_above(&self, oldest: Hlc) -> Vec<&Layer> {
+    /// The versions of the keys from `start` on that may not be on disk, as far as a snapshot at or
+    /// above `oldest` can see them.
+    fn in_memory_from(&self, start: Option<&Key>, oldest: Hlc) -> Vec<InMemory<'_>> {
+        let mut layers: Vec<InMemory<'_>> = Vec::new();
+        for layer in self.unflushed() {
+            let chains = layer.chains_from(start, oldest);
+            let versions = chains.flat_map(|(key, chain)| chain.map(move |version| (key, version)));
+            layers.push(Box::new(versions));
+        }
         let (hlc, node) = (oldest, NodeId::new(0));
-        self.layers(Timestamp { hlc, node }).collect()
+        for retained in self.retained.seen_at(Timestamp { hlc, node }) {
+            layers.push(Box::new(retained.versions_from(start)));
+        }
+        layers
     }
 
     /// The timestamp of the newest version of `key` below the active layer.
@@ -340,13 +346,13 @@ impl History for DiskVersions {
     }
 
     fn history(&self, oldest: Hlc, after: Option<(&Key, Timestamp)>, visit: &mut VersionVisitor<'_>) {
-        let layers = self.layers_above(oldest);
-        self.read(|reader| read::history((reader, Reading::Streamed), &layers, oldest, after, visit));
+        let layers = self.in_memory_from(after.map(|(key, _)| key), oldest);
+        self.read(|reader| read::history((reader, Reading::Streamed), layers, oldest, after, visit));
     }
 
     fn history_above(&self, since: Hlc, after: Option<(&Key, Timestamp)>, visit: &mut VersionVisitor<'_>) {
-        let (layers, reading) = (self.layers_above(since), Reading::StreamedAbove(since));
-        self.read(|reader| read::history((reader, reading), &layers, since, after, visit));
+        let layers = self.in_memory_from(after.map(|(key, _)| key), since);
+        self.read(|reader| read::history((reader, Reading::StreamedAbove(since)), layers, since, after, visit));
     }
 
     fn settled(&self, after: Option<TransactionId>, visit: &mut OutcomeVisitor<'_>) {
@@ -356,11 +362,11 @@ impl History for DiskVersions {
 
 impl Versions for DiskVersions {
     fn get(&self, key: &Key, at: Timestamp) -> Option<Versioned> {
-        let flushed_last = self.retained.of_last(self.reader.state.flushes);
-        let mut layers = self.layers(at).chain(flushed_last);
-        let in_memory = layers.find_map(|layer| layer.reached(key, at));
+        let in_memory = (self.unflushed().chain(self.retained.last()))
+            .find_map(|layer| layer.reached(key, at))
+            .or_else(|| self.retained.seen_at(at).find_map(|retained| retained.reached(key, at)));
         let (timestamp, value) = match in_memory {
-            Some(version) => version.owned(),
+            Some(version) => arena::owned(version),
             None => self.read(|reader| read::reached_on_disk(reader, key, at))?,
         };
         value.map(|value| Versioned { timestamp, value })
@@ -373,17 +379,16 @@ impl Versions for DiskVersions {
         portion: Portion,
         direction: Direction,
     ) -> Vec<(Key, Versioned)> {
-        self.read(|reader| {
-            let layers = self.layers(at).map(|layer| layer.scan(range, at, direction));
-            read::scan(reader, layers.collect(), range, at, portion, direction)
-        })
+        let (unflushed, retained) = (self.unflushed(), self.retained.seen_at(at));
+        let unflushed = unflushed.map(|layer| read::directed(layer.scan(range, at), direction));
+        let retained = retained.map(|packed| read::directed(packed.scan(range, at), direction));
+        let layers = unflushed.chain(retained).collect();
+        self.read(|reader| read::scan(reader, layers, range, at, portion, direction))
     }
 
     fn expect<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
-        let frozen = self.frozen.as_ref().map(|frozen| &frozen.layer);
-        let flushed_last = self.retained.of_last(self.reader.state.flushes);
         let mut keys: Vec<&Key> = keys.take(FETCHED_MAX).collect();
-        for layer in [Some(&self.active), frozen, flushed_last].into_iter().flatten() {
+        for layer in self.unflushed().chain(self.retained.last()) {
             layer.fetch(&mut keys);
         }
         if !keys.is_empty() && self.store.is_read() {

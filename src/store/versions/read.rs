@@ -6,8 +6,7 @@ use std::sync::Arc;
 use super::super::chain::Version;
 use super::super::runs::{FRONT, Reading, Row, Rows, Run, compare_keys, row_name};
 use super::super::{OutcomeVisitor, Portion, StoreError, VersionVisitor};
-use super::arena::Stored;
-use super::layer::{Layer, SeenLayer};
+use super::arena::{Borrowed, owned};
 use super::state::{Settled, outcome_key};
 use super::store::Reader;
 use crate::id::TransactionId;
@@ -15,6 +14,20 @@ use crate::key::Direction;
 use crate::key::{Key, KeyRange, Value};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Ended, Versioned};
+
+/// Versions in memory with their keys, in the order of the keys.
+pub(super) type InMemory<'a> = Box<dyn Iterator<Item = (&'a [u8], Borrowed<'a>)> + 'a>;
+
+/// Versions that are given in the ascending order of their keys, in this direction.
+pub(super) fn directed<'a>(
+    versions: impl DoubleEndedIterator<Item = (&'a [u8], Borrowed<'a>)> + 'a,
+    direction: Direction,
+) -> InMemory<'a> {
+    match direction {
+        Direction::Forward => Box::new(versions),
+        Direction::Backward => Box::new(versions.rev()),
+    }
+}
 
 /// The newest version of `key` at or below `at` on disk, which may be a deletion.
 pub(super) fn reached_on_disk(
@@ -67,7 +80,7 @@ impl SeenRows {
 /// the disk below them.
 pub(super) fn scan(
     reader: &Reader,
-    layers: Vec<SeenLayer<'_>>,
+    layers: Vec<InMemory<'_>>,
     range: &KeyRange,
     at: Timestamp,
     portion: Portion,
@@ -81,7 +94,7 @@ pub(super) fn scan(
     layers.retain_mut(|layer| layer.peek().is_some());
     let mut on_disk = SeenRows::new(reader, range, at, direction)?;
     while entries.len() < portion.entries && (bytes < portion.bytes || entries.is_empty()) {
-        let heads = layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0.as_bytes()));
+        let heads = layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0));
         let keys = heads.chain(on_disk.rows.peek().map(Row::key));
         let next = match direction {
             Direction::Forward => keys.min(),
@@ -93,8 +106,8 @@ pub(super) fn scan(
         // The newest layer that has the key hides all others. Each layer moves past the key.
         let mut seen = on_disk.take(key.as_bytes())?;
         for layer in layers.iter_mut().rev() {
-            if let Some((_, version)) = layer.next_if(|(name, _)| **name == key) {
-                seen = Some(version.owned());
+            if let Some((_, version)) = layer.next_if(|(name, _)| *name == key.as_bytes()) {
+                seen = Some(owned(version));
             }
         }
         if let Some((timestamp, Some(value))) = seen {
@@ -108,24 +121,20 @@ pub(super) fn scan(
 
 /// Shows what must be kept to read every snapshot at or above `oldest`, see
 /// [`History::history`](super::super::History::history). `reading` says which rows on disk may be
-/// left out. `layers` must be ordered with the newest first.
+/// left out. `layers` begin with the key of `after`.
 pub(super) fn history(
     (reader, reading): (&Reader, Reading),
-    layers: &[&Layer],
+    layers: Vec<InMemory<'_>>,
     oldest: Hlc,
     after: Option<(&Key, Timestamp)>,
     visit: &mut VersionVisitor<'_>,
 ) -> Result<(), StoreError> {
     let start = after.map(|(key, at)| row_name(key.as_bytes(), at));
     let mut rows = rows_behind(&reader.versions, start, reading)?;
-    let start = after.map_or(Bound::Unbounded, |(key, _)| Bound::Included(key));
-    let oldest_first = layers.iter().rev();
-    let mut chains: Vec<_> = oldest_first
-        .map(|layer| layer.chains_from(start, oldest).peekable())
-        .collect();
+    let mut layers: Vec<_> = layers.into_iter().map(Iterator::peekable).collect();
     let mut versions: Vec<Version> = Vec::new();
     loop {
-        let heads = chains.iter_mut().filter_map(|chains| Some(chains.peek()?.0));
+        let heads = layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0));
         let Some(key) = heads.chain(rows.peek().map(Row::key)).min() else {
             return Ok(());
         };
@@ -141,12 +150,10 @@ pub(super) fn history(
             versions.push(version_of(row));
             rows.advance()?;
         }
-        for chains in &mut chains {
-            let Some((_, chain)) = chains.next_if(|(name, _)| *name == key.as_bytes()) else {
-                continue;
-            };
-            let unpassed = chain.take_while(|version| Some(version.at) > passed);
-            versions.extend(unpassed.map(Stored::owned));
+        for layer in &mut layers {
+            while let Some((_, version)) = layer.next_if(|(name, _)| *name == key.as_bytes()) {
+                versions.extend((Some(version.0) > passed).then(|| owned(version)));
+            }
         }
         // The newest version in a layer may also be on disk, above versions that only the layer
         // has.

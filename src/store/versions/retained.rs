@@ -1,39 +1,40 @@
-//! Flushed layers whose covered versions are only in memory.
+//! Covered versions of flushed layers, which are only in memory.
 //!
 //! If a newer version in the same flush covers a version, only reads of older snapshots need the
 //! covered one, and these end after a while. Most of the work of a flush would be to write such
 //! versions and to remove them again. So a flush writes only the newest version of each key, as
-//! long as there is room to keep the layer in memory. The layer, or its part with covered versions,
-//! is kept until no snapshot below the flush may be read any more. A restart forgets these
-//! snapshots: the oldest one is then the bound of that flush.
+//! long as there is room to keep the others in memory. They are kept until no snapshot below the
+//! flush may be read any more. A restart forgets these snapshots: the oldest one is then the bound
+//! of that flush.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::layer::Layer;
+use super::packed::Packed;
 use super::store::Reader;
 use crate::store::runs::Run;
 use crate::time::{Hlc, Timestamp};
 
-/// A layer whose newest versions are on disk.
+/// The keys of a layer that have covered versions. The newest versions of all keys are on disk.
 #[derive(Debug)]
 struct Retained {
-    layer: Layer,
+    versions: Packed,
     /// The evaluated bound at which it was flushed. From there on the disk is enough.
     upto: Hlc,
-    /// The number of that flush.
-    flush: u64,
 }
 
-/// The layers that are kept, and those that are no longer needed.
+/// What is kept of flushed layers, and what is no longer needed.
 #[derive(Debug, Default)]
 pub(super) struct RetainedLayers {
     /// Ascending.
     layers: VecDeque<Retained>,
-    /// The estimated size of the layers in memory.
+    /// Their size in memory.
     bytes: u64,
     /// The largest size that they may have.
     bytes_max: u64,
+    /// The whole layer of the last flush, if it is [hot](Layer::is_hot), until the next one begins.
+    last: Option<Layer>,
     discarded: Discarded,
 }
 
@@ -42,6 +43,7 @@ pub(super) struct RetainedLayers {
 #[derive(Debug, Default)]
 pub(super) struct Discarded {
     layers: Vec<Layer>,
+    packed: Vec<Packed>,
     /// When the last reader of a run is dropped, the file of the run is gone.
     readers: Vec<Arc<Reader>>,
 }
@@ -49,8 +51,12 @@ pub(super) struct Discarded {
 impl Discarded {
     /// Drops everything. Large files of obsolete runs are given back piece by piece.
     pub(super) fn retire(self) {
-        let Self { layers, readers } = self;
-        drop(layers);
+        let Self {
+            layers,
+            packed,
+            readers,
+        } = self;
+        drop((layers, packed));
         for reader in readers.into_iter().filter_map(Arc::into_inner) {
             let runs = reader.versions.into_iter().chain(reader.outcomes);
             runs.filter_map(Arc::into_inner).for_each(Run::retire);
@@ -68,39 +74,52 @@ impl RetainedLayers {
         self.bytes + layer.memory_bytes() < self.bytes_max
     }
 
-    /// Keeps a layer whose newest versions were written by the flush of this number at the
-    /// evaluated bound `upto`. The bound is above all others.
-    pub(super) fn keep(&mut self, mut layer: Layer, upto: Hlc, flush: u64) {
-        layer.shrink();
-        self.bytes += layer.memory_bytes();
-        self.layers.push_back(Retained { layer, upto, flush });
-    }
-
-    /// The layer of the flush of this number, which is the last flush, if the layer is kept. The
-    /// versions that a snapshot sees in it are also on disk, but are found faster here.
-    pub(super) fn of_last(&self, flush: u64) -> Option<&Layer> {
-        let last = self.layers.back().filter(|last| last.flush == flush);
-        last.map(|last| &last.layer)
-    }
-
-    /// Releases the layers that are needed only for snapshots below `oldest`, which are no longer
-    /// read.
-    pub(super) fn release(&mut self, oldest: Hlc) {
-        while let Some(Retained { layer, .. }) = self.layers.pop_front_if(|first| first.upto <= oldest) {
-            self.bytes -= layer.memory_bytes();
-            self.discarded.layers.push(layer);
+    /// Keeps the covered `versions` of a layer that was flushed at the evaluated bound `upto`. The
+    /// bound is above all others.
+    pub(super) fn keep(&mut self, versions: Packed, layer: Layer, upto: Hlc) {
+        assert!(
+            self.last.is_none(),
+            "the flush at {upto} has begun beside an older layer"
+        );
+        self.bytes += versions.memory_bytes();
+        self.layers.push_back(Retained { versions, upto });
+        match layer.is_hot() {
+            true => self.last = Some(layer),
+            false => self.discard(layer),
         }
     }
 
-    /// The layers in which a snapshot at `at` has to look before it looks on disk, newest first.
+    /// The layer of the last flush, if it is kept. Its newest versions are also on disk, but are
+    /// found faster here.
+    pub(super) fn last(&self) -> Option<&Layer> {
+        self.last.as_ref()
+    }
+
+    /// Gives up the layer of the last flush. The next flush would hide its versions.
+    pub(super) fn release_last(&mut self) {
+        self.discarded.layers.extend(self.last.take());
+    }
+
+    /// Releases what is needed only for snapshots below `oldest`, which are no longer read.
+    pub(super) fn release(&mut self, oldest: Hlc) {
+        while let Some(first) = self.layers.pop_front_if(|first| first.upto <= oldest) {
+            self.bytes -= first.versions.memory_bytes();
+            self.discarded.packed.push(first.versions);
+        }
+        if self.layers.is_empty() {
+            self.release_last();
+        }
+    }
+
+    /// Where a snapshot at `at` has to look before it looks on disk, newest first.
     ///
     /// If a layer was flushed at or below `at`, the snapshot sees its newest versions or none, and
     /// the disk has those. In layers above `at` that were not kept, the snapshot sees nothing.
-    pub(super) fn seen_at(&self, at: Timestamp) -> impl Iterator<Item = &Layer> {
+    pub(super) fn seen_at(&self, at: Timestamp) -> impl Iterator<Item = &Packed> {
         let newest_first = self.layers.iter().rev();
         newest_first
             .take_while(move |retained| at < Timestamp::last_at(retained.upto))
-            .map(|retained| &retained.layer)
+            .map(|retained| &retained.versions)
     }
 
     /// Takes a layer that was flushed, to be dropped later.

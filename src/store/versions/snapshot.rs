@@ -63,7 +63,7 @@ impl History for FlushedVersions {
     }
 
     fn history(&self, oldest: Hlc, after: Option<(&Key, Timestamp)>, visit: &mut VersionVisitor<'_>) {
-        self.read(|reader| read::history((reader, Reading::Streamed), &[], oldest, after, visit));
+        self.read(|reader| read::history((reader, Reading::Streamed), Vec::new(), oldest, after, visit));
     }
 
     fn settled(&self, after: Option<TransactionId>, visit: &mut OutcomeVisitor<'_>) {

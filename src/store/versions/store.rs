@@ -293,7 +293,7 @@ pub(super) struct Writing<'a> {
 }
 
 impl Writing<'_> {
-    /// Begins a run of at most `keys_max` keys.
+    /// Begins a run whose filter has room for `keys_max` keys.
     pub(super) fn begin_run(&mut self, keys_max: u64) -> Result<RunWriter, StoreError> {
         let number = *self.next_number;
         *self.next_number += 1;

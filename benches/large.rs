@@ -11,6 +11,7 @@
 mod support;
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -130,10 +131,10 @@ async fn transfer(
     }
 }
 
-async fn measure(database: &Plimsoll, rows: u64, seconds: u64) {
+async fn measure(database: &Plimsoll, folder: &Path, rows: u64, seconds: u64) {
     let count = seconds as usize * 1_000 / MOMENT.as_millis() as usize;
     let moments: Arc<Vec<AtomicU32>> = Arc::new((0..count).map(|_| AtomicU32::new(0)).collect());
-    let (began, mut used, written) = (Instant::now(), processor_seconds(), written_bytes());
+    let (began, mut used, written) = (Instant::now(), processor_seconds(), written_bytes(folder));
     let before = processor_seconds_by_thread();
     let mut tasks = JoinSet::new();
     for task in 0..TRANSFERRING {
@@ -157,9 +158,9 @@ async fn measure(database: &Plimsoll, rows: u64, seconds: u64) {
     }
     let latencies: Histogram<u32> = tasks.join_all().await.into_iter().sum();
     let [middle, high] = [0.5, 0.999].map(|part| latencies.value_at_quantile(part) as f64 / 1e3);
-    let [bytes, paged] = [0, 1].map(|kind| (written_bytes()[kind] - written[kind]) / total.max(1));
+    let [bytes, at_device] = [0, 1].map(|kind| (written_bytes(folder)[kind] - written[kind]) / total.max(1));
     println!(
-        "p50 {middle:.1} ms, p99.9 {high:.1} ms; {bytes} bytes written a transfer, {paged} in whole pages, of all replicas"
+        "p50 {middle:.1} ms, p99.9 {high:.1} ms; {bytes} bytes written a transfer, {at_device} at the device, of all replicas"
     );
     let threads = processor_seconds_by_thread().into_iter().filter_map(|(kind, seconds)| {
         let cost = (seconds - before.get(&kind).unwrap_or(&0.0)) * 1e6 / total.max(1) as f64;
@@ -201,9 +202,15 @@ fn of_process(file: &str, name: &str) -> u64 {
     number.and_then(|number| number.parse().ok()).unwrap_or_default()
 }
 
-/// What was handed to the system to be written, and the whole pages that this has changed.
-fn written_bytes() -> [u64; 2] {
-    ["wchar:", "write_bytes:"].map(|name| of_process("io", name))
+/// What this process has handed to the system to be written, and what all processes have written to
+/// the device of `folder`.
+fn written_bytes(folder: &Path) -> [u64; 2] {
+    const SECTOR_BYTES: u64 = 512;
+    let device = std::fs::metadata(folder).map_or(0, |found| found.dev());
+    let (major, minor) = (device >> 8 & 0xfff, device & 0xff | device >> 12 & 0xf_ff00);
+    let counts = std::fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).unwrap_or_default();
+    let sectors = counts.split_whitespace().nth(6).and_then(|count| count.parse().ok());
+    [of_process("io", "wchar:"), sectors.unwrap_or(0) * SECTOR_BYTES]
 }
 
 fn held() -> String {
@@ -216,7 +223,7 @@ async fn live(folder: &Path, [rows, seconds, bytes]: [u64; 3]) {
     let database = open(folder).await;
     load(&database, rows, bytes).await;
     if seconds > 0 {
-        measure(&database, rows, seconds).await;
+        measure(&database, folder, rows, seconds).await;
     }
     println!("{CHILD}");
     std::future::pending::<()>().await;

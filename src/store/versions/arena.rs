@@ -51,8 +51,13 @@ impl<'a> Stored<'a> {
 }
 
 impl Arena {
-    pub(super) fn with_capacity(bytes: usize) -> Self {
-        let bytes = Vec::with_capacity(bytes);
+    /// An empty arena with room for at least so many bytes, in the memory of this one if that fits.
+    pub(super) fn emptied(self, room: usize) -> Self {
+        let Self { mut bytes, .. } = self;
+        bytes.clear();
+        if !(room..=2 * room).contains(&bytes.capacity()) {
+            bytes = Vec::with_capacity(room + room / 8);
+        }
         Self { bytes, base: 0 }
     }
 

@@ -40,15 +40,24 @@ pub(super) struct Layer {
 
 impl Layer {
     /// An empty layer for the versions after this one. It has room for a few more than this one
-    /// has, because evaluation waits while a map grows.
-    pub(super) fn next(&self) -> Self {
+    /// has, because evaluation waits while a map grows. It takes over the memory of `spare`.
+    pub(super) fn next(&self, spare: Self) -> Self {
         let more = |count: usize| count + count / 8;
+        let Self { mut chains, arena, .. } = spare;
+        chains.clear();
+        chains.shrink_to(2 * self.keys());
+        chains.reserve_exact(more(self.keys()));
         Self {
-            chains: Chains::with_capacity_and_hasher(more(self.keys()), self.chains.hasher().clone()),
-            arena: Arena::with_capacity(more(self.arena.bytes())),
+            chains,
+            arena: arena.emptied(more(self.arena.bytes())),
             order: self.order.next(),
             ..Self::default()
         }
+    }
+
+    /// Whether it is emptied at little cost: its keys have no memory of their own.
+    pub(super) fn is_quickly_emptied(&self) -> bool {
+        self.keys_bytes == KEY_BYTES * self.keys() as u64
     }
 
     /// The newest version of `key` at or below `at`, which may be a deletion. If it is `None`, the

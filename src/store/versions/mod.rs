@@ -199,10 +199,9 @@ impl DiskVersions {
     /// Panics if a flush was begun and has not ended.
     pub fn begin_flush(&mut self, outcomes: impl Into<OutcomeTable>, beside: Standing) -> Flush {
         assert!(self.frozen.is_none(), "a flush begins before the last one has ended");
-        let next = self.active.next();
+        let next = self.active.next(self.retained.take_spare());
         let layer = std::mem::replace(&mut self.active, next);
         self.retained.release(self.oldest);
-        self.retained.release_last();
         // Only snapshots below its bound read a retained layer. The versions of a checkpoint that
         // is being received lie above the bound.
         let is_evaluated = layer.highest().is_none_or(|highest| highest.hlc <= self.evaluated);

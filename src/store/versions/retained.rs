@@ -95,9 +95,12 @@ impl RetainedLayers {
         self.last.as_ref()
     }
 
-    /// Gives up the layer of the last flush. The next flush would hide its versions.
-    pub(super) fn release_last(&mut self) {
+    /// Gives up the layer of the last flush, as the next flush would hide its versions. Returns it
+    /// if its memory is worth using again, and otherwise an empty one.
+    pub(super) fn take_spare(&mut self) -> Layer {
+        let spare = self.last.take_if(|last| last.is_quickly_emptied());
         self.discarded.layers.extend(self.last.take());
+        spare.unwrap_or_default()
     }
 
     /// Releases what is needed only for snapshots below `oldest`, which are no longer read.
@@ -107,7 +110,7 @@ impl RetainedLayers {
             self.discarded.packed.push(first.versions);
         }
         if self.layers.is_empty() {
-            self.release_last();
+            self.discarded.layers.extend(self.last.take());
         }
     }
 

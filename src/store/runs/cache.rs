@@ -1,7 +1,7 @@
 //! Blocks that were read, kept in memory for the next read.
 
 use std::hash::{BuildHasherDefault, Hasher};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
@@ -12,6 +12,10 @@ use super::block::{BLOCK_BYTES, Block};
 /// not depend on the machine.
 const SHARDS: usize = 16;
 
+/// Further reads are not counted, so that readers do not pass the counter back and forth. The
+/// largest flush has about eight times as many keys.
+const READS_COUNTED: u64 = 1 << 17;
+
 /// The number of a run, and the number of a block in it.
 type Place = (u64, usize);
 
@@ -19,8 +23,8 @@ type Place = (u64, usize);
 #[derive(Debug)]
 pub(in crate::store) struct BlockCache {
     blocks: Cache<Place, Block, ByBytes, BuildHasherDefault<PlaceHasher>>,
-    /// Whether a read has asked for a block since the last flush began.
-    is_read: AtomicBool,
+    /// How many reads have asked for a block since the last flush began.
+    reads: AtomicU64,
 }
 
 /// Mixes the two numbers of a place, in the same way on every machine and in every run. In the
@@ -75,24 +79,26 @@ impl BlockCache {
                 BuildHasherDefault::default(),
                 DefaultLifecycle::default(),
             ),
-            is_read: AtomicBool::new(false),
+            reads: AtomicU64::new(0),
         }
     }
 
     /// Whether a read has asked for a block since the last flush began. While transactions only
-    /// write, it does not pay to keep or to fetch blocks.
+    /// write, it does not pay to fetch blocks.
     pub(in crate::store) fn is_read(&self) -> bool {
-        self.is_read.load(Ordering::Relaxed)
+        self.reads.load(Ordering::Relaxed) > 0
     }
 
-    /// The same for a flush that begins.
-    pub(in crate::store) fn take_is_read(&self) -> bool {
-        self.is_read.swap(false, Ordering::Relaxed)
+    /// Notes that a flush of so many keys begins. Returns whether its blocks are worth keeping: at
+    /// least one read for eight keys has asked for a block. With fewer, nearly all reads end in the
+    /// layers, and the blocks would only fill the memory.
+    pub(in crate::store) fn begin_flush(&self, keys: u64) -> bool {
+        self.reads.swap(0, Ordering::Relaxed) >= (keys / 8).clamp(1, READS_COUNTED)
     }
 
     pub(super) fn get(&self, place: Place) -> Option<Block> {
-        if !self.is_read() {
-            self.is_read.store(true, Ordering::Relaxed);
+        if self.reads.load(Ordering::Relaxed) < READS_COUNTED {
+            self.reads.fetch_add(1, Ordering::Relaxed);
         }
         self.blocks.get(&place)
     }
@@ -109,5 +115,25 @@ impl BlockCache {
     /// Removes a block of a run that is closed.
     pub(super) fn remove(&self, place: Place) {
         self.blocks.remove(&place);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_blocks_of_a_flush_are_kept_if_runs_were_read_often_for_its_size() {
+        let cache = BlockCache::new(1 << 20);
+        let is_kept = |reads: u64, keys| {
+            (0..reads).for_each(|_| drop(cache.get((0, 0))));
+            cache.begin_flush(keys)
+        };
+        assert_eq!([is_kept(0, 0), is_kept(1, 0)], [false, true]);
+        assert_eq!(
+            [is_kept(99, 800), is_kept(99, 800), is_kept(100, 800)],
+            [false, false, true]
+        );
+        assert!(is_kept(READS_COUNTED + 1, u64::MAX));
     }
 }

@@ -105,7 +105,7 @@ impl Flush {
             Covered::Retained => Some(Packed::above(frozen.since)),
             Covered::Written => None,
         };
-        let result = store.write((frozen.oldest, frozen.layer.bytes()), |writing| {
+        let result = store.write((frozen.oldest, &frozen.layer), |writing| {
             writing.next.state = frozen.state.clone();
             let written = write_versions(writing, &frozen, retained.as_mut())?;
             Ok(FlushReport {

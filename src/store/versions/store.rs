@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use super::super::StoreError;
 use super::super::disk::Disk;
 use super::super::runs::{BlockCache, Run, RunEntry, RunWriter};
+use super::layer::Layer;
 use super::manifest::{Contents, Found, Manifest};
 use super::merge::Merge;
 use super::plan::{self, Load};
@@ -183,14 +184,14 @@ impl Store {
     /// Replaces the content with what `write` makes, and continues merges. Returns the result of
     /// `write`, and how many rows merges left out.
     ///
-    /// `oldest` is the oldest snapshot that may be read, and `bytes` is how many bytes are about to
-    /// be written.
+    /// `oldest` is the oldest snapshot that may be read, and `layer` is what is about to be
+    /// written.
     ///
     /// After [`StoreError::Full`] nothing was changed, and the caller may try again. After any
     /// other error the store has failed.
     pub(super) fn write<T>(
         &self,
-        (oldest, bytes): (Hlc, u64),
+        (oldest, layer): (Hlc, &Layer),
         write: impl FnOnce(&mut Writing<'_>) -> Result<T, StoreError>,
     ) -> Result<(T, u64), StoreError> {
         if let Some(failure) = self.failure() {
@@ -214,7 +215,7 @@ impl Store {
             disk: &*self.disk,
             name: &self.name,
             cache: &self.cache,
-            is_read: self.cache.take_is_read(),
+            is_read: self.cache.begin_flush(layer.keys() as u64),
             before: reader,
             next: Reader {
                 file: reader.file.clone(),
@@ -225,7 +226,7 @@ impl Store {
             next_number,
         };
         let result = write(&mut writing).and_then(|written| {
-            let left_out = writing.merge_if_there_is_room(merges, merge_again_from, (oldest, bytes))?;
+            let left_out = writing.merge_if_there_is_room(merges, merge_again_from, (oldest, layer.bytes()))?;
             self.disk
                 .sync()
                 .map_err(|error| StoreError::of_medium(&*self.disk, &self.name, "sync the folder of", error))?;
@@ -260,7 +261,7 @@ impl Store {
     pub(super) fn compact(&self) -> Result<(), StoreError> {
         let state = self.reader().state.clone();
         let oldest = state.oldest;
-        self.write((oldest, 0), |writing| {
+        self.write((oldest, &Layer::default()), |writing| {
             writing.next.state = state;
             let all = 0..writing.next.versions.len();
             if !all.is_empty() {
@@ -285,7 +286,7 @@ pub(super) struct Writing<'a> {
     disk: &'a dyn Disk,
     name: &'a str,
     cache: &'a Arc<BlockCache>,
-    /// Whether runs were read since the flush before.
+    /// Whether runs were read often since the flush before.
     is_read: bool,
     before: &'a Reader,
     pub(super) next: Reader,
@@ -300,7 +301,7 @@ impl Writing<'_> {
         RunWriter::create(self.disk, self.name, number, keys_max)
     }
 
-    /// The same for versions. While runs are read, its blocks go into the cache.
+    /// The same for versions. While runs are read often, its blocks go into the cache.
     pub(super) fn begin_versions(&mut self, keys_max: u64) -> Result<RunWriter, StoreError> {
         let writer = self.begin_run(keys_max)?;
         Ok(if self.is_read {

@@ -154,7 +154,7 @@ pub enum Unwelcome {
         /// The storage with which it comes now.
         found: StorageId,
     },
-    /// An older copy of the node's folder was restored.
+    /// An older copy of the node's folder was restored, or the last write to its log was damaged.
     #[error(
         "its folder is an older copy: it ends with write {}, and the node had told of write {}; bring the newest folder back, or replace the node by \
          one with a new number (`plimsoll member replace`)",

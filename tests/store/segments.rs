@@ -384,6 +384,27 @@ fn a_disk_that_fails_once_is_trusted_no_more() {
     }
 }
 
+/// Without its mark, a damaged entry of the last sync would look like a torn one.
+#[test]
+fn damage_to_the_last_sync_before_a_failure_is_found() {
+    for (seed, fault) in (0..40).zip([Fault::SyncError, Fault::WriteError].into_iter().cycle()) {
+        let disk = SimulatedDisk::new(seed);
+        let mut log = open(&disk);
+        log.append(entry(0)).expect("sound");
+        log.sync().expect("sound");
+        log.append(entry(1)).expect("sound");
+        disk.inject(fault);
+        log.sync().expect_err("planned");
+        let disk = disk.crash(Crash::LoseAll);
+        assert!(disk.flip("log-0000000000000001.seg", 1024, 5));
+        let found = try_open(&disk).map(|log| log.durable());
+        assert!(
+            matches!(found, Err(StoreError::Damaged { .. })),
+            "seed {seed}: {found:?}"
+        );
+    }
+}
+
 /// The system may hold for clean what a failed sync has not written: a process that read it back
 /// would acknowledge what no medium holds.
 #[test]

@@ -88,7 +88,7 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
             DiskFault::WriteError => "fails a write",
             DiskFault::SyncError => "fails a sync",
             DiskFault::Full => "is full",
-            DiskFault::Rot => "has a bit turned around",
+            DiskFault::Rot | DiskFault::RotLast => "has a bit turned around",
         };
         let until_s = disk.at_s + disk.for_s.unwrap_or(MOMENT_S);
         add(disk.at_s, Some(until_s), format!("the disk of {} {fault}", disk.place));

@@ -213,6 +213,9 @@ pub enum DiskFault {
     /// node stops. If the log is whole, the node then drops the versions and evaluates the log
     /// again. Other damage cannot be repaired, and the node counts as failed.
     Rot,
+    /// A bit of the last durable entry of the log is flipped. After a crash that has lost the mark
+    /// behind the entry, the node starts without it, as from an older copy of its disk.
+    RotLast,
 }
 
 /// The disks of nodes fail.

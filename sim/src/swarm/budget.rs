@@ -226,7 +226,7 @@ impl Ledger {
                 DiskFault::WriteError | DiskFault::SyncError => disk.at_s + TRIGGER_S + RESTART_S + CATCHING_UP_S,
                 DiskFault::Full => disk.at_s + disk.for_s.unwrap_or_default() + RESTART_S + CATCHING_UP_S,
                 // The damage may be found at any time, and may be in the log.
-                DiskFault::Rot => f64::INFINITY,
+                DiskFault::Rot | DiskFault::RotLast => f64::INFINITY,
             };
             add(&disk.place, disk.at_s, until_s, false);
         }

@@ -18,6 +18,7 @@ mod event;
 mod faults;
 mod host;
 mod library;
+mod logged;
 mod machines;
 mod observed;
 mod outcome;

@@ -5,10 +5,11 @@
 //! which the stores are tested. What they write is on it at the moment at which the machine's disk
 //! has synced it. A crash in the middle leaves what a real crash would leave.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use plimsoll::codec::encode_plain;
 use plimsoll::driver::{Done, LogWriter, Policy, Reader, Shape, Synced, Work, Worker, Write};
 use plimsoll::groups::{GroupId, Layout};
 use plimsoll::id::{ClusterId, NodeId, StorageId};
@@ -27,6 +28,7 @@ use plimsoll_workload::random::{Seed, Stream};
 
 use super::caller::Caller;
 use super::faults::FaultCounts;
+use super::logged::Logged;
 use super::section::Section;
 use crate::scenario::DiskFault;
 
@@ -73,10 +75,7 @@ pub(super) struct Storage {
     /// The notes of what is evaluated. The end of a process never damages them.
     notes: SimulatedDisk,
     random: Stream,
-    /// The entries that the log has reported durable, and has not dropped.
-    logged: VecDeque<LogEntry>,
-    /// The number of the first of them.
-    first: u64,
+    logged: Logged,
     /// What was written to the log since its last sync.
     pending: Vec<LogEntry>,
     /// What the next prune restates, and its floor.
@@ -104,8 +103,7 @@ pub(super) struct Storage {
 struct Copied {
     id: StorageId,
     disk: SimulatedDisk,
-    logged: VecDeque<LogEntry>,
-    first: u64,
+    logged: Logged,
     flushed: Bounds,
     is_faulty: bool,
     is_rotten: bool,
@@ -143,6 +141,9 @@ pub(super) struct Found {
     pub(super) installed: Bounds,
     /// Whether the versions were damaged and must be evaluated again.
     pub(super) are_versions_lost: bool,
+    /// Whether the log has taken a flipped bit in its last sync for a torn write. The disk is then
+    /// as good as an older copy of itself.
+    pub(super) is_older: bool,
 }
 
 /// Why a node does not start with its disk.
@@ -169,8 +170,7 @@ impl Storage {
             registry,
             layout,
             random,
-            logged: VecDeque::new(),
-            first: 0,
+            logged: Logged::default(),
             pending: Vec::new(),
             restated: None,
             flushed: Bounds::new(),
@@ -206,7 +206,6 @@ impl Storage {
             id: self.id,
             disk: self.disk.fork().crash(disk::Crash::LoseAll),
             logged: self.logged.clone(),
-            first: self.first,
             flushed: self.flushed.clone(),
             is_faulty: self.is_faulty,
             is_rotten: self.is_rotten,
@@ -218,14 +217,13 @@ impl Storage {
     /// have told no other of them: such a copy is as good as the disk.
     pub(super) fn bring_back(&mut self) -> Option<StorageId> {
         const LACKING_MIN: u64 = 5;
-        let last = last_write(&self.logged);
-        let is_older = |copy: &Copied| last_write(&copy.logged) + LACKING_MIN <= last;
+        let last = self.logged.last_write();
+        let is_older = |copy: &Copied| copy.logged.last_write() + LACKING_MIN <= last;
         let copy = self.copy.take().filter(is_older)?;
         self.replace(copy.id);
         self.disk = copy.disk;
         self.disk.set_capacity(None);
         self.logged = copy.logged;
-        self.first = copy.first;
         self.flushed = copy.flushed;
         self.is_faulty = copy.is_faulty;
         self.is_rotten = copy.is_rotten;
@@ -244,7 +242,6 @@ impl Storage {
             layout: self.layout.clone(),
             random: self.random.clone(),
             logged: self.logged.clone(),
-            first: self.first,
             pending: Vec::new(),
             restated: None,
             flushed: self.flushed.clone(),
@@ -265,8 +262,7 @@ impl Storage {
         self.disk = SimulatedDisk::new(self.random.bits());
         self.notes = SimulatedDisk::new(0);
         self.id = id;
-        self.logged.clear();
-        self.first = 0;
+        self.logged = Logged::default();
         self.pending.clear();
         self.restated = None;
         self.flushed.clear();
@@ -290,7 +286,7 @@ impl Storage {
 
     /// The entries that the log has reported durable, and has not dropped.
     pub(super) fn logged(&self) -> impl Iterator<Item = &LogEntry> {
-        self.logged.iter()
+        self.logged.entries()
     }
 
     /// What was written to the log and is not durable yet.
@@ -333,7 +329,23 @@ impl Storage {
             DiskFault::SyncError => self.disk.inject(Fault::SyncError),
             DiskFault::Full => self.disk.set_capacity(Some(self.disk.used())),
             DiskFault::Rot => self.is_rotten |= self.disk.flip_any().is_some(),
+            DiskFault::RotLast => self.is_rotten |= self.flip_last_entry().is_some(),
         }
+    }
+
+    /// Flips a bit of the last entry that the log has reported durable, if there is one.
+    fn flip_last_entry(&self) -> Option<()> {
+        let mut entry = Vec::new();
+        encode_plain(self.logged.entries().next_back()?, &mut entry);
+        let durable = self.disk.fork().crash(disk::Crash::LoseAll);
+        let mut names = durable.names().ok()?.into_iter().rev();
+        names.find_map(|name| {
+            let file = durable.open(&name).ok().filter(|_| name.starts_with("log-0"))?;
+            let mut bytes = vec![0; file.len().ok()? as usize];
+            file.read(0, &mut bytes).ok()?;
+            let offset = bytes.windows(entry.len()).rposition(|found| found == entry)?;
+            self.disk.flip(&name, offset as u64, 0).then_some(())
+        })
     }
 
     /// The disk has space again.
@@ -357,7 +369,7 @@ impl Storage {
         let mut durable = Vec::new();
         if let Synced::Durable(_) = synced {
             durable.clone_from(&self.pending);
-            self.settle(log.log().log());
+            self.logged.add(&mut self.pending, log.log().log());
         }
         Ok((synced, durable))
     }
@@ -374,7 +386,7 @@ impl Storage {
         log.prune()?;
         // Without space nothing was dropped, and what was restated is not durable.
         if log.log().log().first() > first {
-            self.settle(log.log().log());
+            self.logged.add(&mut self.pending, log.log().log());
         }
         self.pruning = None;
         Ok(())
@@ -397,14 +409,6 @@ impl Storage {
                 return Ok(());
             }
         }
-    }
-
-    /// Notes that everything that was written is durable.
-    fn settle(&mut self, log: &SegmentLog<LogEntry>) {
-        self.logged.extend(self.pending.drain(..));
-        let dropped = log.first().saturating_sub(self.first);
-        self.logged.drain(..dropped as usize);
-        self.first += dropped;
     }
 
     /// Notes up to where the versions report to be durable.
@@ -437,9 +441,9 @@ impl Storage {
                 .check_reach(log.needs_versions(*group))
                 .map_err(|error| Trouble::Broken(error.to_string()))?;
         }
-        let unsaid = self.compare(log.log()).map_err(Trouble::Broken)?;
-        self.pending.extend(unsaid.iter().cloned());
-        self.settle(log.log());
+        let is_older = self.is_rotten && self.logged.forget_last_sync(log.log());
+        let unsaid = self.logged.compare(log.log(), self.pruning).map_err(Trouble::Broken)?;
+        self.logged.add(&mut unsaid.clone(), log.log());
         let mut installed = std::mem::take(&mut self.installing);
         installed.retain(|group, bound| self.flushed(*group) == *bound);
         self.flushing = None;
@@ -454,6 +458,7 @@ impl Storage {
         Ok(Found {
             installed,
             are_versions_lost,
+            is_older,
             stores: Stores {
                 log: LogWriter::new(log),
                 reader: Reader::beside(&worker),
@@ -547,38 +552,11 @@ impl Storage {
         }
     }
 
-    /// Returns the entries of the log after those that were reported durable. Checks that all of
-    /// the latter are there, except those that were being dropped.
-    fn compare(&mut self, log: &SegmentLog<LogEntry>) -> Result<Vec<LogEntry>, String> {
-        while self.first < log.first() {
-            let floor = self.pruning.unwrap_or(Hlc::ZERO);
-            let entry = self.logged.pop_front();
-            let last = entry.as_ref().and_then(|entry| entry.records().last());
-            let highest = last.map_or(Hlc::ZERO, |last| last.hlc);
-            if self.pruning.is_none() || highest > floor || entry.is_none() {
-                let first = log.first();
-                return Err(format!(
-                    "the log begins with entry {first}, and {entry:?} was not dropped"
-                ));
-            }
-            self.first += 1;
-        }
-        let found = log.read(self.first, usize::MAX);
-        let mut found = found.map_err(|error| error.to_string())?.into_iter();
-        for (number, entry) in (self.first..).zip(&self.logged) {
-            let found = found.next();
-            if found.as_ref() != Some(entry) {
-                return Err(format!("entry {number} of the log was {entry:?}, and is {found:?}"));
-            }
-        }
-        Ok(found.collect())
-    }
-
     /// The machine stops in the middle of its writes. `writes` are those that a sync of the log is
     /// making durable. `writing` is what the versions write beside it.
     pub(super) fn crash(&mut self, mut stores: Stores, writes: Vec<Write>, writing: Vec<Writing>) {
         let mut done = Vec::<Done<Caller>>::new();
-        let said = (self.logged.clone(), self.first);
+        let said = self.logged.clone();
         let pruned = writes.iter().find_map(|write| match write {
             Write::Prune { floor, .. } => Some(*floor),
             Write::Entries { .. } => None,
@@ -604,7 +582,7 @@ impl Storage {
             }
         }
         let _ = self.write_all(&mut stores.log, writes.take().unwrap_or_default());
-        (self.logged, self.first) = said;
+        self.logged = said;
         self.pending.clear();
         self.restated = None;
         self.pruning = pruned.or(self.pruning);
@@ -637,15 +615,6 @@ impl Storage {
         };
         Ok(())
     }
-}
-
-/// Returns the number of the last write to a log. Restated entries have no such number.
-fn last_write(logged: &VecDeque<LogEntry>) -> u64 {
-    let marks = logged.iter().rev().filter_map(|entry| match entry {
-        LogEntry::Written(mark) => Some(mark.0),
-        _ => None,
-    });
-    marks.max().unwrap_or_default()
 }
 
 /// Writes that a crash can interrupt, beside a sync of the log.

@@ -502,6 +502,25 @@ fn a_node_comes_back_with_an_empty_disk_and_nobody_takes_anything_from_it() {
 }
 
 #[test]
+fn a_node_whose_last_sync_is_damaged_finds_that_itself_or_is_refused() {
+    let scenario = scenario(&[
+        "faults.crash=[{ place = 3, at_s = 1.0, restart_after_s = 0.3 }]",
+        "faults.disk=[{ place = 3, at_s = 1.1, fault = 'rot-last' }]",
+    ]);
+    let (mut found, mut refused) = (0, 0);
+    for seed in 1..=16 {
+        // No client uses that node.
+        let world = World::new(&scenario, Seed(seed), Writers::new(2, 2, 20_000), &builtins());
+        let (run, _) = world.unwrap().run(&mut |_| {}, &mut |_, _| {});
+        assert_sound(&run);
+        found += u32::from(run.faults.contains_key("disk-beyond-repair"));
+        let is_refused = run.nodes.iter().any(|node| node.counters.refused > 0);
+        refused += u32::from(run.faults.contains_key("disk-last-sync-lost") && is_refused);
+    }
+    assert!(found > 0 && refused > 0, "{found} found, {refused} refused");
+}
+
+#[test]
 fn a_dead_process_on_a_living_machine_is_out_before_its_silence_tells() {
     /// When the first epoch that follows the crash begins, in microseconds after it.
     fn epoch_after_us(hosts_live: bool) -> u64 {

@@ -221,6 +221,8 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
     fn failed<T>(&mut self, error: StoreError) -> Result<T, StoreError> {
         if !matches!(error, StoreError::Full { .. }) {
             self.poison = Some(error.clone());
+            // Nothing relies on the success of this.
+            let _ = self.segments.back().map(Segment::save_mark);
         }
         Err(error)
     }

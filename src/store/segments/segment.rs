@@ -155,6 +155,8 @@ pub(super) struct Segment {
     end: u64,
     /// The place of the next frame.
     offset: u64,
+    /// The last mark that was written, and its place.
+    last_mark: Option<(u64, Vec<u8>)>,
     /// The places of some entries, one out of [`INDEX_EVERY`].
     index: Vec<(u64, u64)>,
 }
@@ -196,6 +198,7 @@ impl Segment {
             bytes,
             end: header.first,
             offset: FRAMES_AT,
+            last_mark: None,
             index: Vec::new(),
             header,
         }
@@ -279,8 +282,20 @@ impl Segment {
         let mark = frame::mark(self.seed, self.offset, self.end);
         let marked = self.file.write(self.offset, &mark);
         marked.map_err(|error| StoreError::of_file(self.path(), "write", error))?;
-        self.offset += mark.len() as u64;
+        self.last_mark = Some((self.offset, mark));
+        self.offset += MARK_BYTES as u64;
         Ok(())
+    }
+
+    /// Writes the last mark again, and syncs it. A failed sync may have dropped it, and no further
+    /// sync comes after a failure. Damage to the entries before it would then look like a torn
+    /// write.
+    pub(super) fn save_mark(&self) -> io::Result<()> {
+        let Some((offset, mark)) = &self.last_mark else {
+            return Ok(());
+        };
+        self.file.write(*offset, mark)?;
+        self.file.sync()
     }
 
     pub(super) fn sync(&self) -> Result<(), StoreError> {

@@ -281,7 +281,14 @@ impl Host {
             unsaid,
             installed,
             are_versions_lost,
+            is_older,
         } = found;
+        if is_older {
+            (self.has_lost_disk, self.has_copy) = (true, true);
+            outside.watcher.on_gone(self.id);
+            outside.watcher.on_copied(self.id);
+            *outside.faults.entry("disk-last-sync-lost").or_default() += 1;
+        }
         let flushed = stores.flushed();
         let now = self.clock.now(time_us).monotonic;
         // Each process draws a new seed, which tells it from others with the same disk.

@@ -21,6 +21,10 @@ use crate::time::{Monotonic, Now};
 /// How long a client counts as present after it has asked for something that waits for evaluation.
 const PRESENT_FOR: Duration = Duration::from_secs(1);
 
+/// For how long first transactions of thunks need a turn, after one of them was long. Otherwise a
+/// client could avoid the turns by connecting anew for each transaction.
+const WARY_FOR: Duration = Duration::from_secs(10);
+
 /// How soon a client may ask again if it holds too many answers.
 const ANSWERS_PAUSE: Duration = Duration::from_millis(10);
 
@@ -66,6 +70,8 @@ struct Present {
     place: (u64, u64),
     /// The last turn that this node has used.
     taken: u64,
+    /// See [`WARY_FOR`].
+    wary_until: Monotonic,
 }
 
 /// A client, identified by the address of its share. `None` stands for all others, here and at
@@ -168,7 +174,10 @@ impl Gate {
         let mut present = self.present();
         let company = match present.is_alone(who(Some(share)), now.monotonic) {
             true => Company::Alone,
-            false => Company::Others(present.next_turn(now)),
+            false => Company::Others {
+                turn: present.next_turn(now),
+                is_wary: now.monotonic < present.wary_until,
+            },
         };
         let entry = share.enter(intent, company, now.monotonic).map_err(NotLetIn::Until)?;
         if entry.is_long() {
@@ -240,10 +249,15 @@ impl Gate {
 impl Ticket {
     /// Notes the end of the transaction: the price of its evaluation, whether it has committed, and
     /// the bytes of its output if these are many. Returns what holds these bytes.
-    pub(super) fn end(&mut self, (price, is_committed): (u64, bool), output_bytes: usize, now: Monotonic) -> HeldBytes {
+    pub(crate) fn end(&mut self, (price, is_committed): (u64, bool), output_bytes: usize, now: Monotonic) -> HeldBytes {
         let client = self.client.take();
         if let Some((share, entry)) = &client {
-            let is_alone = self.gate.present().is_alone(who(Some(share)), now);
+            let mut present = self.gate.present();
+            if entry.is_warning(price) {
+                present.wary_until = now.plus(WARY_FOR);
+            }
+            let is_alone = present.is_alone(who(Some(share)), now);
+            drop(present);
             share.end(entry, Some(price), is_committed, is_alone, now);
         }
         match self.gate.answers.get() {
@@ -328,6 +342,25 @@ mod tests {
         assert!(company.is_alone(ann, at(1_010)), "it has asked for nothing in a second");
         company.note(None, at(1_020));
         assert!(!company.is_alone(ann, at(1_030)), "others count who have no share");
+    }
+
+    #[test]
+    fn a_new_client_waits_for_no_turn_unless_another_new_one_was_long() {
+        let gate = Gate::new(2);
+        gate.set_place(2, 3);
+        let intent = Intent::of(&ThunkId::of::<Put>(), &Value::new(vec![0; 100]));
+        // Others are present, and the turn is another node's.
+        let is_let_in = |now: Now, price: u64| {
+            gate.note(None, now.monotonic);
+            assert!(gate.present().next_turn(now) > now.monotonic);
+            let ticket = gate.enter_as(&Arc::default(), &intent, now);
+            ticket
+                .map(|mut ticket| ticket.end((price, true), 0, now.monotonic))
+                .is_ok()
+        };
+        assert!(is_let_in(at(0), 0) && is_let_in(at(1), crate::limits::LONG_FROM));
+        assert!(!is_let_in(at(2), 0) && !is_let_in(at(9_000), 0));
+        assert!(is_let_in(at(12_000), 0));
     }
 
     #[test]

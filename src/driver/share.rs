@@ -31,8 +31,9 @@ use crate::thunk::{Guarded, Reserve, Thunk};
 use crate::time::Monotonic;
 use crate::transaction::ThunkId;
 
-/// The expected cost of a transaction if nothing is known of its thunk. Such a transaction is let
-/// in only while no costly transaction of the client is under way.
+/// The least expected cost of a client's first transaction of a thunk. It is let in only while no
+/// costly transaction of the client is under way. It is not long, or every new client would wait
+/// for the turn of the node.
 const UNKNOWN_COST: u64 = LONG_FROM - 1;
 
 /// A client that owes at most this much may still submit small transactions.
@@ -101,6 +102,8 @@ pub(super) struct Entry {
     expected: u64,
     /// The part of the expected cost that the client owes.
     owed: u64,
+    /// Whether nothing was known of the thunk.
+    is_first: bool,
 }
 
 /// What a client has spent, and what it is expected to spend.
@@ -122,6 +125,11 @@ impl Entry {
     pub(super) fn is_long(&self) -> bool {
         self.expected >= LONG_FROM
     }
+
+    /// Whether this price shows that the first transaction of a thunk can be long.
+    pub(super) fn is_warning(&self, price: u64) -> bool {
+        self.is_first && price >= LONG_FROM
+    }
 }
 
 /// Whether other clients are present when a transaction asks to be let in.
@@ -129,8 +137,13 @@ impl Entry {
 pub(super) enum Company {
     /// No other client waits for evaluation.
     Alone,
-    /// Other clients wait. A long transaction is let in at this time at the earliest.
-    Others(Monotonic),
+    /// Other clients wait.
+    Others {
+        /// A long transaction is let in at this time at the earliest.
+        turn: Monotonic,
+        /// Whether first transactions count as long, because one has just been.
+        is_wary: bool,
+    },
 }
 
 impl ClientShare {
@@ -172,12 +185,17 @@ impl ClientShare {
 impl Account {
     fn enter(&mut self, intent: &Intent, company: Company, now: Monotonic) -> Result<Entry, Monotonic> {
         let usual = self.usual.get(&intent.thunk).copied();
-        let expected = counted(usual.unwrap_or(UNKNOWN_COST) + record_cost(intent.bytes));
+        let of_record = record_cost(intent.bytes);
+        let expected = counted(match (usual, company) {
+            (Some(usual), _) => usual + of_record,
+            (None, Company::Others { is_wary: true, .. }) => LONG_FROM + of_record,
+            (None, _) => UNKNOWN_COST.max(of_record),
+        });
         let is_costly = expected > 0;
         let open_max = match company {
             _ if usual.is_none() => 0,
             // This is as much as one transaction may cost. It may also be several cheaper ones.
-            Company::Others(_) => EVALUATION_COST_MAX,
+            Company::Others { .. } => EVALUATION_COST_MAX,
             Company::Alone => CLIENT_OPEN_COST_MAX,
         };
         if is_costly && self.open > 0 && self.open + expected > open_max {
@@ -186,9 +204,9 @@ impl Account {
         let may_owe = if is_costly { Duration::ZERO } else { SMALL_ONES_UNTIL };
         let paid = self.paid_at.minus(may_owe);
         match company {
-            Company::Others(_) if paid > now => return Err(paid),
-            Company::Others(turn) if expected >= LONG_FROM && turn > now => return Err(turn),
-            Company::Others(_) | Company::Alone => {}
+            Company::Others { .. } if paid > now => return Err(paid),
+            Company::Others { turn, .. } if expected >= LONG_FROM && turn > now => return Err(turn),
+            Company::Others { .. } | Company::Alone => {}
         }
         if let Some((holder, lasts)) = intent.reserves {
             self.reservations.retain(|_, until| *until > now);
@@ -200,8 +218,12 @@ impl Account {
         self.open += expected;
         let owed = if company == Company::Alone { 0 } else { expected };
         self.owe(owed, now);
-        let intent = intent.clone();
-        Ok(Entry { intent, expected, owed })
+        Ok(Entry {
+            intent: intent.clone(),
+            expected,
+            owed,
+            is_first: usual.is_none(),
+        })
     }
 
     /// Adds a cost to the debt of the client.
@@ -249,7 +271,11 @@ mod tests {
     const GREATEST: u64 = EVALUATION_COST_MAX;
 
     /// Other clients are present, and it is the turn of the node.
-    const BESIDE: Company = Company::Others(Monotonic(0));
+    const BESIDE: Company = others(Monotonic(0));
+
+    const fn others(turn: Monotonic) -> Company {
+        Company::Others { turn, is_wary: false }
+    }
 
     fn of<T: Thunk>(bytes: usize) -> Intent {
         Intent::of(&ThunkId::of::<T>(), &Value::new(vec![0; bytes]))
@@ -335,7 +361,7 @@ mod tests {
         for (price, waits) in [(GREATEST, true), (LONG_FROM / 2, false)] {
             share.account().usual.insert(ThunkId::of::<Merge>(), price);
             let merge = of::<Merge>(100);
-            let entered = share.enter(&merge, Company::Others(at(9)), at(8));
+            let entered = share.enter(&merge, others(at(9)), at(8));
             assert_eq!(entered.as_ref().err(), waits.then_some(&at(9)));
             assert_eq!(entered.as_ref().ok().map(Entry::is_long), (!waits).then_some(false));
         }

@@ -66,7 +66,7 @@ impl Client {
     /// connection has [a bound](crate::net::Bounds).
     ///
     /// A client that waits for long also asks other nodes, under the same id. So a transaction that
-    /// has waited is looked up first. If it has ended elsewhere, its caller gets that outcome here,
+    /// has waited is looked up. If it has ended elsewhere, its caller gets that outcome here,
     /// at no further cost.
     pub(super) async fn enter(
         &self,
@@ -84,18 +84,24 @@ impl Client {
             return answer;
         }
         let waiting = async {
-            let _turn = self.turn.lock().await;
             let content = content_of(thunk, arguments);
-            if let Some(settlement) = end_elsewhere(calls, id, content).await {
+            let turn = self.turn.lock().await;
+            let mut asked = ask();
+            if asked.is_err()
+                && let Some(settlement) = end_elsewhere(calls, id, content).await
+            {
                 return Door::Settled(settlement);
             }
             let door = loop {
-                match ask() {
+                match asked {
                     Ok(door) => break door,
                     Err(at) => sleep_until(at).await,
                 }
+                asked = ask();
             };
-            // The transaction may have ended while it had its turn. The ticket is given back then.
+            // The next in line does not wait for the look-up, which passes two threads.
+            drop(turn);
+            // If the transaction has ended meanwhile, its ticket is given back.
             let settlement = end_elsewhere(calls, id, content).await;
             settlement.map_or(door, Door::Settled)
         };
@@ -130,6 +136,39 @@ async fn end_elsewhere(calls: &Calls, id: TransactionId, content: Content) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::mail::inbox::inbox;
+    use crate::thunk::Put;
+
+    #[tokio::test]
+    async fn a_burst_of_a_new_thunk_is_let_in_together_once_its_cost_is_known() {
+        let client = Arc::<Client>::default();
+        let (replica, mut inbox) = inbox(crate::id::NodeId::new(1), 100);
+        let calls = replica.calls.of_client(Arc::clone(&client.share));
+        let clocks = Clocks::start();
+        let enter = |number| {
+            let (client, calls) = (Arc::clone(&client), calls.clone());
+            let (id, thunk) = (TransactionId::from_u128(number), ThunkId::of::<Put>());
+            async move { client.enter(&calls, (id, &thunk, &Value::default()), clocks).await }
+        };
+        let Door::Open(mut first) = enter(0).await else {
+            panic!("nothing is under way");
+        };
+        let burst: Vec<_> = (1..=20).map(|number| tokio::spawn(enter(number))).collect();
+        // The first in line is looked up, as it has to wait.
+        let looked_up = inbox.calls.recv().await;
+        let held = first.end((1, true), 0, clocks.now().monotonic);
+        drop((first, held, looked_up));
+        // No look-up is answered before all are under way.
+        let mut looked_up = Vec::new();
+        while looked_up.len() < burst.len() {
+            let next = timeout(DOOR_PATIENCE, inbox.calls.recv()).await;
+            looked_up.push(next.expect("no transaction waits for the look-up of another"));
+        }
+        drop(looked_up);
+        for entered in burst {
+            assert!(matches!(entered.await, Ok(Door::Open(_))));
+        }
+    }
 
     #[test]
     fn connections_of_one_name_have_one_share_and_nothing_is_left_of_those_that_ended() {

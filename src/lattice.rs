@@ -7,6 +7,8 @@
 //! never choose between outcomes: a decree makes a choice. `tests/lattice.rs` tests the laws, and
 //! what they say about the knowledge of nodes.
 
+mod differences;
+
 use std::convert::Infallible;
 
 use crate::encoding::{Decode, Encode};
@@ -17,7 +19,7 @@ use crate::quorum;
 use crate::time::Hlc;
 
 /// How far one node has come in an epoch.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Row {
     /// The node that the row describes.
     pub node: NodeId,

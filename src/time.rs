@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 
 /// Bits of an [`Hlc`] that count within one millisecond.
-pub(crate) const COUNTER_BITS: u32 = 22;
+const COUNTER_BITS: u32 = 22;
 /// Milliseconds from the Unix epoch to 2024-01-01, where an [`Hlc`] begins to count.
 const HLC_EPOCH_UNIX_MILLIS: u64 = 1_704_067_200_000;
 
@@ -59,6 +59,17 @@ impl Hlc {
     /// The counter within the millisecond.
     pub const fn counter(self) -> u64 {
         self.0 & ((1 << COUNTER_BITS) - 1)
+    }
+
+    /// The milliseconds since the start of 2024, and the counter, which is mostly small.
+    pub(crate) const fn parts(self) -> (u64, u64) {
+        (self.0 >> COUNTER_BITS, self.counter())
+    }
+
+    /// The value with these [parts](Hlc::parts). `None` if one of them is too large.
+    pub(crate) fn from_parts(millis: u64, counter: u64) -> Option<Self> {
+        let value = Self(millis << COUNTER_BITS | counter);
+        (value.parts() == (millis, counter)).then_some(value)
     }
 
     /// The value just above. [`Hlc::MAX`] stays as it is.

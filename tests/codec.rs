@@ -218,7 +218,7 @@ fn every_flipped_bit_is_noticed() {
         flipped[place / 8] ^= 1 << (place % 8);
         let error = refusal(&flipped);
         let expected = match place / 8 {
-            0 => matches!(error, DecodeError::UnknownVersion { known: 1, .. }),
+            0 => matches!(error, DecodeError::UnknownVersion { known: 2, .. }),
             1 => matches!(
                 error,
                 DecodeError::WrongKind {
@@ -238,25 +238,23 @@ fn every_flipped_bit_is_noticed() {
 
 #[test]
 fn another_version_is_named_even_if_the_rest_is_missing() {
-    let error = refusal(&[2]);
-    assert_eq!(error, DecodeError::UnknownVersion { found: 2, known: 1 });
+    let error = refusal(&[3]);
+    assert_eq!(error, DecodeError::UnknownVersion { found: 3, known: 2 });
     let text = error.to_string();
-    assert!(text.contains("version 2") && text.contains("version 1"), "{text}");
+    assert!(text.contains("version 3") && text.contains("version 2"), "{text}");
 }
 
 #[test]
 fn another_kind_is_refused_though_its_checksum_holds() {
     let payload = sample().split_off(HEADER_BYTES);
-    let (found, expected) = (Kind::LogEntry.byte(), Kind::Frame);
-    assert_eq!(
-        refusal(&sealed(Kind::LogEntry, &payload)),
-        DecodeError::WrongKind { found, expected }
-    );
+    let (found, expected) = (Kind::LogEntry.byte(), Kind::Backup);
+    let refused = codec::decode::<(ClusterId, NodeId, Vec<Message>)>(expected, &sealed(Kind::LogEntry, &payload));
+    assert_eq!(refused, Err(DecodeError::WrongKind { found, expected }));
 }
 
 #[test]
 fn a_kind_that_was_changed_by_accident_does_not_pass_as_the_other() {
-    let mut bytes = sample();
+    let mut bytes = sealed(Kind::Backup, &sample()[HEADER_BYTES..]);
     bytes[1] = Kind::LogEntry.byte();
     let refused = codec::decode::<(ClusterId, NodeId, Vec<Message>)>(Kind::LogEntry, &bytes);
     assert!(

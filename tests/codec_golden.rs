@@ -1,17 +1,17 @@
 //! The bytes of every format, kept: what an earlier release wrote, this one must read and write
 //! alike.
 //!
-//! A test here that fails has found a change of the format. If it is meant, raise `FORMAT_VERSION`,
+//! A test here that fails has found a change of the format. If it is meant, raise `Kind::version`,
 //! keep the old file, and add a new one beside it; what cannot be read any more must be refused by
 //! its version.
 
 use std::sync::Arc;
 
-use plimsoll::codec::{self, FORMAT_VERSION, Kind};
+use plimsoll::codec::{self, DecodeError, Kind};
 use plimsoll::id::{ClusterId, Epoch, NodeId, TransactionId};
 use plimsoll::key::KeyRange;
 use plimsoll::lattice::{Digest, Row};
-use plimsoll::protocol::frame::Frame;
+use plimsoll::protocol::frame::{Frame, FrameError};
 use plimsoll::protocol::message::{Append, Declaration, Declared, Fetch, Message};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::{Footprint, Record, ThunkId, Transaction};
@@ -99,9 +99,13 @@ fn frame() -> Frame {
 }
 
 #[test]
-fn frames_of_version_1_are_written_and_read_as_ever() {
-    let golden = bytes_of(include_str!("golden/frame-v1.hex"));
-    assert_eq!(FORMAT_VERSION, 1, "add golden files of the new version, and keep these");
+fn frames_of_version_2_are_written_and_read_as_ever() {
+    let golden = bytes_of(include_str!("golden/frame-v2.hex"));
+    assert_eq!(
+        Kind::Frame.version(),
+        2,
+        "add golden files of the new version, and keep these"
+    );
     let frame = frame();
     let mut written = Vec::new();
     Frame::encode(frame.cluster, frame.from, &frame.messages, &mut written).expect("small");
@@ -114,7 +118,18 @@ fn frames_of_version_1_are_written_and_read_as_ever() {
 }
 
 #[test]
-fn declarations_of_version_1_are_written_and_read_as_ever() {
+fn frames_of_version_1_are_refused_by_their_version() {
+    for golden in [
+        include_str!("golden/frame-v1.hex"),
+        include_str!("golden/declared-v1.hex"),
+    ] {
+        let refused = FrameError::Undecodable(DecodeError::UnknownVersion { found: 1, known: 2 });
+        assert_eq!(Frame::decode(&bytes_of(golden)), Err(refused));
+    }
+}
+
+#[test]
+fn declarations_of_version_2_are_written_and_read_as_ever() {
     let thunk = |version| ThunkId {
         name: "bank/transfer".into(),
         version,
@@ -129,7 +144,7 @@ fn declarations_of_version_1_are_written_and_read_as_ever() {
         }],
         known: vec![(NodeId::new(1), Hlc::from_bits(7)), (NodeId::new(2), Hlc::MAX)],
     };
-    let golden = bytes_of(include_str!("golden/declared-v1.hex"));
+    let golden = bytes_of(include_str!("golden/declared-v2.hex"));
     let (cluster, from) = (ClusterId::new(7), NodeId::new(2));
     let messages = vec![Message::Declared(declared)];
     let mut written = Vec::new();
@@ -151,7 +166,7 @@ fn declarations_of_version_1_are_written_and_read_as_ever() {
 fn envelopes_of_every_kind_are_written_and_read_as_ever() {
     let payload = "07 fb2c01 0474657874 02 01 fd0000000000020000 01 feffffffffffffffffffffffffffffffff";
     for (kind, header) in [
-        (Kind::Frame, "01 01 26000000 e4d0c3fbf403d47f"),
+        (Kind::Frame, "02 01 26000000 db4c087bb3899f1d"),
         (Kind::LogEntry, "01 02 26000000 e4e747b075ca5d86"),
         (Kind::SnapshotChunk, "01 03 26000000 e4fafb06f690c3ce"),
     ] {

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crdts::CvRDT;
+use plimsoll::codec::{decode_plain, encode_plain, encoded_len};
 use plimsoll::id::{Epoch, NodeId};
 use plimsoll::lattice::{Digest, Matrix, Row};
 use plimsoll::quorum::majority;
@@ -389,4 +390,41 @@ fn vectors_of_stable_positions_need_not_be_comparable() {
     let other = joined(&[row(1, 1), row(2, 1)]);
     let stable = |matrix: &Matrix, coordinator: usize| matrix.stable(EPOCH, &members, members[coordinator]);
     assert!(stable(&one, 0) > stable(&other, 0) && stable(&one, 1) < stable(&other, 1));
+}
+
+#[test]
+fn a_position_near_the_others_takes_three_bytes() {
+    let bytes = |coordinators: u32| {
+        let mut row = Row::new(NodeId::new(1), Epoch::FIRST);
+        for number in 1..=coordinators {
+            let position = Hlc::from_unix_millis(1_800_000_000_000 + u64::from(number * 7 % 50));
+            row.raise_position(NodeId::new(number), position.next());
+        }
+        encoded_len(&row)
+    };
+    assert_eq!(bytes(60) - bytes(10), 50 * 3);
+}
+
+proptest! {
+    #[test]
+    fn a_row_is_decoded_as_it_was_encoded(mut row in row_of(NodeId::new(1)), bits in vec(any::<u64>(), 0..4)) {
+        for (number, bits) in (0..).zip(bits) {
+            row.raise_position(NodeId::new(number), Hlc::from_bits(bits));
+        }
+        let mut bytes = Vec::new();
+        encode_plain(&row, &mut bytes);
+        prop_assert_eq!(decode_plain::<Row>(&bytes), Ok(row));
+    }
+}
+
+#[test]
+fn a_row_with_a_time_out_of_range_or_a_forged_count_is_refused() {
+    let decode = |count: u64, millis: i64, counter: u64| {
+        let mut bytes = Vec::new();
+        encode_plain(&(1_u8, 1_u8, count, (millis, counter), [0_u8; 7]), &mut bytes);
+        decode_plain::<Row>(&bytes).is_ok()
+    };
+    assert!(decode(0, (1 << 42) - 1, (1 << 22) - 1));
+    assert!(!decode(0, 1 << 42, 0) && !decode(0, -1, 0) && !decode(0, 0, 1 << 22));
+    assert!(!decode(1 << 40, 0, 0) && !decode(u64::MAX, 0, 0));
 }

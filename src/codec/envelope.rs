@@ -19,9 +19,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{BoundedWriter, Decode, DecodeError, Encode, EncodeError, decode_plain, encoded_len};
 use crate::limits;
 
-/// The version of the format that this build writes, and the only one that it reads.
-pub const FORMAT_VERSION: u8 = 1;
-
 /// Bytes of an envelope before its payload.
 pub const HEADER_BYTES: usize = 14;
 
@@ -46,6 +43,14 @@ impl Kind {
     /// The byte that names the kind in an envelope.
     pub const fn byte(self) -> u8 {
         self as u8
+    }
+
+    /// The version of the kind's format that this build writes, and the only one that it reads.
+    pub const fn version(self) -> u8 {
+        match self {
+            Self::Frame => 2,
+            Self::LogEntry | Self::SnapshotChunk | Self::Backup => 1,
+        }
     }
 
     /// The largest envelope of this kind in bytes, its header included.
@@ -94,8 +99,8 @@ impl Header {
         // The version is checked first: another version may change the rest, but the error still
         // names it.
         match bytes.first() {
-            Some(&found) if found != FORMAT_VERSION => {
-                let known = FORMAT_VERSION;
+            Some(&found) if found != kind.version() => {
+                let known = kind.version();
                 return Err(DecodeError::UnknownVersion { found, known });
             }
             _ => {}
@@ -154,7 +159,7 @@ pub fn encode<T: Encode + ?Sized>(kind: Kind, value: &T, out: &mut Vec<u8>) -> R
     }
     let (header, payload) = out[start..].split_at_mut(HEADER_BYTES);
     let length = u32::try_from(payload.len()).expect("the bound of every kind is checked to fit below");
-    header[0] = FORMAT_VERSION;
+    header[0] = kind.version();
     header[1] = kind.byte();
     header[2..CHECKSUM_START].copy_from_slice(&length.to_le_bytes());
     let checksum = checksum(&header[..CHECKSUM_START], payload);

@@ -14,7 +14,7 @@ mod envelope;
 mod error;
 mod value;
 
-pub use envelope::{FORMAT_VERSION, HEADER_BYTES, Header, Kind, decode, encode};
+pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
 pub use value::{decode_value, encode_value};
 pub(crate) use value::{encode_trusted, encode_value_within};
@@ -88,7 +88,8 @@ pub fn encoded_len<T: Encode + ?Sized>(value: &T) -> usize {
 ///
 /// Panics where [`encoded_len`] panics.
 pub fn encode_plain<T: Encode + ?Sized>(value: &T, out: &mut Vec<u8>) {
-    bincode::encode_into_std_write(value, out, bincode::config::standard())
+    let len_max = usize::MAX;
+    bincode::encode_into_writer(value, BoundedWriter { out, len_max }, bincode::config::standard())
         .expect("a vector takes every byte, and Plimsoll's types hold nothing that cannot be encoded");
 }
 
@@ -135,7 +136,11 @@ impl Writer for BoundedWriter<'_> {
         if bytes.len() > self.len_max - self.out.len() {
             return Err(bincode::error::EncodeError::UnexpectedEnd);
         }
-        self.out.extend_from_slice(bytes);
+        match bytes {
+            // Most numbers take one byte, which is not worth a call to copy it.
+            [byte] => self.out.push(*byte),
+            _ => self.out.extend_from_slice(bytes),
+        }
         Ok(())
     }
 }

@@ -24,7 +24,7 @@
 //! attempt.
 //!
 //! This module sends nothing again, beyond what QUIC does on one connection: the protocol goes on
-//! from the position that was acknowledged. The protocol version is `plimsoll/2`, agreed in the
+//! from the position that was acknowledged. The protocol version is `plimsoll/3`, agreed in the
 //! handshake. Tests: `tests/net`.
 
 mod address;

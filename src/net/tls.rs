@@ -24,7 +24,7 @@ use crate::id::NodeId;
 
 /// The protocol version, which both ends must have in common. It changes when one release cannot
 /// talk to the next.
-pub(super) const PROTOCOL: &[u8] = b"plimsoll/2";
+pub(super) const PROTOCOL: &[u8] = b"plimsoll/3";
 
 /// The configuration with which a node accepts connections. It never changes, because each
 /// connection looks up the present credentials. Returns an error, in words, if the provider lacks

@@ -13,7 +13,7 @@ use std::ops::Range;
 use super::arena::{Borrowed, read_number, write_number};
 use crate::id::NodeId;
 use crate::key::{Key, KeyRange};
-use crate::time::{COUNTER_BITS, Hlc, Timestamp};
+use crate::time::{Hlc, Timestamp};
 
 /// A key with more versions has several cells, so that a read decodes no more than these.
 const VERSIONS_IN_CELL: usize = 64;
@@ -56,12 +56,12 @@ impl Packed {
                 .flat_map(|(_, value)| value)
                 .map(|value| value.len())
                 .sum();
-            let mut before = split(self.base).0;
+            let mut before = self.base.parts().0;
             let bytes = self.begin_cell(key.len() + values + (1 + of_cell.len()) * NUMBERS_BYTES_MAX);
             write_number(key.len() as u64, bytes);
             bytes.extend_from_slice(key);
             for (at, value) in of_cell {
-                let (millis, counter) = split(at.hlc);
+                let (millis, counter) = at.hlc.parts();
                 let passed = millis.wrapping_sub(std::mem::replace(&mut before, millis));
                 let length = value.map_or(0, |value| value.len() as u64 + 1);
                 for number in [passed, counter, at.node.number().into(), length] {
@@ -162,22 +162,17 @@ impl Packed {
     fn read<'a>(&self, mut bytes: &'a [u8]) -> (&'a [u8], impl Iterator<Item = Borrowed<'a>> + use<'a>) {
         let length = read_number(&mut bytes);
         let key = take(&mut bytes, length);
-        let mut millis = split(self.base).0;
+        let mut millis = self.base.parts().0;
         let versions = std::iter::from_fn(move || {
             bytes.first()?;
             millis = millis.wrapping_add(read_number(&mut bytes));
-            let hlc = Hlc::from_bits(millis << COUNTER_BITS | read_number(&mut bytes));
+            let hlc = Hlc::from_parts(millis, read_number(&mut bytes)).expect("they are those of a time");
             let node = NodeId::new(read_number(&mut bytes) as u32);
             let length = read_number(&mut bytes).checked_sub(1);
             Some((Timestamp { hlc, node }, length.map(|length| take(&mut bytes, length))))
         });
         (key, versions)
     }
-}
-
-/// The milliseconds of a time, and its counter, which is mostly small.
-fn split(time: Hlc) -> (u64, u64) {
-    (time.bits() >> COUNTER_BITS, time.bits() % (1 << COUNTER_BITS))
 }
 
 fn take<'a>(bytes: &mut &'a [u8], length: u64) -> &'a [u8] {
@@ -201,7 +196,7 @@ mod tests {
 
     fn timestamp() -> impl Strategy<Value = Timestamp> {
         (0..200_u64, 0..3_u64, 1..3_u32).prop_map(|(millis, counter, node)| Timestamp {
-            hlc: Hlc::from_bits((millis << COUNTER_BITS) + counter * 200),
+            hlc: Hlc::from_parts(millis, counter * 200).expect("they are small"),
             node: NodeId::new(node),
         })
     }

@@ -46,27 +46,28 @@ pub(crate) fn wall() -> WallTime {
     WallTime(since.as_micros() as u64)
 }
 
-/// The processor time that this thread has used so far; `None` where the system does not tell.
+/// The threads whose processor time is read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Threads {
+    /// The calling thread.
+    This,
+    /// All threads of this process together.
+    All,
+}
+
+/// The processor time that was used so far; `None` where the system does not tell.
 #[cfg(target_os = "linux")]
-pub(crate) fn of_this_thread() -> Option<Duration> {
-    let taken = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    taken.try_into().ok()
+pub(crate) fn processor_time(threads: Threads) -> Option<Duration> {
+    use rustix::time::{ClockId, clock_gettime};
+    let clock = match threads {
+        Threads::This => ClockId::ThreadCPUTime,
+        Threads::All => ClockId::ProcessCPUTime,
+    };
+    clock_gettime(clock).try_into().ok()
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn of_this_thread() -> Option<Duration> {
-    None
-}
-
-/// The same for all threads of this process together.
-#[cfg(target_os = "linux")]
-pub(crate) fn of_this_process() -> Option<Duration> {
-    let taken = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    taken.try_into().ok()
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn of_this_process() -> Option<Duration> {
+pub(crate) fn processor_time(_: Threads) -> Option<Duration> {
     None
 }
 

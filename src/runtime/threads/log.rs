@@ -12,7 +12,7 @@ use super::load::Load;
 use crate::driver::{Gate, Input, LogWriter, MayBeFull, Synced, Write};
 use crate::protocol::LogEntry;
 use crate::runtime::mail::calls::Caller;
-use crate::runtime::time::{Clocks, of_this_process};
+use crate::runtime::time::{Clocks, Threads, processor_time};
 use crate::store::Log;
 use crate::time::Monotonic;
 
@@ -97,7 +97,8 @@ where
     fn gather(&mut self) {
         let now = self.clocks.now().monotonic;
         let passed = now.since(self.began);
-        self.load.note(now, self.gate.transactions().length, of_this_process);
+        let waiting = self.gate.transactions().length;
+        self.load.note(now, waiting, || processor_time(Threads::All));
         if self.load.is_full() && passed < SYNC_EVERY {
             pause(SYNC_EVERY - passed);
         }

@@ -326,6 +326,7 @@ fn start_flusher(
     inputs: UnboundedSender<Input<Caller>>,
 ) -> std::io::Result<thread::JoinHandle<()>> {
     thread::Builder::new().name(name).spawn(move || {
+        lower_priority();
         let clocks = Clocks::start();
         loud(&inputs, "the thread that flushes", || {
             for flush in flushes {
@@ -336,4 +337,14 @@ fn start_flusher(
             }
         });
     })
+}
+
+/// Lets the threads for which callers wait go before the calling one. It keeps a third of the share
+/// of such a thread, so flushes go on where all processors are busy.
+fn lower_priority() {
+    // Other systems would lower the priority of the whole process.
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::process::nice(5) {
+        tracing::debug!(%error, "flushes keep the priority of other threads");
+    }
 }

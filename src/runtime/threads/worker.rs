@@ -10,7 +10,7 @@ use crate::driver::{Done, Dump, Input, Question, Reader, Work, Worker};
 use crate::id::NodeId;
 use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
-use crate::runtime::time::of_this_thread;
+use crate::runtime::time::{Threads, processor_time};
 
 /// How many bytes of a dump go into the program's log if the replica has no folder.
 const LOGGED_BYTES_MAX: usize = 16 << 10;
@@ -34,14 +34,14 @@ pub(crate) struct Outlets {
 /// Evaluates until the replica stops or the state fails. After a failure it tells the driver why.
 pub(crate) fn evaluate<S: ReplicaState>(mut worker: Worker<S>, orders: &Receiver<Order>, outlets: &Outlets) {
     let pipeline = worker.pipeline();
-    let (mut done, mut taken) = (Vec::new(), of_this_thread());
+    let (mut done, mut taken) = (Vec::new(), processor_time(Threads::This));
     while let Ok(Some(work)) = orders.recv() {
         if let Err(error) = worker.step(work, &mut done) {
             let _ = outlets.driver.send(Input::Failed(error.to_string()));
             return;
         }
         outlets.pass_on(&mut done);
-        let before = std::mem::replace(&mut taken, of_this_thread());
+        let before = std::mem::replace(&mut taken, processor_time(Threads::This));
         if let (Some(before), Some(now)) = (before, taken) {
             pipeline.note_effort(now.saturating_sub(before));
         }

@@ -40,6 +40,7 @@ impl Value {
     }
 
     /// The bytes.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }
@@ -52,6 +53,7 @@ impl Key {
     }
 
     /// The bytes. Their order is the order of keys.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }
@@ -69,12 +71,14 @@ pub const SYSTEM_PREFIX: [u8; 2] = [0xFF, 0xFF];
 
 impl Key {
     /// Whether the key belongs to Plimsoll.
+    #[inline]
     pub fn is_system(&self) -> bool {
         self.as_bytes().starts_with(&SYSTEM_PREFIX)
     }
 }
 
 impl AsRef<[u8]> for Value {
+    #[inline]
     fn as_ref(&self) -> &[u8] {
         self.as_bytes()
     }

@@ -98,11 +98,13 @@ async fn while_a_thunk_runs_for_long_snapshots_are_read_and_dry_runs_made() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_of_a_process_show_their_callers_in_every_snapshot_what_they_have_written() {
-    let database = Plimsoll::builder()
-        .replicas(3)
-        .open()
-        .await
-        .expect("threads and memory");
+    for replicas in [1, 3] {
+        let database = Plimsoll::builder().replicas(replicas).open().await;
+        read_each_write(database.expect("threads and memory")).await;
+    }
+}
+
+async fn read_each_write(database: Plimsoll) {
     for number in 0..200 {
         let text = number.to_string();
         let committed = database.submit(&put("a", &text)).await.expect("nothing is in the way");

@@ -27,16 +27,14 @@ pub(super) struct Frozen {
     pub(super) outcomes: OutcomeTable,
     /// The oldest snapshot that may still be read, also from memory.
     pub(super) oldest: Hlc,
-    /// The bound of the flush before.
-    pub(super) since: Hlc,
     pub(super) covered: Covered,
 }
 
 /// Where the versions are kept that are covered within a layer, but can still be read.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Covered {
-    /// Only in memory, packed.
-    Retained,
+    /// Only in memory, packed. All lie above the bound of the flush before.
+    Retained { above: Hlc },
     /// On disk.
     Written,
 }
@@ -102,7 +100,7 @@ impl Flush {
         } = self;
         discarded.retire();
         let mut retained = match frozen.covered {
-            Covered::Retained => Some(Packed::above(frozen.since)),
+            Covered::Retained { above } => Some(Packed::above(above)),
             Covered::Written => None,
         };
         let result = store.write((frozen.oldest, &frozen.layer), |writing| {

@@ -206,11 +206,11 @@ impl DiskVersions {
         // is being received lie above the bound.
         let is_evaluated = layer.highest().is_none_or(|highest| highest.hlc <= self.evaluated);
         let covered = match is_evaluated && self.retained.has_room_for(&layer) {
-            true => Covered::Retained,
+            true => Covered::Retained { above: self.flushed() },
             false => Covered::Written,
         };
         let unwritten = match covered {
-            Covered::Retained => self.evaluated,
+            Covered::Retained { .. } => self.evaluated,
             // Versions that an earlier flush left out are not on disk.
             Covered::Written => self.reader.state.oldest,
         };
@@ -227,7 +227,6 @@ impl DiskVersions {
             state,
             outcomes: outcomes.into(),
             oldest,
-            since: self.reader.state.evaluated,
             covered,
         });
         self.frozen = Some(Arc::clone(&frozen));

@@ -215,7 +215,7 @@ impl Store {
             disk: &*self.disk,
             name: &self.name,
             cache: &self.cache,
-            is_read: self.cache.begin_flush(layer.keys() as u64),
+            is_read_often: self.cache.begin_flush(layer.keys() as u64),
             before: reader,
             next: Reader {
                 file: reader.file.clone(),
@@ -287,7 +287,7 @@ pub(super) struct Writing<'a> {
     name: &'a str,
     cache: &'a Arc<BlockCache>,
     /// Whether runs were read often since the flush before.
-    is_read: bool,
+    is_read_often: bool,
     before: &'a Reader,
     pub(super) next: Reader,
     next_number: &'a mut u64,
@@ -304,7 +304,7 @@ impl Writing<'_> {
     /// The same for versions. While runs are read often, its blocks go into the cache.
     pub(super) fn begin_versions(&mut self, keys_max: u64) -> Result<RunWriter, StoreError> {
         let writer = self.begin_run(keys_max)?;
-        Ok(if self.is_read {
+        Ok(if self.is_read_often {
             writer.keep_in(self.cache)
         } else {
             writer

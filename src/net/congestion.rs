@@ -1,9 +1,10 @@
 //! Limits how much one node may have in flight to another.
 //!
-//! Every commit waits for the small frames that nodes send each other in every tick. The tick
-//! limits their number, so they cannot congest a link by growing. A controller that takes every
-//! lost packet for congestion would hold them back on a link that only loses some packets. Traffic
-//! beyond these frames is controlled by CUBIC (RFC 9438), as on every connection.
+//! Every commit waits for the frames that nodes send each other in every tick. A controller that
+//! takes every lost packet for congestion would hold them back on a link that only loses some
+//! packets. Over a distance, CUBIC (RFC 9438) needs seconds to make up for one such packet, and a
+//! replica falls behind for as long. So CUBIC is told of a loss only if there are other signs of
+//! congestion, and its window has a floor. See `docs/decisions/congestion.md`.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -16,49 +17,114 @@ use quinn_proto::RttEstimator;
 /// ms.
 pub(super) const WINDOW_BYTES_MIN: u64 = 32 << 10;
 
+/// A queue has formed on the way if round trips are longer than the shortest by one part in this
+/// many.
+const QUEUE_PARTS: u32 = 4;
+
+/// A link without a queue is overloaded if it loses more than one byte in this many.
+const LOSS_PARTS: u64 = 10;
+
+/// About how many of the last bytes count for that.
+const RECENT_BYTES: u64 = 256 << 10;
+
 /// Makes the controllers of connections to nodes.
 pub(super) struct Patient;
 
 impl ControllerFactory for Patient {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
-        Box::new(Floored(Arc::new(CubicConfig::default()).build(now, mtu)))
+        Box::new(Tolerant {
+            cubic: cubic(now, mtu),
+            signs: Signs::default(),
+            mtu,
+        })
     }
 }
 
-/// CUBIC, but never with a window below [`WINDOW_BYTES_MIN`].
-struct Floored(Box<dyn Controller>);
+/// CUBIC in slow start, at the floor.
+fn cubic(now: Instant, mtu: u16) -> Box<dyn Controller> {
+    let mut config = CubicConfig::default();
+    config.initial_window(WINDOW_BYTES_MIN);
+    Arc::new(config).build(now, mtu)
+}
 
-impl Controller for Floored {
+/// The signs of congestion beside a single loss.
+#[derive(Clone, Copy, Default)]
+struct Signs {
+    has_queue: bool,
+    /// Of the recent bytes, how many have arrived and how many were lost.
+    arrived: u64,
+    lost: u64,
+}
+
+impl Signs {
+    fn count(&mut self, arrived: u64, lost: u64) {
+        (self.arrived, self.lost) = (self.arrived + arrived, self.lost + lost);
+        if self.arrived + self.lost > RECENT_BYTES {
+            (self.arrived, self.lost) = (self.arrived / 2, self.lost / 2);
+        }
+    }
+
+    fn is_congested(&self) -> bool {
+        self.has_queue || self.lost * LOSS_PARTS > self.arrived + self.lost
+    }
+}
+
+/// CUBIC that ignores stray losses, and never has a window below [`WINDOW_BYTES_MIN`].
+struct Tolerant {
+    cubic: Box<dyn Controller>,
+    signs: Signs,
+    mtu: u16,
+}
+
+impl Tolerant {
+    fn on_arrived(&mut self, now: Instant, bytes: u64, has_queue: bool) {
+        self.signs.count(bytes, 0);
+        self.signs.has_queue = has_queue;
+        // The congestion is over. From below the floor, the window would not grow for seconds.
+        if self.cubic.window() < WINDOW_BYTES_MIN && !self.signs.is_congested() {
+            self.cubic = cubic(now, self.mtu);
+        }
+    }
+}
+
+impl Controller for Tolerant {
     fn on_sent(&mut self, now: Instant, bytes: u64, last_packet_number: u64) {
-        self.0.on_sent(now, bytes, last_packet_number);
+        self.cubic.on_sent(now, bytes, last_packet_number);
     }
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
-        self.0.on_ack(now, sent, bytes, app_limited, rtt);
+        self.on_arrived(now, bytes, rtt.get() > rtt.min() + rtt.min() / QUEUE_PARTS);
+        self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
     }
 
     fn on_end_acks(&mut self, now: Instant, in_flight: u64, app_limited: bool, largest_acked: Option<u64>) {
-        self.0.on_end_acks(now, in_flight, app_limited, largest_acked);
+        self.cubic.on_end_acks(now, in_flight, app_limited, largest_acked);
     }
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
-        self.0.on_congestion_event(now, sent, is_persistent, lost_bytes);
+        self.signs.count(0, lost_bytes);
+        // Without a loss, a router has marked a packet.
+        if is_persistent || lost_bytes == 0 || self.signs.is_congested() {
+            self.cubic.on_congestion_event(now, sent, is_persistent, lost_bytes);
+        }
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
-        self.0.on_mtu_update(mtu);
+        self.mtu = mtu;
+        self.cubic.on_mtu_update(mtu);
     }
 
     fn window(&self) -> u64 {
-        self.0.window().max(WINDOW_BYTES_MIN)
+        self.cubic.window().max(WINDOW_BYTES_MIN)
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self(self.0.clone_box()))
+        let cubic = self.cubic.clone_box();
+        Box::new(Self { cubic, ..*self })
     }
 
     fn initial_window(&self) -> u64 {
-        self.0.initial_window()
+        self.cubic.initial_window()
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
@@ -67,24 +133,54 @@ impl Controller for Floored {
 }
 
 #[cfg(test)]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the controller is told moments, and waits for none"
+)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
-    #[test]
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "the controller is told moments, and waits for none"
-    )]
-    fn what_every_tick_sends_may_go_however_much_is_lost() {
-        let now = Instant::now();
-        let mut cubic = Arc::new(CubicConfig::default()).build(now, 1_200);
-        let mut patient = Arc::new(Patient).build(now, 1_200);
-        for controller in [&mut cubic, &mut patient] {
-            for _ in 0..20 {
-                controller.on_congestion_event(now, now + std::time::Duration::from_secs(1), false, 1_200);
-            }
+    const PACKET_BYTES: u64 = 1_200;
+    const GROWN: u64 = 1 << 20;
+
+    /// A controller that had a large window, after so many packets of each hundred were lost for a
+    /// while.
+    fn after(lost: u64, has_queue: bool) -> Tolerant {
+        let (mut now, mut config) = (Instant::now(), CubicConfig::default());
+        config.initial_window(GROWN);
+        let mut controller = Tolerant {
+            cubic: Arc::new(config).build(now, 1_200),
+            signs: Signs::default(),
+            mtu: 1_200,
+        };
+        for _ in 0..50 {
+            now += Duration::from_millis(100);
+            controller.on_arrived(now, (100 - lost) * PACKET_BYTES, has_queue);
+            controller.on_congestion_event(now, now, false, lost * PACKET_BYTES);
         }
-        assert!(cubic.window() < 4_000, "{}", cubic.window());
-        assert_eq!(patient.window(), WINDOW_BYTES_MIN);
+        controller
+    }
+
+    #[test]
+    fn stray_losses_leave_the_window_as_it_is() {
+        assert_eq!([1, 5].map(|lost| after(lost, false).window()), [GROWN; 2]);
+    }
+
+    #[test]
+    fn a_queue_many_losses_or_marks_shrink_the_window_down_to_what_every_tick_needs() {
+        for (lost, has_queue) in [(1, true), (20, false), (100, false), (0, false)] {
+            assert_eq!(after(lost, has_queue).window(), WINDOW_BYTES_MIN, "{lost}, {has_queue}");
+        }
+    }
+
+    #[test]
+    fn the_window_grows_from_the_floor_once_the_queue_is_gone() {
+        let mut controller = after(1, true);
+        for has_queue in [true, false] {
+            controller.on_arrived(Instant::now(), PACKET_BYTES, has_queue);
+            assert_eq!(controller.cubic.window() < WINDOW_BYTES_MIN, has_queue);
+        }
     }
 }

@@ -353,6 +353,8 @@ async fn a_thunk_that_a_node_lacks_is_refused_at_the_others_with_its_name() {
     let first = cluster.open(1, registry::<Deposit>).await;
     let second = cluster.open(2, registry::<Deposit>).await;
     let third = cluster.open(3, Registry::with_builtins).await;
+    // A node that is slow to start may have been put out, and then counts only once it is heard.
+    until(&first, |status| !status.lacking.is_empty()).await;
     let error = first
         .submit(&Deposit { amount: 1 })
         .await

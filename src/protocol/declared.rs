@@ -27,8 +27,8 @@ const FIXED_BYTES: usize = 16;
 /// How often the pause between two attempts to tell a peer the same is doubled at most.
 const BACK_OFF_MAX: u32 = 6;
 
-/// What is known of the code of all nodes. A node takes no part in the exchange before it has
-/// declared its own code.
+/// What is known of the code of all nodes. A node takes no part in the exchange before it is told
+/// its own code.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Declarations {
     own: NodeId,
@@ -251,7 +251,7 @@ impl Declarations {
 
     /// Whether a member that counts has not declared its code yet.
     pub(crate) fn awaits(&self, mut present: impl Iterator<Item = NodeId>) -> bool {
-        self.takes_part() && present.any(|node| !self.known.contains_key(&node))
+        self.takes_part() && present.any(|node| node != self.own && !self.known.contains_key(&node))
     }
 
     /// Removes the declarations of nodes that this node no longer talks to.
@@ -261,9 +261,10 @@ impl Declarations {
         self.peers.retain(|node, _| is_kept(*node));
     }
 
-    /// Whether this node has declared its code.
+    /// Whether this node was told its code. It may not have a stamp for that yet: a member can pass
+    /// transactions on while its clock gives none.
     fn takes_part(&self) -> bool {
-        self.known.contains_key(&self.own)
+        self.wants_stamp() || self.known.contains_key(&self.own)
     }
 }
 
@@ -434,6 +435,21 @@ mod tests {
         assert!(!a.on_declared(node(2), said_by_b, |_| true));
         assert_eq!(said(&mut a, node(2), 0), None);
         assert_eq!(judge(&a, &thunk("t", 1), &[1, 2]), Verdict::Known);
+    }
+
+    #[test]
+    fn a_node_judges_before_it_has_a_stamp_for_its_own_code() {
+        let (own, other) = (thunk("own", 1), thunk("other", 1));
+        let (mut a, mut b) = (
+            Declarations::new(node(1)),
+            declared(2, 10, std::slice::from_ref(&other)),
+        );
+        a.declare(vec![other.clone(), own.clone()]);
+        assert_eq!(judge(&a, &own, &[1, 2]), Verdict::Awaited);
+        talk(&mut a, &mut b, 0);
+        assert_eq!(judge(&a, &other, &[1, 2]), Verdict::Known);
+        let (thunk, nodes) = (own.clone(), vec![node(2)]);
+        assert_eq!(judge(&a, &own, &[1, 2]), Verdict::Lacking { thunk, nodes });
     }
 
     #[test]

@@ -247,9 +247,11 @@ fn another_version_is_named_even_if_the_rest_is_missing() {
 #[test]
 fn another_kind_is_refused_though_its_checksum_holds() {
     let payload = sample().split_off(HEADER_BYTES);
-    let (found, expected) = (Kind::LogEntry.byte(), Kind::Backup);
-    let refused = codec::decode::<(ClusterId, NodeId, Vec<Message>)>(expected, &sealed(Kind::LogEntry, &payload));
-    assert_eq!(refused, Err(DecodeError::WrongKind { found, expected }));
+    let (found, expected) = (Kind::LogEntry.byte(), Kind::Frame);
+    assert_eq!(
+        refusal(&sealed(Kind::LogEntry, &payload)),
+        DecodeError::WrongKind { found, expected }
+    );
 }
 
 #[test]

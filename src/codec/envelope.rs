@@ -96,10 +96,10 @@ impl Header {
     /// There are too few bytes, they have another version or another kind, or the envelope is
     /// larger than [`Kind::bytes_max`].
     pub fn read(kind: Kind, bytes: &[u8]) -> Result<Self, DecodeError> {
-        // The version is checked first: another version may change the rest, but the error still
-        // names it.
-        match bytes.first() {
-            Some(&found) if found != kind.version() => {
+        // Each kind has its own versions. Another version may change all behind these two bytes.
+        match *bytes {
+            [_, found, ..] if found != kind.byte() => return Err(DecodeError::WrongKind { found, expected: kind }),
+            [found, ..] if found != kind.version() => {
                 let known = kind.version();
                 return Err(DecodeError::UnknownVersion { found, known });
             }
@@ -112,9 +112,6 @@ impl Header {
             });
         };
         let [version, found, l0, l1, l2, l3, c0, c1, c2, c3, c4, c5, c6, c7] = *header;
-        if found != kind.byte() {
-            return Err(DecodeError::WrongKind { found, expected: kind });
-        }
         let header = Self {
             covered: [version, found, l0, l1, l2, l3],
             checksum: u64::from_le_bytes([c0, c1, c2, c3, c4, c5, c6, c7]),

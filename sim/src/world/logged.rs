@@ -13,8 +13,10 @@ pub(super) struct Logged {
     entries: VecDeque<LogEntry>,
     /// The number of the first of them.
     first: u64,
-    /// How many of them came with the last sync.
-    of_last_sync: usize,
+    /// How many of them came with the last sync, if a power cut can take the mark behind them.
+    unmarked: usize,
+    /// Whether a bit of the log was flipped since the last sync.
+    is_flipped: bool,
 }
 
 impl Logged {
@@ -32,26 +34,36 @@ impl Logged {
     }
 
     /// Notes that a sync has made these entries durable, and what the log has dropped.
-    pub(super) fn add(&mut self, synced: &mut Vec<LogEntry>, log: &SegmentLog<LogEntry>) {
+    pub(super) fn add(&mut self, synced: Vec<LogEntry>, log: &SegmentLog<LogEntry>) {
         if !synced.is_empty() {
-            self.of_last_sync = synced.len();
+            (self.unmarked, self.is_flipped) = (synced.len(), false);
         }
-        self.entries.extend(synced.drain(..));
+        self.entries.extend(synced);
         let dropped = log.first().saturating_sub(self.first);
         self.entries.drain(..dropped as usize);
         self.first += dropped;
     }
 
-    /// Forgets the entries at the end that the log lacks, if all of them came with the last sync.
-    /// Returns whether it did.
+    /// Notes that a bit of the log was flipped.
+    pub(super) fn on_flipped(&mut self) {
+        self.is_flipped = true;
+    }
+
+    /// Notes that a sync has failed. The log has to make its last mark durable then.
+    pub(super) fn on_failed(&mut self) {
+        self.unmarked = 0;
+    }
+
+    /// Forgets the entries at the end that the log lacks, if it could not tell them from a torn
+    /// write: they are damaged, and have no mark behind them. Returns whether it did.
     pub(super) fn forget_last_sync(&mut self, log: &SegmentLog<LogEntry>) -> bool {
         let lacking = (self.first + self.entries.len() as u64).saturating_sub(log.durable()) as usize;
-        let is_of_last_sync = (1..=self.of_last_sync).contains(&lacking);
-        if is_of_last_sync {
+        let seems_torn = self.is_flipped && (1..=self.unmarked).contains(&lacking);
+        if seems_torn {
             self.entries.truncate(self.entries.len() - lacking);
-            self.of_last_sync -= lacking;
+            self.unmarked -= lacking;
         }
-        is_of_last_sync
+        seems_torn
     }
 
     /// Returns the entries of the log after those that were reported durable. Checks that all of

@@ -55,7 +55,7 @@ pub use outcome::{
 };
 
 use event::{Event, Trace, content_of};
-use faults::{Fault, Replacement, Trigger};
+use faults::{Fault, Trigger};
 use host::Host;
 use outside::{Outside, Twin};
 use storage::Storage;
@@ -409,11 +409,7 @@ impl<C: Clients> World<C> {
                 }
             }
             Fault::LoseDisk { node, by } => {
-                if self.hosts[node].lose_disk(by) {
-                    outside.watcher.on_gone(self.hosts[node].id());
-                    if by == Replacement::Copy {
-                        outside.watcher.on_copied(self.hosts[node].id());
-                    }
+                if self.hosts[node].lose_disk(by, outside) {
                     count(outside, by.name());
                 }
             }

@@ -328,23 +328,32 @@ impl Storage {
             DiskFault::WriteError => self.disk.inject(Fault::WriteError),
             DiskFault::SyncError => self.disk.inject(Fault::SyncError),
             DiskFault::Full => self.disk.set_capacity(Some(self.disk.used())),
-            DiskFault::Rot => self.is_rotten |= self.disk.flip_any().is_some(),
-            DiskFault::RotLast => self.is_rotten |= self.flip_last_entry().is_some(),
+            DiskFault::Rot => self.on_flipped(self.disk.flip_any().map(|(file, ..)| file)),
+            DiskFault::RotLast => self.on_flipped(self.flip_last_entry()),
         }
     }
 
-    /// Flips a bit of the last entry that the log has reported durable, if there is one.
-    fn flip_last_entry(&self) -> Option<()> {
+    /// Notes in which file a bit was flipped, if any was.
+    fn on_flipped(&mut self, file: Option<String>) {
+        self.is_rotten |= file.is_some();
+        if file.is_some_and(|name| is_segment(&name)) {
+            self.logged.on_flipped();
+        }
+    }
+
+    /// Flips a bit of the last entry that the log has reported durable, if there is one. Returns
+    /// the file.
+    fn flip_last_entry(&self) -> Option<String> {
         let mut entry = Vec::new();
         encode_plain(self.logged.entries().next_back()?, &mut entry);
         let durable = self.disk.fork().crash(disk::Crash::LoseAll);
         let mut names = durable.names().ok()?.into_iter().rev();
         names.find_map(|name| {
-            let file = durable.open(&name).ok().filter(|_| name.starts_with("log-0"))?;
+            let file = durable.open(&name).ok().filter(|_| is_segment(&name))?;
             let mut bytes = vec![0; file.len().ok()? as usize];
             file.read(0, &mut bytes).ok()?;
             let offset = bytes.windows(entry.len()).rposition(|found| found == entry)?;
-            self.disk.flip(&name, offset as u64, 0).then_some(())
+            self.disk.flip(&name, offset as u64, 0).then_some(name)
         })
     }
 
@@ -365,11 +374,11 @@ impl Storage {
     /// Makes durable what was written to the log. Returns also the entries that became durable.
     /// After an error the node stops.
     pub(super) fn sync(&mut self, log: &mut NodeLog) -> Result<(Synced<StoreError>, Vec<LogEntry>), StoreError> {
-        let synced = log.sync()?;
+        let synced = log.sync().inspect_err(|_| self.logged.on_failed())?;
         let mut durable = Vec::new();
         if let Synced::Durable(_) = synced {
-            durable.clone_from(&self.pending);
-            self.logged.add(&mut self.pending, log.log().log());
+            durable = std::mem::take(&mut self.pending);
+            self.logged.add(durable.clone(), log.log().log());
         }
         Ok((synced, durable))
     }
@@ -386,7 +395,7 @@ impl Storage {
         log.prune()?;
         // Without space nothing was dropped, and what was restated is not durable.
         if log.log().log().first() > first {
-            self.logged.add(&mut self.pending, log.log().log());
+            self.logged.add(std::mem::take(&mut self.pending), log.log().log());
         }
         self.pruning = None;
         Ok(())
@@ -441,9 +450,9 @@ impl Storage {
                 .check_reach(log.needs_versions(*group))
                 .map_err(|error| Trouble::Broken(error.to_string()))?;
         }
-        let is_older = self.is_rotten && self.logged.forget_last_sync(log.log());
+        let is_older = self.logged.forget_last_sync(log.log());
         let unsaid = self.logged.compare(log.log(), self.pruning).map_err(Trouble::Broken)?;
-        self.logged.add(&mut unsaid.clone(), log.log());
+        self.logged.add(unsaid.clone(), log.log());
         let mut installed = std::mem::take(&mut self.installing);
         installed.retain(|group, bound| self.flushed(*group) == *bound);
         self.flushing = None;
@@ -615,6 +624,11 @@ impl Storage {
         };
         Ok(())
     }
+}
+
+/// Whether a file is a segment of the log.
+fn is_segment(name: &str) -> bool {
+    name.starts_with("log-0")
 }
 
 /// Writes that a crash can interrupt, beside a sync of the log.

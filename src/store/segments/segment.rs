@@ -155,8 +155,8 @@ pub(super) struct Segment {
     end: u64,
     /// The place of the next frame.
     offset: u64,
-    /// The last mark that was written, and its place.
-    last_mark: Option<(u64, Vec<u8>)>,
+    /// The place of the last mark that was written, and the end that it names.
+    last_mark: Option<(u64, u64)>,
     /// The places of some entries, one out of [`INDEX_EVERY`].
     index: Vec<(u64, u64)>,
 }
@@ -282,7 +282,7 @@ impl Segment {
         let mark = frame::mark(self.seed, self.offset, self.end);
         let marked = self.file.write(self.offset, &mark);
         marked.map_err(|error| StoreError::of_file(self.path(), "write", error))?;
-        self.last_mark = Some((self.offset, mark));
+        self.last_mark = Some((self.offset, self.end));
         self.offset += MARK_BYTES as u64;
         Ok(())
     }
@@ -291,10 +291,10 @@ impl Segment {
     /// sync comes after a failure. Damage to the entries before it would then look like a torn
     /// write.
     pub(super) fn save_mark(&self) -> io::Result<()> {
-        let Some((offset, mark)) = &self.last_mark else {
+        let Some((offset, end)) = self.last_mark else {
             return Ok(());
         };
-        self.file.write(*offset, mark)?;
+        self.file.write(offset, &frame::mark(self.seed, offset, end))?;
         self.file.sync()
     }
 

@@ -174,7 +174,7 @@ impl Host {
     }
 
     /// Replaces the disk. Returns whether it did: not while a node runs on it.
-    pub(in crate::world) fn lose_disk(&mut self, by: Replacement) -> bool {
+    pub(in crate::world) fn lose_disk(&mut self, by: Replacement, outside: &mut Outside) -> bool {
         if self.running.is_some() {
             return false;
         }
@@ -187,14 +187,23 @@ impl Host {
                 return false;
             };
             self.config.storage = storage;
-            (self.has_lost_disk, self.has_copy) = (true, true);
-            return true;
+        } else {
+            self.trails.clear();
+            self.config.storage = StorageId::new(content_of(&self.config.storage).into());
+            self.storage.replace(self.config.storage);
         }
-        self.trails.clear();
-        self.config.storage = StorageId::new(content_of(&self.config.storage).into());
-        self.storage.replace(self.config.storage);
-        self.has_lost_disk = true;
+        self.on_disk_lost(by, outside);
         true
+    }
+
+    /// Notes that the node has lost writes which it had reported durable.
+    fn on_disk_lost(&mut self, by: Replacement, outside: &mut Outside) {
+        self.has_lost_disk = true;
+        outside.watcher.on_gone(self.id);
+        if by == Replacement::Copy {
+            self.has_copy = true;
+            outside.watcher.on_copied(self.id);
+        }
     }
 
     /// Pauses the process until then. Returns whether there is one.
@@ -284,9 +293,7 @@ impl Host {
             is_older,
         } = found;
         if is_older {
-            (self.has_lost_disk, self.has_copy) = (true, true);
-            outside.watcher.on_gone(self.id);
-            outside.watcher.on_copied(self.id);
+            self.on_disk_lost(Replacement::Copy, outside);
             *outside.faults.entry("disk-last-sync-lost").or_default() += 1;
         }
         let flushed = stores.flushed();

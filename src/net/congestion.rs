@@ -8,7 +8,7 @@
 
 use std::any::Any;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quinn::congestion::{Controller, ControllerFactory, CubicConfig};
 use quinn_proto::RttEstimator;
@@ -45,6 +45,11 @@ fn cubic(now: Instant, mtu: u16) -> Box<dyn Controller> {
     let mut config = CubicConfig::default();
     config.initial_window(WINDOW_BYTES_MIN);
     Arc::new(config).build(now, mtu)
+}
+
+/// Whether a round trip shows that a queue has formed on the way.
+fn has_queue(round_trip: Duration, shortest: Duration) -> bool {
+    round_trip > shortest + shortest / QUEUE_PARTS
 }
 
 /// The signs of congestion beside a single loss.
@@ -93,7 +98,7 @@ impl Controller for Tolerant {
     }
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
-        self.on_arrived(now, bytes, rtt.get() > rtt.min() + rtt.min() / QUEUE_PARTS);
+        self.on_arrived(now, bytes, has_queue(rtt.get(), rtt.min()));
         self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
     }
 
@@ -138,8 +143,6 @@ impl Controller for Tolerant {
     reason = "the controller is told moments, and waits for none"
 )]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const PACKET_BYTES: u64 = 1_200;
@@ -161,6 +164,22 @@ mod tests {
             controller.on_congestion_event(now, now, false, lost * PACKET_BYTES);
         }
         controller
+    }
+
+    #[test]
+    fn a_new_connection_keeps_the_floor_whatever_is_lost() {
+        let now = Instant::now();
+        let mut controller = Arc::new(Patient).build(now, 1_200);
+        assert_eq!(controller.window(), WINDOW_BYTES_MIN);
+        let later = now + Duration::from_secs(1);
+        controller.on_congestion_event(later, later, true, GROWN);
+        assert_eq!(controller.window(), WINDOW_BYTES_MIN);
+    }
+
+    #[test]
+    fn jitter_is_no_queue() {
+        let is_queue = |ms| has_queue(Duration::from_millis(ms), Duration::from_millis(80));
+        assert_eq!([80, 100, 101].map(is_queue), [false, false, true]);
     }
 
     #[test]

@@ -20,13 +20,12 @@ use crate::runtime::mail::transport::Channels;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::{Clocks, wall};
 
-use crate::driver::{Driver, LogWriter, Policy, Shape, Worker};
+use crate::driver::{Driver, LogWriter, Policy, ReplicaStatus, Shape, Worker};
 use crate::groups::{GroupMap, Layout, Rule};
 use crate::id::{ClusterId, Epoch, GroupId, NodeId, StorageId};
 use crate::limits::MEMBERS_MAX;
 use crate::protocol::config::{Membership, NodeConfig, Profile, Start};
 use crate::protocol::host::Restart;
-use crate::protocol::node::Standing;
 use crate::protocol::{LogEntry, Query, ReadMode};
 use crate::replica::{MemoryState, Partition, ReplicaLog, ReplicaState};
 use crate::store::MemoryLog;
@@ -338,14 +337,12 @@ impl Builder {
 async fn until_ready(database: &Plimsoll) -> Result<(), OpenError> {
     if let Err(error) = read_after_replay(database).await {
         // A transaction that ended earlier processes can be skipped while the database is open.
-        // A thunk that was not registered must be registered first.
-        let standings = database.replicas().await.into_iter().map(|status| status.standing);
-        let mut stops = standings.filter_map(|standing| match standing {
-            Standing::Blocked(stop) if stop.is_registered => Some(stop),
-            _ => None,
-        });
-        let stop = stops.next().ok_or(OpenError::NoAnswer(error))?;
-        tracing::error!(%stop, "the database is open, and takes no transactions");
+        // A thunk that was not registered must be registered first. A replica may meet either
+        // while its standing still says that it is starting.
+        let deadly = |status: ReplicaStatus| status.blocked.filter(|thunk| status.thunks.contains(thunk));
+        let thunk = database.replicas().await.into_iter().find_map(deadly);
+        let thunk = thunk.ok_or(OpenError::NoAnswer(error))?;
+        tracing::error!(%thunk, "the database is open, and takes no transactions: the status says what to do");
     }
     Ok(())
 }

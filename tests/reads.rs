@@ -68,6 +68,17 @@ async fn while_a_thunk_runs_for_long_snapshots_are_read_and_dry_runs_made() {
         .expect("threads and memory");
     let committed = database.submit(&put("a", "1")).await.expect("nothing is in the way");
     let before = ReadMode::After(committed.timestamp);
+    // A replica that got both transactions in one batch would have no snapshot between them.
+    let lags = async || {
+        database
+            .replicas()
+            .await
+            .iter()
+            .any(|status| status.evaluated < committed.timestamp.hlc)
+    };
+    while lags().await {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
     let id = database.next_id();
     let slow = {
         let database = database.clone();
@@ -102,6 +113,21 @@ async fn replicas_of_a_process_show_their_callers_in_every_snapshot_what_they_ha
         let database = Plimsoll::builder().replicas(replicas).open().await;
         read_each_write(database.expect("threads and memory")).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_of_a_transaction_that_was_just_answered_is_its_outcome() {
+    let database = Plimsoll::builder()
+        .replicas(3)
+        .open()
+        .await
+        .expect("threads and memory");
+    for _ in 0..200 {
+        let committed = database.submit(&put("a", "1")).await.expect("nothing is in the way");
+        let status = database.status(committed.id).await.expect("alive");
+        assert!(matches!(status.known, Known::Settled { .. }), "{status:?}");
+    }
+    database.shutdown().await;
 }
 
 async fn read_each_write(database: Plimsoll) {

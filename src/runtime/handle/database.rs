@@ -384,7 +384,8 @@ impl Plimsoll {
     }
 
     /// Returns what one replica knows of a transaction now, without waiting for its end. See
-    /// [`Status`].
+    /// [`Status`]. If all replicas are in this process, one that lags behind the last answer is
+    /// passed over.
     ///
     /// # Errors
     ///
@@ -413,14 +414,18 @@ impl Plimsoll {
     }
 
     async fn known_of(&self, id: TransactionId) -> Result<Status, Unavailable> {
+        let mut lagging = None;
         for replica in self.shared.by_turns().iter() {
             if let Ok(answer) = replica.send(Call::Status(id))
                 && let Ok(Answer::Status(status)) = answer.await
             {
-                return Ok(status);
+                if status.known != Known::NotYet || !self.shared.lags_here(status.evaluated) {
+                    return Ok(status);
+                }
+                lagging = Some(status);
             }
         }
-        Err(Unavailable::Stopped)
+        lagging.ok_or(Unavailable::Stopped)
     }
 
     /// Ends the doubt about a transaction: returns its outcome, or cancels it so that it never

@@ -216,6 +216,11 @@ impl Shared {
         }
     }
 
+    /// Whether another replica of this process has answered a transaction above `evaluated`.
+    pub(super) fn lags_here(&self, evaluated: Hlc) -> bool {
+        self.network.is_none() && evaluated.bits() < self.answered.load(Ordering::Relaxed)
+    }
+
     /// Returns the snapshot for a strict read that begins now. Returns `None` if a replica must be
     /// asked for this read alone: not all replicas are in this process, or one has refused.
     pub(super) async fn strict_snapshot(&self) -> Result<Option<Hlc>, ReadError> {

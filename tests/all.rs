@@ -10,6 +10,7 @@ mod loopback;
 mod records;
 
 mod attribute;
+mod cadence;
 mod changes;
 mod checkpoint;
 mod clocks;

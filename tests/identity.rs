@@ -55,12 +55,16 @@ fn a_node_with_an_empty_disk_is_refused_and_helps_no_majority() {
     cluster.crash(node(1));
     cluster.crash(node(2));
     cluster.cuts.clear();
-    cluster.others.insert(node(2), (99, 7));
+    cluster.others.insert(node(2), (99, 8));
     cluster.replace_disk(node(2), Vec::new());
     cluster.restart(node(2));
     cluster.run_until_ms(20_000);
     assert!(matches!(refused(&cluster, 3, 2), Some(Unwelcome::Storage { .. })));
-    assert!(matches!(standing(&cluster, 2), Standing::Outcast { by, .. } if by == node(3)));
+    let second = standing(&cluster, 2);
+    assert!(
+        matches!(second, Standing::Outcast { by, .. } if by == node(3)),
+        "{second:?}"
+    );
     assert!(
         matches!(standing(&cluster, 3), Standing::NoMajority { .. }),
         "{:?}",

@@ -173,6 +173,7 @@ impl Settings {
 pub fn profile() -> Profile {
     Profile {
         active_tick: Duration::from_micros(1),
+        quiet_tick: Duration::ZERO,
         idle_tick: Duration::from_secs(300),
         calm_tick: Duration::from_secs(300),
         active_for: Duration::ZERO,

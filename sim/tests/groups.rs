@@ -58,6 +58,24 @@ fn commits_over_one_group_and_two_are_near_their_bounds() {
 }
 
 #[test]
+fn between_transactions_groups_send_in_quiet_ticks() {
+    let seldom = "world.load_s=1 world.warm_up_s=0.1 workload.arrivals.open.rate_per_s=2";
+    let quiet = passed("groups-lan", seldom).report;
+    let ticking = passed("groups-lan", &format!("{seldom} world.profile.quiet_tick_ms=1")).report;
+    assert!(
+        quiet.events * 2 < ticking.events,
+        "{} and {} events",
+        quiet.events,
+        ticking.events
+    );
+    assert!(
+        quiet.spans.iter().all(|span| span.p50_ms <= span.bound_ms + 1.5),
+        "{:#?}",
+        quiet.spans
+    );
+}
+
+#[test]
 fn a_member_whose_contributions_are_deleted_takes_a_snapshot() {
     let run = passed("groups-forgotten", "");
     assert!(
@@ -147,8 +165,10 @@ fn assert_caught(bug: &str, (name, load_s): (&str, f64), message: &str) {
             .iter()
             .any(|found| found.violation.message.contains(message))
     };
+    // With some seeds, an assertion of a node notices the bug first.
+    let run = |seed| std::panic::catch_unwind(|| finished(name, &settings, seed));
     assert!(
-        (1..=12).any(|seed| is_caught(&finished(name, &settings, seed))),
+        (1..=12).any(|seed| run(seed).is_ok_and(|run| is_caught(&run))),
         "{bug} in {name}: no {message}"
     );
 }

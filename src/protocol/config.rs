@@ -137,9 +137,11 @@ pub enum Start {
 /// The time constants of a node, and the limits of what it keeps for others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
-    /// The length of a tick. Under load, each peer gets one frame in each tick. After recent
-    /// traffic, it gets about one.
+    /// The length of a tick. Under load, each peer gets one frame in each tick.
     pub active_tick: Duration,
+    /// How often an active node sends to a peer while it has nothing that a request waits for. It
+    /// counts as one tick at least, and as a hundredth of `suspect_after` at most.
+    pub quiet_tick: Duration,
     /// How often an idle node sends its row and promise to each peer. After 60 times `active_for`
     /// without traffic, it sends once a second.
     pub idle_tick: Duration,
@@ -189,6 +191,12 @@ impl Profile {
         // More doublings could overflow, and would exceed the bound anyway.
         const DOUBLINGS_MAX: u32 = 6;
         (first * (1 << failed.min(DOUBLINGS_MAX))).min(self.retransmit_max.max(first))
+    }
+
+    /// The longest time between two frames of an active node. It stays far below the silence after
+    /// which other nodes suspect this one.
+    pub(crate) fn active_pause(&self) -> Duration {
+        self.quiet_tick.min(self.suspect_after / 100).max(self.active_tick)
     }
 
     /// The profile while there is no traffic and other nodes may sleep. A silent node then delays
@@ -256,6 +264,7 @@ impl Profile {
             active_tick: Duration::from_millis(1),
             idle_tick: Duration::from_millis(100),
             // Within a data centre, a node can ask for the next promise quickly.
+            quiet_tick: Duration::from_millis(5),
             calm_tick: Duration::from_millis(100),
             active_for: Duration::from_secs(1),
             clock_offset_max: Duration::from_millis(500),
@@ -275,6 +284,8 @@ impl Profile {
     pub fn wan() -> Self {
         Self {
             active_tick: Duration::from_millis(2),
+            // A promise that is made unasked, in every tick, saves a way over the distance.
+            quiet_tick: Duration::ZERO,
             calm_tick: Duration::from_millis(10),
             retransmit_min: Duration::from_millis(50),
             retransmit_max: Duration::from_secs(2),

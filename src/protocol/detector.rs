@@ -6,9 +6,9 @@
 //! *moves*: its stream grows. A coordinator that does not move holds back the watermark of every
 //! node. The others then propose an epoch without it, whatever else they hear of it.
 //!
-//! While the cluster is active, every coordinator sends a frame in each tick. So a silence of a few
-//! ticks is a sign of failure. How many ticks it takes depends on the recent pauses of all nodes,
-//! this one included. In an idle cluster, nodes send seldom. There a node may be silent for
+//! While the cluster is active, every coordinator sends a frame in each quiet tick at least. So a
+//! silence of a few is a sign of failure. How many it takes depends on the recent pauses of all
+//! nodes, this one included. In an idle cluster, nodes send seldom. There a node may be silent for
 //! [`suspect_after`](Profile::suspect_after), which is also the longest silence in any case. Time
 //! in which this node itself did not run, or heard no node at all, does not count as silence of
 //! other nodes.
@@ -40,7 +40,7 @@ pub(crate) struct Detector {
     own: NodeId,
     /// Every member and coordinator, this node included.
     signs: NodeMap<Signs>,
-    /// Since when every node should send in each tick; none while the cluster is idle.
+    /// Since when every node should send in each quiet tick; none while the cluster is idle.
     active_since: Option<Monotonic>,
     /// When the streams were last compared.
     compared_at: Monotonic,

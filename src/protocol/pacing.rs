@@ -1,15 +1,16 @@
-//! When a frame may go to a peer: at most once in each tick under load, and about once in each
-//! while the cluster is active.
+//! When a frame may go to a peer: at most once in each tick under load, and seldom while no
+//! request waits.
 //!
 //! Realises the cadence of section 3.2 of the design. Time is cut into slots of one tick. Urgent
-//! are a record, the acknowledgement of one, and a promise that a request waits for. They go at
-//! once if the slot has a frame left, and otherwise at the beginning of the next slot. If many
+//! are a record, and an acknowledgement or a promise that a request at the peer waits for. They go
+//! at once if the slot has a frame left, and otherwise at the beginning of the next slot. If many
 //! records share a slot, it has one frame. If there is hardly a record to share one, it has a few.
 //! Otherwise a lone client would wait for the next tick.
 //!
-//! If a slot has passed without a frame, one is sent at its end. So promises and rows travel even
-//! when there are no writes. An active node does this for every slot, and an idle one for every
-//! idle tick. After a minute without traffic, it does so once a second.
+//! What a request at another node waits for is news for the peer, which evaluates the same records.
+//! News goes when the next slot has ended. Promises and rows also travel when there is no news: in
+//! every quiet tick from an active node, and in every idle tick from an idle one. After a minute
+//! without traffic, they do so once a second.
 //!
 //! Between active and idle, a node is calm for some seconds. Clients often pause, and the first
 //! transaction after a pause waits for a promise of the farthest coordinator. That takes one
@@ -41,6 +42,9 @@ const SLEEPING_TICK: Duration = Duration::from_secs(1);
 /// frames, down to one.
 const FRAMES_MAX: u64 = 4;
 
+/// A slot that never comes.
+const NO_NEWS: u64 = u64::MAX;
+
 /// The cadence of one node's frames.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Pacing {
@@ -49,6 +53,8 @@ pub(crate) struct Pacing {
     active_since: Monotonic,
     active_until: Monotonic,
     calm_until: Monotonic,
+    /// Whether an active node may wait for the quiet tick, if it has no news.
+    is_quiet: bool,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -58,6 +64,8 @@ struct PeerPace {
     /// How many frames it got in that slot.
     frames: u64,
     urgent: bool,
+    /// The slot in which its news is due; [`NO_NEWS`] if there is none.
+    news_at: u64,
 }
 
 impl PeerPace {
@@ -66,7 +74,23 @@ impl PeerPace {
         used: 0,
         frames: 0,
         urgent: true,
+        news_at: NO_NEWS,
     };
+
+    /// A peer that has just got a frame, which is one of `frames` in slot `used`.
+    fn sent(used: u64, frames: u64) -> Self {
+        Self {
+            used,
+            frames,
+            urgent: false,
+            news_at: NO_NEWS,
+        }
+    }
+
+    /// The first slot in which a frame is due that is not urgent.
+    fn next_slot(&self, idle_slots: u64) -> u64 {
+        self.news_at.min(self.used + 1 + idle_slots)
+    }
 }
 
 /// How many records recent slots have carried. The count loses a quarter with each slot. So under a
@@ -112,6 +136,7 @@ impl Pacing {
             active_since: now,
             active_until: now,
             calm_until: now,
+            is_quiet: true,
         }
     }
 
@@ -144,13 +169,40 @@ impl Pacing {
 
     /// Notes that there is something that should reach every peer soon.
     pub(crate) fn hurry_all(&mut self) {
+        self.hurry_where(|_| true);
+    }
+
+    /// Notes that there is something that should reach some peers soon.
+    pub(crate) fn hurry_where(&mut self, is_urgent: impl Fn(NodeId) -> bool) {
+        for (peer, pace) in self.peers.iter_mut() {
+            pace.urgent = pace.urgent || is_urgent(*peer);
+        }
+    }
+
+    /// Notes that some peers should get a frame as soon as a slot has passed without one.
+    pub(crate) fn tick_where(&mut self, is_due: impl Fn(NodeId) -> bool) {
+        for (_, pace) in self.peers.iter_mut().filter(|(peer, _)| is_due(**peer)) {
+            pace.news_at = pace.news_at.min(pace.used + 2);
+        }
+    }
+
+    /// Sets whether an active node may wait for the quiet tick. If not, it sends in every tick.
+    pub(crate) fn set_quiet(&mut self, is_quiet: bool) {
+        self.is_quiet = is_quiet;
+    }
+
+    /// Notes that there is something that every peer should get, and for which none of them waits.
+    /// An urgent frame in this slot or the next one takes it along.
+    pub(crate) fn on_news(&mut self, now: Monotonic, profile: &Profile) {
+        let due_at = slot_at(now, profile) + 2;
         for pace in self.peers.values_mut() {
-            pace.urgent = true;
+            pace.news_at = pace.news_at.min(due_at);
         }
     }
 
     /// Notes that there is traffic, or that a request waits. The node ticks fast for a while.
     pub(crate) fn stay_active(&mut self, now: Monotonic, profile: &Profile) {
+        self.on_news(now, profile);
         if now >= self.active_until {
             self.active_since = now;
         }
@@ -192,7 +244,7 @@ impl Pacing {
     /// How much later than planned a step comes, if the last one was at `last`.
     pub(crate) fn late(&self, last: Monotonic, now: Monotonic, profile: &Profile) -> Duration {
         let planned = match last < self.active_until {
-            true => profile.active_tick,
+            true => profile.active_pause(),
             false => self.idle_tick(last, profile),
         };
         now.since(last).saturating_sub(planned)
@@ -207,22 +259,22 @@ impl Pacing {
         for (peer, pace) in self.peers.iter_mut() {
             let frames = if pace.used == slot { pace.frames } else { 0 };
             if pace.urgent && frames < frames_max {
-                *pace = PeerPace {
-                    used: slot,
-                    frames: frames + 1,
-                    urgent: false,
-                };
+                *pace = PeerPace::sent(slot, frames + 1);
                 due.push(*peer);
-            } else if pace.used + idle_slots < slot {
+            } else if pace.next_slot(idle_slots) <= slot {
                 // This frame counts for a slot that has passed. So the frames of the current slot
                 // are left for urgent messages.
-                *pace = PeerPace {
-                    used: slot - 1,
-                    frames: 1,
-                    urgent: false,
-                };
+                *pace = PeerPace::sent(slot - 1, 1);
                 due.push(*peer);
             }
+        }
+    }
+
+    /// Notes that the frames which were just taken for these peers also say what has come since.
+    pub(crate) fn on_told(&mut self, due: &[NodeId]) {
+        for peer in due {
+            let pace = self.peers.get_mut(peer).expect("only peers get frames");
+            *pace = PeerPace::sent(pace.used, pace.frames);
         }
     }
 
@@ -254,11 +306,7 @@ impl Pacing {
     pub(crate) fn take_riders(&mut self, peers: &[NodeId], now: Monotonic, profile: &Profile, due: &mut Vec<NodeId>) {
         due.clear();
         due.extend(peers.iter().filter(|peer| self.rides_to(**peer, now, profile)));
-        let sent = PeerPace {
-            used: slot_at(now, profile),
-            frames: 1,
-            urgent: false,
-        };
+        let sent = PeerPace::sent(slot_at(now, profile), 1);
         for peer in due {
             *self.peers.get_mut(peer).expect("only peers get frames") = sent;
         }
@@ -270,21 +318,31 @@ impl Pacing {
         let next = self
             .peers
             .values()
-            .map(|pace| pace.used + if pace.urgent { 1 } else { 1 + idle_slots })
+            .map(|pace| {
+                if pace.urgent {
+                    pace.used + 1
+                } else {
+                    pace.next_slot(idle_slots)
+                }
+            })
             .min();
         next.map_or(Monotonic::NEVER, |slot| {
-            Monotonic(slot.saturating_sub(1) * profile.active_tick.as_micros() as u64)
+            Monotonic(slot.saturating_sub(1) * profile.active_tick.as_micros() as u64).max(now)
         })
     }
 
-    /// How many slots may pass without a frame.
+    /// How many slots may pass without a frame, if there is no news.
     fn idle_slots(&self, now: Monotonic, profile: &Profile) -> u64 {
-        if now < self.active_until {
-            return 1;
-        }
-        let tick = match now < self.calm_until {
-            true => profile.calm_tick.min(profile.idle_tick),
-            false => self.idle_tick(now, profile),
+        let tick = if now < self.active_until {
+            if self.is_quiet {
+                profile.active_pause()
+            } else {
+                profile.active_tick
+            }
+        } else if now < self.calm_until {
+            profile.calm_tick.min(profile.idle_tick)
+        } else {
+            self.idle_tick(now, profile)
         };
         (tick.as_micros() as u64 / profile.active_tick.as_micros() as u64).max(1)
     }

@@ -56,7 +56,7 @@ const KEYS: [(&str, &str, &str); 18] = [
     (
         "tick",
         "1ms in lan, 2ms in wan",
-        "How often a node at work sends to each other one. A commit waits for a tick or two.",
+        "How often a node under load sends to each other one. A commit waits for a tick or two.",
     ),
     ("idle_tick", "100ms", "How often an idle node does."),
     (
@@ -134,7 +134,7 @@ pub(crate) struct Flags {
     /// The time constants. Default: lan
     #[arg(long, value_enum, env = "PLIMSOLL_PROFILE", hide_env_values = true)]
     profile: Option<ProfileName>,
-    /// How often a node at work sends to each other one, as in 2ms. Default: that of the profile
+    /// How often a node under load sends to each other one, as in 2ms. Default: that of the profile
     #[arg(long, value_name = "TIME", env = "PLIMSOLL_TICK", hide_env_values = true)]
     tick: Option<Span>,
     /// How often an idle node does. Default: 100ms

@@ -113,6 +113,7 @@ fn check_world(world: &WorldConfig, problems: &mut Problems) {
     let profile = &world.profile;
     for (name, millis) in [
         ("active_tick_ms", profile.active_tick_ms),
+        ("quiet_tick_ms", profile.quiet_tick_ms),
         ("idle_tick_ms", profile.idle_tick_ms),
         ("calm_tick_ms", profile.calm_tick_ms),
         ("active_for_ms", profile.active_for_ms),

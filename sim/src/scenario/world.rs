@@ -276,6 +276,8 @@ pub struct ProfileConfig {
     pub base: ProfileBase,
     /// At most one frame goes to a peer in this time.
     pub active_tick_ms: Option<f64>,
+    /// How often an active node sends while no request waits for it.
+    pub quiet_tick_ms: Option<f64>,
     /// How often an idle node sends its row and promise.
     pub idle_tick_ms: Option<f64>,
     /// How often a node sends them for some seconds after it was active.
@@ -326,6 +328,7 @@ impl ProfileConfig {
         let or = |ms: Option<f64>, base: Duration| ms.map_or(base, |ms| Duration::from_secs_f64(ms / 1_000.0));
         Profile {
             active_tick: or(self.active_tick_ms, base.active_tick),
+            quiet_tick: or(self.quiet_tick_ms, base.quiet_tick),
             idle_tick: or(self.idle_tick_ms, base.idle_tick),
             calm_tick: or(self.calm_tick_ms, base.calm_tick),
             active_for: or(self.active_for_ms, base.active_for),

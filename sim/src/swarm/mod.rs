@@ -96,6 +96,10 @@ fn draw_ways(scenario: &mut Scenario, random: &mut Stream) {
             until_s: last_s,
         }));
     }
+    // As in a data centre, nodes then send little that no request waits for.
+    if random.chance(0.5) {
+        scenario.world.profile.quiet_tick_ms.get_or_insert(15.0);
+    }
 }
 
 fn draw_conditions(scenario: &mut Scenario, swarm: &SwarmConfig, random: &mut Stream) {

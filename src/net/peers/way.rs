@@ -1,6 +1,6 @@
 //! Decides how a frame travels: in a datagram, or in the stream.
 //!
-//! In every tick, nodes repeat all that they said in the one before: how far they are, and what
+//! In every frame, nodes repeat all that they said in the one before: how far they are, and what
 //! they promise. So a lost frame is not worth waiting for, and later frames must not wait for it.
 //! In a stream they would, for a round trip and more. If a lost frame had records, the next frame
 //! continues after them. The receiver then sees the gap, and asks for them.

@@ -10,8 +10,10 @@ use std::time::Duration;
 use super::super::message::Message;
 use super::super::{Bug, Effect};
 use super::Node;
+use super::period::Period;
 use crate::id::NodeId;
 use crate::limits::GUESTS_MAX;
+use crate::quorum::majority;
 use crate::time::{Hlc, Monotonic, Now};
 
 /// For how long after the last transaction a node without peers still makes promises by itself. By
@@ -113,6 +115,41 @@ impl Node {
         self.period.promised().is_some_and(|promised| promised < wanted)
     }
 
+    /// Sends the row soon, if a request waits for positions that have risen from `left` to
+    /// `reached`.
+    pub(super) fn acknowledge(&mut self, left: Hlc, reached: Hlc) {
+        if left < self.period.watermark().matrix().wanted() {
+            let wanted_by = wanted_by(&self.period, self.do_rows_say_who_waits());
+            self.pacing.on_news(self.last_step, &self.config.profile);
+            // A row names only the last bound that is waited for. There may be earlier ones.
+            self.pacing.tick_where(|peer| left < wanted_by(peer));
+            self.pacing
+                .hurry_where(|peer| (left.next()..=reached).contains(&wanted_by(peer)));
+        }
+    }
+
+    /// Hurries the next promise to the nodes that need it. If two members are a majority, this one
+    /// and the one that waits are enough. Otherwise other members have to acknowledge it.
+    fn hurry_promise(&mut self, promised: Hlc) {
+        let (matrix, membership) = (self.period.watermark().matrix(), self.period.membership());
+        let is_other_member = |node: NodeId| node != self.config.id && membership.is_member(node);
+        let are_two_enough = majority(membership.members.len()) <= 2
+            && membership.is_member(self.config.id)
+            && matrix
+                .rows()
+                .all(|row| row.wanted <= promised || is_other_member(row.node));
+        let wanted_by = wanted_by(&self.period, self.do_rows_say_who_waits());
+        self.pacing
+            .hurry_where(|peer| !are_two_enough || promised < wanted_by(peer));
+    }
+
+    /// Whether only those peers wait whose rows say so. The replicas of groups evaluate for each
+    /// other. And where a frame leaves in every tick, nodes are far apart, so their rows are old.
+    fn do_rows_say_who_waits(&self) -> bool {
+        let profile = &self.config.profile;
+        self.hosted.is_none() && profile.active_pause() > profile.active_tick
+    }
+
     /// When a node without peers makes its next promise, even if no request waits for one. As the
     /// evaluated bound rises, it removes old versions that can no longer be read. After the last
     /// transaction, nothing else raises that bound. None if the last transaction was long ago.
@@ -129,8 +166,8 @@ impl Node {
     /// Picks the peers that get a frame in this step, and makes the promise that it carries.
     pub(super) fn promise_if_due(&mut self, now: Now) {
         let is_awaited = self.is_promise_awaited();
-        if is_awaited {
-            self.pacing.hurry_all();
+        if let Some(promised) = self.period.promised().filter(|_| is_awaited) {
+            self.hurry_promise(promised);
         }
         self.pacing.take_due(now.monotonic, &self.config.profile, &mut self.due);
         let is_untidy = || {
@@ -155,6 +192,8 @@ impl Node {
             self.period
                 .promise(promise, if is_declared { ahead_ms } else { 0 }, self.mark);
             self.raise_positions();
+            // The frames of this step carry the row with the promise in it.
+            self.pacing.on_told(&self.due);
         }
     }
 
@@ -183,5 +222,16 @@ impl Node {
             effects.push(Effect::Send { to: peer, messages });
         }
         self.due = due;
+    }
+}
+
+/// The highest bound that each peer waits for, by its row or else by all rows. A member that passes
+/// transactions on waits for the bounds of others.
+fn wanted_by(period: &Period, is_by_row: bool) -> impl Fn(NodeId) -> Hlc {
+    let matrix = period.watermark().matrix();
+    let by_any = matrix.wanted();
+    move |peer| match is_by_row && period.membership().is_coordinator(peer) {
+        true => matrix.row(peer).map_or(Hlc::ZERO, |row| row.wanted),
+        false => by_any,
     }
 }

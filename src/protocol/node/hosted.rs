@@ -207,6 +207,11 @@ impl Node {
     /// Makes the promise that is due, logs new promises, and computes the watermark. Returns
     /// the peers that get a frame in this step.
     pub(crate) fn lead(&mut self, now: Now) -> Vec<NodeId> {
+        // Groups wait for the root watermark and for each other, and no row says for what. So
+        // frames leave in each tick until a while after the last request.
+        let wanted = self.period.watermark().matrix().wanted();
+        self.pacing
+            .set_quiet(self.watermark() >= wanted.plus(self.profile.active_pause()));
         self.promise_if_due(now);
         self.log_promises(now.monotonic);
         self.period.advance(now.monotonic);

@@ -374,6 +374,12 @@ impl Node {
             self.succession.on_heard(row.node, now.monotonic, &self.config.profile);
         }
         let is_digest_new = known.is_none_or(|known| row.digest > known.digest);
+        let is_wanted_new = row.wanted > known.map_or(Hlc::ZERO, |known| known.wanted);
+        let own = self.period.watermark().matrix().row(self.config.id);
+        if is_wanted_new && own.is_some_and(|own| own.position(row.node) >= row.wanted) {
+            // The promise has come before the row, which says that its acknowledgement is awaited.
+            self.pacing.hurry(row.node);
+        }
         let carried = self.one_way(row.node);
         self.note_moved(&row.positions, carried, now);
         let wanted_before = self.period.watermark().matrix().wanted();
@@ -397,9 +403,7 @@ impl Node {
             self.clock.raise_ceiling(ceiling);
             self.ceiling_took = now.monotonic.since(since);
         }
-        if self.period.on_persisted(mark) {
-            self.pacing.hurry_all();
-        }
+        let has_records = self.period.on_persisted(mark);
         for ended in &mut self.ended {
             ended.on_persisted(mark);
         }
@@ -409,7 +413,10 @@ impl Node {
         self.on_run_persisted(mark);
         self.on_succession_persisted(mark);
         self.transfer.on_persisted(mark);
-        self.raise_positions();
+        if let Some((left, reached)) = self.raise_row() {
+            // Every request that waits for a later bound needs these records.
+            self.acknowledge(left, if has_records { Hlc::MAX } else { reached });
+        }
     }
 
     fn on_evaluated(&mut self, now: Now, evaluated: Evaluated, effects: &mut Vec<Effect>) {
@@ -476,14 +483,22 @@ impl Node {
         self.own_bytes_waiting()
     }
 
+    /// Acknowledges what is durably held.
     fn raise_positions(&mut self) {
+        if let Some((left, reached)) = self.raise_row() {
+            self.acknowledge(left, reached);
+        }
+    }
+
+    fn raise_row(&mut self) -> Option<(Hlc, Hlc)> {
         let promises = self.hosted.as_ref().and_then(|hosted| hosted.promises.as_ref());
         let logged = |coordinator| promises.map_or(Hlc::MAX, |promises| promises.durable(coordinator));
         // Invariant I-13: a node that acknowledges in an epoch holds the whole history below its
         // start.
-        if self.is_installed() && self.period.raise_positions(self.clock.ceiling(), logged, self.planted) {
-            self.pacing.hurry_all();
+        if !self.is_installed() {
+            return None;
         }
+        self.period.raise_positions(self.clock.ceiling(), logged, self.planted)
     }
 
     /// Requests a higher ceiling well before it is needed.

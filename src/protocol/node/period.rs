@@ -480,16 +480,19 @@ impl Period {
     /// Raises this node's own row to what is durably held, but not above `ceiling`, nor above what
     /// `logged` allows for a coordinator.
     ///
-    /// Returns whether a position has passed a bound that a request waits for. Then the other nodes
-    /// should see the row soon.
-    pub(super) fn raise_positions(&mut self, ceiling: Hlc, logged: impl Fn(NodeId) -> Hlc, planted: Planted) -> bool {
+    /// Returns the lowest position that was left and the highest that was reached, if any rose.
+    pub(super) fn raise_positions(
+        &mut self,
+        ceiling: Hlc,
+        logged: impl Fn(NodeId) -> Hlc,
+        planted: Planted,
+    ) -> Option<(Hlc, Hlc)> {
         let is_open = self.is_open() || planted.is(Bug::LateSyncRaisesFencedRow);
         if !self.membership.is_member(self.own) || !is_open {
-            return false;
+            return None;
         }
-        let wanted = self.watermark.matrix().wanted();
         let row = self.watermark.own_row(self.own);
-        let mut is_awaited = false;
+        let (mut left, mut reached) = (Hlc::MAX, Hlc::ZERO);
         for (coordinator, stream) in self.streams.iter() {
             let durable = stream.durable();
             let position = match stream.ended_at() {
@@ -499,12 +502,12 @@ impl Period {
             };
             let (before, position) = (row.position(*coordinator), position.min(logged(*coordinator)));
             if position > before {
-                is_awaited |= before < wanted && wanted <= position;
+                (left, reached) = (left.min(before), reached.max(position));
                 row.raise_position(*coordinator, position);
                 self.is_changed = true;
             }
         }
-        is_awaited
+        (left < reached).then_some((left, reached))
     }
 
     /// This node's own row, to change its other fields.

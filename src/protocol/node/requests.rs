@@ -292,6 +292,10 @@ impl Node {
     /// Lets every node know that a request here waits for `bound`.
     pub(crate) fn want(&mut self, bound: Hlc, now: Now) {
         let row = self.period.own_row();
+        // With groups, every peer gets a frame in each tick from now on.
+        if bound > row.wanted && self.hosted.is_none() {
+            self.pacing.hurry_all();
+        }
         row.wanted = row.wanted.max(bound);
         self.pacing.stay_active(now.monotonic, &self.config.profile);
     }

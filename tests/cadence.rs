@@ -1,0 +1,82 @@
+//! Within a data centre, frames go at once to the node that waits for them, and seldom to others.
+
+use crate::cluster;
+
+use cluster::{Cluster, node};
+use plimsoll::id::RequestId;
+use plimsoll::protocol::ReadMode;
+use plimsoll::protocol::config::Profile;
+
+/// The time between two nodes, one way. It is that of a tick.
+const WAY_MS: u64 = 1;
+
+/// Nodes of which the first has had a transaction every half second, up to `until_ms`. After ten
+/// seconds the others are parked.
+fn active(nodes: u32, until_ms: u64) -> Cluster {
+    let mut cluster = Cluster::new(nodes, WAY_MS, Profile::lan());
+    for at_ms in (500..until_ms).step_by(500) {
+        cluster.run_until_ms(at_ms);
+        cluster.submit(node(1), at_ms);
+    }
+    cluster.run_until_ms(until_ms);
+    cluster
+}
+
+/// The longest time that one of these requests takes. They come at every place in a quiet tick.
+fn longest_ms(cluster: &mut Cluster, ask: impl Fn(&mut Cluster, u64) -> RequestId) -> f64 {
+    let take = |_| {
+        let at_ms = cluster.now_us / 1_000;
+        let request = ask(cluster, at_ms);
+        cluster.run_until_ms(at_ms + 21);
+        cluster.answered_at_ms(request) - at_ms as f64
+    };
+    (0..10).map(take).fold(0.0, f64::max)
+}
+
+#[test]
+fn between_requests_an_active_node_sends_once_in_a_quiet_tick() {
+    let mut cluster = active(3, 1_600);
+    let before = cluster.frames;
+    cluster.run_until_ms(1_700);
+    assert_eq!(cluster.frames - before, 6 * 100 / 5);
+}
+
+#[test]
+fn a_lone_request_waits_for_no_tick() {
+    // Of five nodes a third one has to acknowledge each promise, unless that was made ahead.
+    for (nodes, until_ms, ways) in [(3, 2_000, 2), (3, 12_000, 2), (5, 2_000, 3), (5, 12_000, 2)] {
+        let mut cluster = active(nodes, until_ms);
+        let write_ms = longest_ms(&mut cluster, |cluster, number| cluster.submit(node(1), number));
+        let read_ms = longest_ms(&mut cluster, |cluster, _| cluster.read(node(1), ReadMode::Strict));
+        assert!(
+            write_ms.max(read_ms) < (ways * WAY_MS) as f64 + 0.5,
+            "{nodes} nodes after {until_ms} ms: {write_ms} and {read_ms} ms"
+        );
+    }
+}
+
+#[test]
+fn acknowledgements_and_promises_are_not_hurried_to_a_node_that_does_not_wait() {
+    let mut cluster = active(3, 2_000);
+    let before = cluster.frames;
+    for number in 0..100 {
+        cluster.submit(node(1), number);
+        cluster.run_until_ms(cluster.now_us / 1_000 + 3 * WAY_MS);
+    }
+    // Two with the record, two with promises, two acknowledgements, and news over four ways.
+    let frames = (cluster.frames - before) as f64 / 100.0;
+    assert!(frames <= 10.5, "{frames} frames a transaction");
+}
+
+#[test]
+fn a_node_that_does_not_wait_evaluates_two_ticks_later_at_most() {
+    let mut cluster = active(3, 2_000);
+    for number in 0..10 {
+        let at_ms = cluster.now_us / 1_000;
+        cluster.submit(node(1), number);
+        cluster.run_until_ms(at_ms + 2 * WAY_MS + 2);
+        let counts = [1, 2, 3].map(|id| cluster.evaluated[&node(id)].len());
+        assert_eq!(counts, [4 + number as usize; 3]);
+        cluster.run_until_ms(at_ms + 21);
+    }
+}

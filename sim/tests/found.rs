@@ -165,6 +165,11 @@ fn users() -> Kit {
             )
         })
         .weighted(1, |random| visit(random.below(8), random.below(12) as u8))
+        .weighted(1, |random| {
+            // These are seldom written again before they are swept.
+            let id = 12 + random.below(80);
+            visit(id, id as u8)
+        })
         .weighted(1, |_| sweep())
         .weighted(1, |random| leave(random.below(8)))
         .invariant("indexes agree with their table", indexes_agree)

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
-/// With up to this many additions of different amounts, every subset is tried: at most 3 to this
-/// power steps for each read.
-const SUBSETS_MAX: usize = 10;
+/// How many subsets are tried for one read. That is always enough for eleven additions of different
+/// amounts, and for more if earlier reads have left few possibilities.
+const SUBSETS_MAX: u64 = 1 << 18;
 
 /// Whether some subset explains a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl UnsureAdditions {
     pub(super) fn new(amounts: Vec<i64>) -> Self {
         let taken = match &amounts[..] {
             [first, rest @ ..] if rest.iter().all(|amount| amount == first) => Taken::Count(0),
-            amounts if amounts.len() <= SUBSETS_MAX => Taken::OneOf(BTreeSet::from([0])),
+            amounts if amounts.len() < u32::BITS as usize => Taken::OneOf(BTreeSet::from([0])),
             _ => Taken::Unknown,
         };
         Self { amounts, taken }
@@ -54,6 +54,13 @@ impl UnsureAdditions {
     /// needed before. If so, later calls build on that.
     pub(super) fn explain(&mut self, possible: usize, extra: i128) -> Explanation {
         let amounts = &self.amounts[..possible];
+        if let Taken::OneOf(sets) = &self.taken {
+            let all = (1_u32 << possible) - 1;
+            let subsets: u64 = sets.iter().map(|set| 1 << (all & !set).count_ones()).sum();
+            if subsets > SUBSETS_MAX {
+                self.taken = Taken::Unknown;
+            }
+        }
         match &mut self.taken {
             Taken::Count(count) => {
                 let amount = i128::from(amounts.first().copied().unwrap_or(1));
@@ -143,6 +150,18 @@ mod tests {
         assert_eq!(additions.explain(3, 5), Explanation::Found, "all three");
         assert_eq!(UnsureAdditions::new(Vec::new()).explain(0, 0), Explanation::Found);
         assert_eq!(UnsureAdditions::new(Vec::new()).explain(0, 1), Explanation::Impossible);
+    }
+
+    #[test]
+    fn more_amounts_are_decided_while_few_subsets_fit() {
+        let mut additions = UnsureAdditions::new((0..25).map(|place| 1 << place).collect());
+        assert_eq!(additions.explain(12, 0xfff), Explanation::Found);
+        assert_eq!(
+            additions.explain(25, 0x1ffe),
+            Explanation::Impossible,
+            "the 1 has been seen"
+        );
+        assert_eq!(additions.explain(25, 0x1fff), Explanation::Found);
     }
 
     #[test]

@@ -58,14 +58,17 @@ fn a_lone_request_waits_for_no_tick() {
 #[test]
 fn acknowledgements_and_promises_are_not_hurried_to_a_node_that_does_not_wait() {
     let mut cluster = active(3, 2_000);
-    let before = cluster.frames;
-    for number in 0..100 {
+    let sent = |cluster: &Cluster| cluster.node(node(2)).counters().frames;
+    let mut frames = 0;
+    for number in 0..10 {
+        let (at_ms, before) = (cluster.now_us / 1_000, sent(&cluster));
         cluster.submit(node(1), number);
-        cluster.run_until_ms(cluster.now_us / 1_000 + 3 * WAY_MS);
+        cluster.run_until_ms(at_ms + 2 * WAY_MS);
+        frames += sent(&cluster) - before;
+        cluster.run_until_ms(at_ms + 21);
     }
-    // Two with the record, two with promises, two acknowledgements, and news over four ways.
-    let frames = (cluster.frames - before) as f64 / 100.0;
-    assert!(frames <= 10.5, "{frames} frames a transaction");
+    // For each a promise and an acknowledgement to the first node, and now and then a quiet tick.
+    assert!(frames <= 32, "{frames} frames for ten transactions");
 }
 
 #[test]

@@ -49,8 +49,7 @@ pub(super) fn next_merge(
     load: Load,
 ) -> Option<Range<usize>> {
     if garbage_due_from(runs, load).is_some_and(|from| from <= oldest) {
-        let has_garbage = |run: &RunEntry| run.garbage > 0 && run.garbage_until <= oldest;
-        let first = runs.iter().position(has_garbage)?;
+        let first = runs.iter().position(|run| has_garbage(run, oldest))?;
         // A row that a deletion hides may lie in any older run.
         if !runs[first..].iter().any(&is_busy) {
             return Some(first..runs.len());
@@ -59,6 +58,11 @@ pub(super) fn next_merge(
     (0..runs.len())
         .map(|first| first..end_of(runs, first, &is_busy))
         .find(|runs| runs.len() >= RUNS_MIN)
+}
+
+/// Whether a run has covered rows or deletions, and no snapshot from `oldest` on needs any of them.
+pub(super) fn has_garbage(run: &RunEntry, oldest: Hlc) -> bool {
+    run.garbage > 0 && run.garbage_until <= oldest
 }
 
 /// The oldest snapshot from which on there is something to merge, if nothing else is written.

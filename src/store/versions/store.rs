@@ -368,10 +368,10 @@ impl Writing<'_> {
         loop {
             let entries = self.next.contents().versions;
             let is_busy = |run: &RunEntry| merges.iter().any(|merge| merge.has(run.number));
-            let mut merge = match begun.next() {
-                Some(merge) => merge,
+            let (mut merge, is_new) = match begun.next() {
+                Some(merge) => (merge, false),
                 None => match plan::next_merge(&entries, is_busy, oldest, load) {
-                    Some(runs) => self.begin_merge(runs)?,
+                    Some(runs) => (self.begin_merge(runs)?, true),
                     None => break,
                 },
             };
@@ -380,6 +380,12 @@ impl Writing<'_> {
                 let first = entries.iter().position(is_merged).expect("a run is merged once");
                 let end = first + entries[first..].iter().copied().take_while(is_merged).count();
                 left_out += self.end_merge(first..end, merge)?;
+                // Otherwise the merged run would be merged again, without end.
+                let oldest_run = self.next.versions.get(first).filter(|_| is_new && end == entries.len());
+                assert!(
+                    oldest_run.is_none_or(|run| !plan::has_garbage(run.entry(), oldest)),
+                    "a merge into the oldest run has kept rows that no snapshot from {oldest} on sees"
+                );
             } else {
                 merges.push(merge);
             }

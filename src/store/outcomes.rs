@@ -3,8 +3,10 @@
 //! The executor decides which outcomes count. Tests: here, and `tests/flush.rs`.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
+
+use ahash::RandomState;
+use indexmap::IndexMap;
 
 use crate::codec::encoded_len;
 use crate::id::{NodeId, TransactionId};
@@ -24,9 +26,26 @@ const FIXED_BYTES: usize = 32;
 /// ids. A clone shares the slices, and only those that one of the two changes later are copied.
 #[derive(Clone, Debug, Default)]
 pub struct OutcomeTable {
-    slices: BTreeMap<u64, Arc<BTreeMap<TransactionId, Packed>>>,
+    slices: BTreeMap<u64, Arc<Slice>>,
     /// About how many bytes were ever inserted.
     bytes: u64,
+}
+
+/// The outcomes of one slice. Each transaction looks for its id and adds it, so ids are found by
+/// their hash. They are sorted only when they are listed.
+#[derive(Clone, Debug)]
+struct Slice {
+    ends: IndexMap<TransactionId, Packed, RandomState>,
+    highest: TransactionId,
+}
+
+impl Slice {
+    fn behind(&self, after: Option<TransactionId>) -> Vec<(TransactionId, &Packed)> {
+        let ends = self.ends.iter().map(|(id, packed)| (*id, packed));
+        let mut ends: Vec<_> = ends.filter(|(id, _)| Some(*id) > after).collect();
+        ends.sort_unstable_by_key(|(id, _)| *id);
+        ends
+    }
 }
 
 /// An [`Ended`] in less than half of its bytes.
@@ -67,15 +86,23 @@ impl Packed {
 impl OutcomeTable {
     /// The end of `id`.
     pub(crate) fn get(&self, id: TransactionId) -> Option<Ended> {
-        self.slices.get(&slice_of(id))?.get(&id).map(Packed::ended)
+        self.slices.get(&slice_of(id))?.ends.get(&id).map(Packed::ended)
     }
 
     /// Keeps the end of `id`. Panics if the table has one.
     pub(crate) fn insert(&mut self, id: TransactionId, ended: Ended) {
         let at = ended.effective;
         self.bytes += (FIXED_BYTES + encoded_len(&ended.outcome)) as u64;
-        let slice = Arc::make_mut(self.slices.entry(slice_of(id)).or_default());
-        let before = slice.insert(id, Packed::new(ended));
+        let (number, newest) = (slice_of(id), self.slices.last_key_value());
+        // The next slice will hold about as many as the newest one.
+        let room = newest.filter(|(newest, _)| **newest + 1 == number);
+        let room = room.map_or(0, |(_, newest)| newest.ends.len());
+        let slice = Arc::make_mut(self.slices.entry(number).or_insert_with(|| {
+            let ends = IndexMap::with_capacity_and_hasher(room + room / 8, RandomState::new());
+            Arc::new(Slice { ends, highest: id })
+        }));
+        slice.highest = slice.highest.max(id);
+        let before = slice.ends.insert(id, Packed::new(ended));
         assert!(before.is_none(), "I-10: {id} has had an outcome before {at}");
     }
 
@@ -93,21 +120,20 @@ impl OutcomeTable {
 
     /// The number of outcomes.
     pub(crate) fn count(&self) -> usize {
-        self.slices.values().map(|slice| slice.len()).sum()
+        self.slices.values().map(|slice| slice.ends.len()).sum()
     }
 
     /// The outcomes of the ids above `after`, ascending.
     pub(crate) fn behind(&self, after: Option<TransactionId>) -> impl Iterator<Item = (TransactionId, Ended)> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let slices = self.slices.range(after.map_or(0, slice_of)..);
-        let entries = slices.flat_map(move |(_, slice)| slice.range((start, Bound::Unbounded)));
-        entries.map(|(id, packed)| (*id, packed.ended()))
+        let entries = slices.flat_map(move |(_, slice)| slice.behind(after));
+        entries.map(|(id, packed)| (id, packed.ended()))
     }
 
     /// Drops the first slice if its last id satisfies `is_over`. Returns whether it did.
     pub(crate) fn drop_first_slice_if(&mut self, is_over: impl Fn(TransactionId) -> bool) -> bool {
         let first = self.slices.first_entry();
-        let first = first.filter(|first| first.get().last_key_value().is_none_or(|(last, _)| is_over(*last)));
+        let first = first.filter(|first| is_over(first.get().highest));
         first.map(|first| first.remove()).is_some()
     }
 }
@@ -134,14 +160,14 @@ mod tests {
             (TransactionId::from_parts(ms, [0; 10]), ended)
         };
         let mut table = OutcomeTable::default();
-        for (id, ended) in [200, 63, 64, 2].map(entry) {
+        for (id, ended) in [200, 63, 64, 2, 9].map(entry) {
             table.insert(id, ended);
         }
         let before = table.clone();
-        assert!(table.behind(Some(entry(2).0)).eq([63, 64, 200].map(entry)));
+        assert!(table.behind(Some(entry(2).0)).eq([9, 63, 64, 200].map(entry)));
         assert!(!table.drop_first_slice_if(|id| id.unix_millis() < 63));
         assert!(table.drop_first_slice_if(|id| id.unix_millis() < 64));
         assert_eq!((table.count(), table.get(entry(63).0)), (2, None));
-        assert_eq!((before.count(), before.get(entry(63).0)), (4, Some(entry(63).1)));
+        assert_eq!((before.count(), before.get(entry(63).0)), (5, Some(entry(63).1)));
     }
 }

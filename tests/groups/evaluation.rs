@@ -86,7 +86,7 @@ impl Groups {
     }
 
     /// Lets each group evaluate, and ask for what it misses. `arrives` picks among the answers.
-    fn round(&mut self, mut arrives: impl FnMut() -> bool) {
+    fn round(&mut self, goes_ahead: bool, mut arrives: impl FnMut() -> bool) {
         for group in self.layout.map().all().iter() {
             let (participant, executor) = self.replicas.get_mut(&group).unwrap();
             let bound = Batch {
@@ -94,6 +94,9 @@ impl Groups {
                 upto: END,
             };
             let mut run = executor.begin(&bound);
+            if goes_ahead {
+                participant.go_ahead();
+            }
             while let Some(computed) = participant.next(executor, END, drop) {
                 executor.apply(&mut run, computed);
             }
@@ -132,7 +135,7 @@ fn groups_agree_with_one_executor_over_the_records_that_all_participants_have() 
         let mut serial = SerialExecutor::new(registry(), MemoryVersions::default());
         let expected = serial.evaluate(&Batch { records, upto: END }).settlements;
 
-        (0..1_000).for_each(|_| groups.round(|| random.random_bool(0.4)));
+        (0..1_000).for_each(|_| groups.round(random.random_bool(0.3), || random.random_bool(0.4)));
         assert!(
             groups
                 .replicas
@@ -171,12 +174,14 @@ fn a_pending_record_holds_up_only_what_may_read_its_writes() {
             .read(executor, END, &Query::keys([ACCOUNTS.key(account)]))
             .is_some()
     };
-    groups.round(|| false);
+    groups.round(false, || false);
+    assert!(groups.ended.is_empty() && !reads(&groups, 13));
+    groups.round(true, || false);
     assert_eq!(
         groups.ended.iter().map(|settlement| settlement.id).collect::<Vec<_>>(),
         [id(2)]
     );
     assert!(reads(&groups, 13) && !reads(&groups, 11));
-    (0..2).for_each(|_| groups.round(|| true));
+    (0..2).for_each(|_| groups.round(false, || true));
     assert!(groups.ended.len() == 3 && reads(&groups, 11));
 }

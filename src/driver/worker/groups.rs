@@ -1,7 +1,8 @@
 //! The worker of a process with groups: it evaluates all of them by turns.
 //!
-//! So a contribution between two groups of the process costs a call and no message, and a chain of
-//! transactions on hot keys runs without a pause. One group is flushed at a time.
+//! So a contribution between two groups of the process costs a call and no message. A group that
+//! waits gives way to the others, and records go ahead of their turn only when all groups wait.
+//! One group is flushed at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
@@ -128,7 +129,8 @@ impl<S: ReplicaState> Worker<S> {
         let bounds = self.parts.values().filter_map(|part| part.batches.back());
         let handed = bounds.map(|batch| batch.upto).max().unwrap_or_default();
         while !due.is_empty() {
-            for giver in std::mem::take(&mut due).iter() {
+            for giver in due.iter() {
+                due = due.without(giver);
                 let gifts = self
                     .parts
                     .get_mut(&giver)
@@ -138,12 +140,17 @@ impl<S: ReplicaState> Worker<S> {
                     for receiver in gift.receivers.iter() {
                         if let Some(part) = self.parts.get_mut(&receiver) {
                             part.participant.receive(giver, gift.at, gift.given());
-                            due = due.with(receiver);
+                            (due, touched) = (due.with(receiver), touched.with(receiver));
                         }
                     }
                 }
             }
-            touched = touched.and(due);
+            if due.is_empty() {
+                let parts = self.parts.values_mut().filter(|part| touched.contains(part.group));
+                due = parts
+                    .filter_map(|part| part.participant.go_ahead().then_some(part.group))
+                    .collect();
+            }
         }
         let parts = self.parts.values().filter(|part| touched.contains(part.group));
         pipeline.end_groups(parts.map(|part| (part.group, part.participant.reach())));

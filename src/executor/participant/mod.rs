@@ -1,8 +1,9 @@
 //! The evaluation of one group among several.
 //!
-//! A record over several groups needs a contribution from each of the others. While it waits, later
-//! records that read nothing of what it may write go on, and their results wait in the
-//! [`Schedule`]. Versions, outcomes and the digest get all results in timestamp order (I-26).
+//! A record over several groups needs a contribution from each of the others. If that takes a
+//! while, later records that read nothing of what it may write [go ahead](Participant::go_ahead),
+//! and their results wait in the [`Schedule`]. Versions, outcomes and the digest get all results in
+//! timestamp order (I-26).
 //!
 //! A contribution depends on earlier records only, so groups never wait for each other in a circle.
 //! The caller carries contributions between groups. Tests: `tests/groups/evaluation.rs`.
@@ -168,8 +169,8 @@ impl Participant {
     }
 
     /// Returns the result of the first record, if that lies at or below `upto`. The caller must
-    /// apply it to `executor` before any other call. If the record has to wait, this evaluates all
-    /// later ones that need not, and returns none. `announce` is called before each thunk.
+    /// apply it to `executor` before any other call. If the record has to wait, this evaluates the
+    /// later ones that may go ahead, and returns none. `announce` is called before each thunk.
     ///
     /// # Panics
     ///
@@ -182,13 +183,10 @@ impl Participant {
     ) -> Option<Computed> {
         self.drop_received(executor.last);
         let first = self.first().filter(|first| first.hlc <= upto)?;
-        // While no record waits, none needs the schedule.
-        if self.planned == 0
-            && let Some(computed) = self.attempt(0, executor, &mut announce)
-        {
+        if self.planned == 0 {
+            let computed = self.attempt(0, executor, &mut announce)?;
             return Some(self.pass(computed));
         }
-        self.plan();
         if matches!(self.slots[0].kind, Kind::Forget(_)) && self.schedule.is_running(first) {
             self.woken.insert(first);
         }
@@ -211,7 +209,12 @@ impl Participant {
         Some(self.pass(computed))
     }
 
-    fn plan(&mut self) {
+    /// Lets the records that were added so far pass earlier ones that wait. Returns whether that is
+    /// new for any of them.
+    ///
+    /// This costs about as much as to evaluate them. So call it only when no contribution that
+    /// [`Participant::next`] waits for is at hand.
+    pub fn go_ahead(&mut self) -> bool {
         for slot in self.slots.range(self.planned..) {
             let mut record = Arc::clone(&slot.record);
             if self.layout.is_planted(GroupBug::IgnorePending) {
@@ -219,7 +222,7 @@ impl Participant {
             }
             self.schedule.add(slot.at, record);
         }
-        self.planned = self.slots.len();
+        std::mem::replace(&mut self.planned, self.slots.len()) < self.slots.len()
     }
 
     /// Removes the first slot, and adds the rows of its contribution to its result.

@@ -347,17 +347,20 @@ impl Stream {
     }
 
     fn first_above(&self, after: Hlc) -> usize {
-        // Nearly every search ends among the last records, which are in the processor's caches.
-        const NEAR: [usize; 3] = [1, 16, 256];
-        let is_passed = |held: &Held| held.hlc <= after;
-        let ((last, []) | (_, last)) = self.records.as_slices();
-        let mut ends = NEAR
-            .iter()
-            .map_while(|count| Some(&last[last.len().checked_sub(*count)?..]));
-        match ends.find(|near| is_passed(&near[0])) {
-            Some(near) => self.records.len() - near.len() + near.partition_point(is_passed),
-            None => self.records.partition_point(is_passed),
+        // Nearly every search ends among the last records, which are in the processor's caches. So
+        // it goes back from the end in steps that double, and halves the last of them.
+        let is_above = |place: usize| self.records[place].hlc > after;
+        let (mut high, mut step) = (self.records.len(), 1);
+        while step <= high && is_above(high - step) {
+            (high, step) = (high - step, 2 * step);
         }
+        while step > 1 {
+            step /= 2;
+            if step <= high && is_above(high - step) {
+                high -= step;
+            }
+        }
+        high
     }
 }
 
@@ -383,6 +386,19 @@ mod tests {
 
     fn places(records: &[Arc<Record>]) -> Vec<Hlc> {
         records.iter().map(|record| record.hlc).collect()
+    }
+
+    #[test]
+    fn records_are_counted_above_every_place_in_streams_of_any_length() {
+        let (mut stream, first) = (stream(), 1_000);
+        for count in 0..40 {
+            let next = first + 2 * count;
+            for after in first - 1..=next {
+                let above = (first..next).step_by(2).filter(|place| *place > after).count();
+                assert_eq!(stream.count_above(hlc(after)), above, "{after} of {count}");
+            }
+            stream.extend(&[record(next)], hlc(next), SyncMark(1));
+        }
     }
 
     #[test]

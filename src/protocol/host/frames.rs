@@ -9,7 +9,11 @@ use crate::time::Now;
 
 /// Messages that leave at the end of the step.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Frames(Vec<Frame>);
+pub(super) struct Frames {
+    frames: Vec<Frame>,
+    /// The emptied lists of earlier frames. A new one would be copied several times as it grows.
+    spare: Vec<Vec<Message>>,
+}
 
 #[derive(Clone, Debug)]
 struct Frame {
@@ -59,31 +63,31 @@ impl Frames {
     }
 
     fn with_room(&mut self, to: NodeId, bytes: usize) -> &mut Vec<Message> {
-        let place = self.0.iter().rposition(|frame| frame.to == to);
-        let place = place.filter(|place| self.0[*place].bytes + bytes <= APPEND_BYTES_MAX);
+        let place = self.frames.iter().rposition(|frame| frame.to == to);
+        let place = place.filter(|place| self.frames[*place].bytes + bytes <= APPEND_BYTES_MAX);
         let place = place.unwrap_or_else(|| {
-            self.0.push(Frame {
+            self.frames.push(Frame {
                 to,
-                messages: Vec::with_capacity(16),
+                messages: self.spare.pop().unwrap_or_default(),
                 bytes: 0,
             });
-            self.0.len() - 1
+            self.frames.len() - 1
         });
-        self.0[place].bytes += bytes;
-        &mut self.0[place].messages
+        self.frames[place].bytes += bytes;
+        &mut self.frames[place].messages
     }
 
     /// Removes and returns the messages of one frame to `to`.
     pub(super) fn take(&mut self, to: NodeId) -> Option<Vec<Message>> {
-        let place = self.0.iter().position(|frame| frame.to == to)?;
-        Some(self.0.remove(place).messages)
+        let place = self.frames.iter().position(|frame| frame.to == to)?;
+        Some(self.frames.remove(place).messages)
     }
 
     /// Appends the messages to the root group's frames in `effects`. The rest gets frames of its
     /// own.
     pub(super) fn send(&mut self, root: &Node, (raw, now): (Now, Now), effects: &mut Vec<Effect>) {
         if !root.is_introduced() {
-            return self.0.clear();
+            return self.frames.clear();
         }
         let started = Some(root.started()).filter(|start| start.unix_millis() > now.wall.unix_millis());
         let started = started.map(|start| Message::Host(HostMessage::Started(start)));
@@ -92,10 +96,13 @@ impl Frames {
                 // It comes before the promises that it explains.
                 let behind_hello = usize::from(matches!(messages.first(), Some(Message::Hello(_))));
                 messages.splice(behind_hello..behind_hello, started.clone());
-                messages.extend(self.take(*to).unwrap_or_default());
+                if let Some(mut of_groups) = self.take(*to) {
+                    messages.append(&mut of_groups);
+                    self.spare.push(of_groups);
+                }
             }
         }
-        for Frame { to, messages, .. } in self.0.drain(..) {
+        for Frame { to, messages, .. } in self.frames.drain(..) {
             let messages = root
                 .introduction(to, raw)
                 .into_iter()

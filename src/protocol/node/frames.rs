@@ -118,8 +118,9 @@ impl Node {
     /// Sends the row soon, if a request waits for positions that have risen from `left` to
     /// `reached`.
     pub(super) fn acknowledge(&mut self, left: Hlc, reached: Hlc) {
-        if left < self.period.watermark().matrix().wanted() {
-            let wanted_by = wanted_by(&self.period, self.do_rows_say_who_waits());
+        let wanted = self.period.watermark().matrix().wanted();
+        if left < wanted {
+            let wanted_by = wanted_by(&self.period, wanted, self.do_rows_say_who_waits());
             self.pacing.on_news(self.last_step, &self.config.profile);
             // A row names only the last bound that is waited for. There may be earlier ones.
             self.pacing.tick_where(|peer| left < wanted_by(peer));
@@ -138,7 +139,7 @@ impl Node {
             && matrix
                 .rows()
                 .all(|row| row.wanted <= promised || is_other_member(row.node));
-        let wanted_by = wanted_by(&self.period, self.do_rows_say_who_waits());
+        let wanted_by = wanted_by(&self.period, matrix.wanted(), self.do_rows_say_who_waits());
         self.pacing
             .hurry_where(|peer| !are_two_enough || promised < wanted_by(peer));
     }
@@ -225,11 +226,10 @@ impl Node {
     }
 }
 
-/// The highest bound that each peer waits for, by its row or else by all rows. A member that passes
+/// The highest bound that each peer waits for, by its row or else `by_any`. A member that passes
 /// transactions on waits for the bounds of others.
-fn wanted_by(period: &Period, is_by_row: bool) -> impl Fn(NodeId) -> Hlc {
+fn wanted_by(period: &Period, by_any: Hlc, is_by_row: bool) -> impl Fn(NodeId) -> Hlc {
     let matrix = period.watermark().matrix();
-    let by_any = matrix.wanted();
     move |peer| match is_by_row && period.membership().is_coordinator(peer) {
         true => matrix.row(peer).map_or(Hlc::ZERO, |row| row.wanted),
         false => by_any,

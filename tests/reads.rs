@@ -16,7 +16,7 @@ use plimsoll::limits::QUERY_PARTS_MAX;
 use plimsoll::protocol::{Query, ReadMode, Refusal, Scan};
 use plimsoll::runtime::{ReadError, Unavailable};
 use plimsoll::table::Table;
-use plimsoll::thunk::{Evaluation, Put, Thunk};
+use plimsoll::thunk::{Evaluation, Get, Put, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -62,19 +62,16 @@ async fn while_a_thunk_runs_for_long_snapshots_are_read_and_dry_runs_made() {
     let database = Plimsoll::builder()
         .replicas(3)
         .thunk::<Slow>()
+        .evaluation_threads(2)
         .deadline(Duration::from_secs(60))
         .open()
         .await
         .expect("threads and memory");
     let committed = database.submit(&put("a", "1")).await.expect("nothing is in the way");
-    let before = ReadMode::After(committed.timestamp);
-    // A replica that got both transactions in one batch would have no snapshot between them.
+    // A replica that got both transactions in one batch has no snapshot between them.
     let lags = async || {
-        database
-            .replicas()
-            .await
-            .iter()
-            .any(|status| status.evaluated < committed.timestamp.hlc)
+        let replicas = database.replicas().await;
+        replicas.iter().any(|status| status.evaluated < committed.timestamp.hlc)
     };
     while lags().await {
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -87,22 +84,32 @@ async fn while_a_thunk_runs_for_long_snapshots_are_read_and_dry_runs_made() {
     while RUNNING.load(Ordering::SeqCst) < 3 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
+    let passing = timeout(SOON, database.submit(&put("b", "2"))).await;
+    let passing = passing.expect("it does not wait").expect("alive");
+    let get = |key: &str| Get { keys: vec![key.into()] };
+    let waiting = {
+        let (database, get) = (database.clone(), get("slow"));
+        tokio::spawn(async move { database.dry_run(&get).await })
+    };
     // Each replica has its turn.
     for _ in 0..6 {
         let reading = database.read(ReadMode::Snapshot, Query::keys(["a".into(), "slow".into()]));
         let rows = timeout(SOON, reading).await.expect("it does not wait").expect("alive");
         let found: Vec<bool> = rows.answer.keys.iter().map(Option::is_some).collect();
         assert_eq!(found, [true, false]);
-        let other = put("b", "2");
-        let trying = database.dry_run_at(before, &other);
-        let run = timeout(SOON, trying).await.expect("it does not wait").expect("alive");
-        assert_eq!(run.writes.len(), 1);
+        for mode in [ReadMode::After(passing.timestamp), ReadMode::Strict] {
+            let run = timeout(SOON, database.dry_run_at(mode, &get("b"))).await;
+            let run = run.expect("it does not wait").expect("alive");
+            assert_eq!(run.outcome, Ok(vec![Some("2".into())]));
+        }
         let asking = database.status(id);
         let status = timeout(SOON, asking).await.expect("it does not wait").expect("alive");
         assert_eq!(status.known, Known::NotYet);
     }
     IS_LET_GO.store(true, Ordering::SeqCst);
     slow.await.expect("no panic").expect("it was let go");
+    let waited = waiting.await.expect("no panic").expect("alive");
+    assert_eq!(waited.outcome, Ok(vec![Some("done".into())]));
     assert_eq!(database.get("slow").await.expect("alive"), Some("done".into()));
     database.shutdown().await;
 }

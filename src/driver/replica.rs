@@ -21,6 +21,7 @@ use super::policy::Policy;
 use super::published::{Published, Publisher};
 use super::queues::Queues;
 use super::shape::Shape;
+use super::snapshot::read_by_dry_run;
 use super::status::ReplicaStatus;
 use super::traces::Traces;
 use super::unwritten::Unwritten;
@@ -360,10 +361,15 @@ impl<C: Caller> Driver<C> {
             .looks_at_reads(self.node.reads_ahead().count(), now.monotonic);
         let pipeline = self.watchdog.pipeline();
         let ahead = pipeline.take_settled();
-        let is_read = |request| matches!(self.waiting.get(&request), Some(Waiting::Read(..)));
+        let is_settled = |(request, at, query): &(_, _, &Query)| match self.waiting.get(request) {
+            Some(Waiting::Read(..)) => pipeline.is_settled(query, *at),
+            Some(Waiting::DryRun(_, transaction)) => {
+                read_by_dry_run(transaction, &self.registry).is_some_and(|query| pipeline.is_settled(&query, *at))
+            }
+            _ => false,
+        };
         let reads = self.node.reads_ahead().filter(|_| looks_at_reads);
-        let reads = reads.filter(|(request, at, query)| is_read(*request) && pipeline.is_settled(query, *at));
-        let reads: Vec<RequestId> = reads.map(|(request, ..)| request).collect();
+        let reads: Vec<RequestId> = reads.filter(is_settled).map(|(request, ..)| request).collect();
         if ahead.is_empty() && reads.is_empty() {
             return;
         }

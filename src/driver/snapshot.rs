@@ -17,7 +17,7 @@ use crate::replica::ReplicaState;
 use crate::store::Portion;
 use crate::thunk::{Registry, Resolve, View};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Transaction, Versioned};
+use crate::transaction::{Footprint, Transaction, Versioned};
 
 /// How many entries of a range are read before the worker has its turn.
 const ENTRIES_AT_ONCE: usize = 256;
@@ -116,12 +116,16 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         }
     }
 
-    fn entries(&self, scan: &Scan, portion: Portion) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
-        let (at, range, direction) = (self.at, &scan.range, scan.direction);
+    fn entries(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+    ) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
         let stored = |range: &KeyRange| self.stored(range, portion, direction);
         let pipeline = self.shared.pipeline();
         match self.is_ahead {
-            true => pipeline.entries((range, portion, direction), Timestamp::last_at(at), stored),
+            true => pipeline.entries((range, portion, direction), Timestamp::last_at(self.at), stored),
             false => stored(range),
         }
     }
@@ -199,7 +203,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
                 return Ok(false);
             }
             let portion = room.portion(scan.limit - entries.len());
-            let step = self.entries(&rest, portion)?;
+            let step = self.entries(&rest.range, portion, scan.direction)?;
             let is_last = !portion.is_filled_by(&step);
             if let Some((last, _)) = step.last() {
                 rest.range = rest.range.beyond(last, scan.direction);
@@ -247,12 +251,26 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
     }
 }
 
+/// All that a dry run of the transaction may read. None if its footprint does not say that: it
+/// finds its keys, or it reads outcomes.
+pub(super) fn read_by_dry_run(transaction: &Transaction, registry: &Registry) -> Option<Query> {
+    let Footprint { reads, ranges, writes } = &transaction.footprint;
+    let is_declared = !registry.finds_keys(&transaction.thunk) && !Resolve::is(&transaction.thunk);
+    is_declared.then(|| Query {
+        keys: [&reads[..], writes].concat(),
+        ranges: ranges
+            .iter()
+            .map(|range| Scan::forward(range.clone(), usize::MAX))
+            .collect(),
+    })
+}
+
 impl<S: ReplicaState> View for Snapshot<'_, S> {
     fn get(&self, key: &Key) -> Option<Versioned> {
-        self.found(|| self.shared.owner(key).read().get(self.at, key))
+        self.found(|| self.value(key))
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
-        self.found(|| self.stored(range, portion, direction))
+        self.found(|| self.entries(range, portion, direction))
     }
 }

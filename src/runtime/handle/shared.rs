@@ -164,6 +164,10 @@ impl Shared {
         self.answered.fetch_max(hlc.bits(), Ordering::Relaxed);
     }
 
+    fn answered(&self) -> Hlc {
+        Hlc::from_bits(self.answered.load(Ordering::Relaxed))
+    }
+
     /// The newest timestamp that was seen, in milliseconds since the Unix epoch.
     pub(crate) fn newest_ms(&self) -> u64 {
         self.newest_ms.load(Ordering::Relaxed)
@@ -209,16 +213,15 @@ impl Shared {
                 .clone()
                 .find_map(|replica| replica.calls.read_here(mode, query))
         };
-        let answered = || Timestamp::last_at(Hlc::from_bits(self.answered.load(Ordering::Relaxed)));
         match mode {
-            ReadMode::Snapshot => read(ReadMode::After(answered())).or_else(|| read(mode)),
+            ReadMode::Snapshot => read(ReadMode::After(Timestamp::last_at(self.answered()))).or_else(|| read(mode)),
             _ => read(mode),
         }
     }
 
     /// Whether another replica of this process has answered a transaction above `evaluated`.
     pub(super) fn lags_here(&self, evaluated: Hlc) -> bool {
-        self.network.is_none() && evaluated.bits() < self.answered.load(Ordering::Relaxed)
+        self.network.is_none() && evaluated < self.answered()
     }
 
     /// Returns the snapshot for a strict read that begins now. Returns `None` if a replica must be

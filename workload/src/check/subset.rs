@@ -54,9 +54,9 @@ impl UnsureAdditions {
     /// needed before. If so, later calls build on that.
     pub(super) fn explain(&mut self, possible: usize, extra: i128) -> Explanation {
         let amounts = &self.amounts[..possible];
+        let left_by = |set: &u32| ((1_u32 << possible) - 1) & !set;
         if let Taken::OneOf(sets) = &self.taken {
-            let all = (1_u32 << possible) - 1;
-            let subsets: u64 = sets.iter().map(|set| 1 << (all & !set).count_ones()).sum();
+            let subsets: u64 = sets.iter().map(|set| 1 << left_by(set).count_ones()).sum();
             if subsets > SUBSETS_MAX {
                 self.taken = Taken::Unknown;
             }
@@ -74,7 +74,6 @@ impl UnsureAdditions {
                 }
             }
             Taken::OneOf(sets) => {
-                let all = (1_u32 << amounts.len()) - 1;
                 let sum = |set: u32| -> i128 {
                     let chosen = amounts.iter().enumerate().filter(|(place, _)| set >> place & 1 == 1);
                     chosen.map(|(_, amount)| i128::from(*amount)).sum()
@@ -82,7 +81,7 @@ impl UnsureAdditions {
                 let mut larger = BTreeSet::new();
                 for set in sets.iter() {
                     // Every subset of the remaining additions, from all of them down to none.
-                    let left = all & !set;
+                    let left = left_by(set);
                     let mut more = left;
                     loop {
                         if sum(set | more) == extra {

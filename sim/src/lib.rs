@@ -14,6 +14,7 @@ mod jobs;
 pub mod kit;
 pub mod network;
 pub mod page;
+mod panic;
 pub mod placement;
 pub mod port;
 pub mod queue;

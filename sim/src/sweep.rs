@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use plimsoll::protocol::node::Counters;
 use serde::Serialize;
 
 use crate::jobs::side_by_side;
+use crate::panic::panic_in_words;
 use crate::report::Judgement;
 use crate::run::{Finished, run};
 use crate::scenario::{Problem, Scenario, SwarmMode};
@@ -31,7 +33,7 @@ pub struct Summary {
     pub seeds: u64,
     /// Runs in which every check passed.
     pub passed: u64,
-    /// Runs in which a check failed.
+    /// Runs in which a check failed, or that panicked.
     pub failed: u64,
     /// Runs in which no check failed, but one could not decide.
     pub unknown: u64,
@@ -115,7 +117,7 @@ struct Outcome {
 /// Runs `scenario` with every seed of `seeds` on `jobs` threads.
 ///
 /// `replay` returns the command that replays a seed. `on_done` is called after each run, with
-/// whether that run has failed.
+/// whether that run has failed. A run that panics has failed, and the others go on.
 ///
 /// # Errors
 ///
@@ -128,23 +130,62 @@ pub fn sweep(
     replay: impl Fn(u64) -> String,
     on_done: &(dyn Fn(bool) + Sync),
 ) -> Result<Summary, Vec<Problem>> {
+    let run = |seed| run(name, scenario, seed, &mut |_| {});
+    sweep_by(run, name, scenario, seeds, jobs, replay, on_done)
+}
+
+fn sweep_by(
+    run: impl Fn(u64) -> Result<Finished, Vec<Problem>> + Sync,
+    name: &str,
+    scenario: &Scenario,
+    seeds: Range<u64>,
+    jobs: usize,
+    replay: impl Fn(u64) -> String,
+    on_done: &(dyn Fn(bool) + Sync),
+) -> Result<Summary, Vec<Problem>> {
     let is_within = |seed| match &scenario.swarm {
         Some(swarm) if swarm.mode == SwarmMode::Budget => budget::check(&draw(scenario, seed)),
         _ => Ok(()),
     };
     let count = (seeds.end - seeds.start) as usize;
-    let outcomes = side_by_side(count, jobs, |number| {
+    let ends = side_by_side(count, jobs, |number| {
         let seed = seeds.start + number as u64;
         is_within(seed).map_err(|problem| vec![problem])?;
-        let mut finished = run(name, scenario, seed, &mut |_| {})?;
+        let mut finished = match catch_unwind(AssertUnwindSafe(|| run(seed))) {
+            Ok(finished) => finished?,
+            Err(panic) => {
+                on_done(true);
+                return Ok(Err((seed, panic_in_words(&*panic))));
+            }
+        };
         // The history is long, and only its verdict counts here.
         finished.history.entries = Vec::new();
         finished.last_events = Vec::new();
         finished.watermarks = Vec::new();
         on_done(finished.report.judgement() == Judgement::Fail);
-        Ok::<_, Vec<Problem>>(Outcome { seed, finished })
+        Ok::<_, Vec<Problem>>(Ok(Outcome { seed, finished }))
     })?;
-    Ok(summarize(name, scenario, seeds.end - seeds.start, &outcomes, replay))
+    let (mut outcomes, mut panics) = (Vec::new(), Vec::new());
+    for end in ends {
+        match end {
+            Ok(outcome) => outcomes.push(outcome),
+            Err(panic) => panics.push(panic),
+        }
+    }
+    let mut summary = summarize(name, scenario, seeds.end - seeds.start, &outcomes, &replay);
+    for (seed, violation) in panics {
+        let replay = replay(seed);
+        summary.failed += 1;
+        summary.judgements.push((seed, Judgement::Fail));
+        summary.failures.push(Failure {
+            seed,
+            violation,
+            replay,
+        });
+    }
+    summary.judgements.sort_by_key(|(seed, _)| *seed);
+    summary.failures.sort_by_key(|failure| failure.seed);
+    Ok(summary)
 }
 
 fn summarize(
@@ -338,5 +379,19 @@ impl Summary {
             );
         }
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_that_panics_is_a_failure_with_its_seed_and_the_others_go_on() {
+        let scenario = crate::bundled::load("lan", &[]).expect("it is bundled");
+        let (run, replay) = (|seed| panic!("in {seed}"), |seed| format!("run {seed}"));
+        let summary = sweep_by(run, "lan", &scenario, 1..4, 2, replay, &|_| {}).expect("it is valid");
+        assert_eq!((summary.failed, summary.judgement()), (3, Judgement::Fail));
+        assert!(summary.table().contains("seed 2: panicked: in 2\n  run 2"));
     }
 }

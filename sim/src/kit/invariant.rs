@@ -1,12 +1,12 @@
 //! The user's invariants, and all moments at which they are checked.
 
-use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::seen::Sight;
 use super::state::State;
 use super::told::Told;
 use super::words::seconds;
+use crate::panic::panic_in_words;
 
 /// How many entries one run shows each invariant along the way, before it begins to skip moments.
 const ENTRIES_SHOWN: usize = 400_000;
@@ -110,11 +110,4 @@ impl<'a> Invariants<'a> {
 /// Calls a closure of the user. A panic in it counts as an error.
 pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(panic_in_words(&*panic)))
-}
-
-/// The message of a panic.
-pub(super) fn panic_in_words(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    format!("panicked: {}", text.unwrap_or("without a message"))
 }

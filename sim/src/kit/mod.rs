@@ -44,7 +44,7 @@ use serde::de::DeserializeOwned;
 pub use plimsoll_workload::{Arrivals, random::Stream};
 
 pub use failure::{Failed, Passed};
-use invariant::{AtEnd, Invariant, panic_in_words};
+use invariant::{AtEnd, Invariant};
 use kinds::Kinds;
 pub use memory::Memory;
 pub use reached::sometimes;
@@ -55,6 +55,7 @@ use timetable::Departure;
 pub use told::{Call, CallEnd, Told};
 
 use crate::client::Latencies;
+use crate::panic::panic_in_words;
 use crate::report::Percentiles;
 use crate::scenario::{FaultsConfig, GroupsConfig, Problem, Scenario, SwarmConfig};
 use crate::swarm;

@@ -180,3 +180,20 @@ fn only_that_is_passed_over_before_which_evaluation_stands_still() {
     let refused = Reply::Refused(Refusal::Change(ChangeError::NotStandingBefore(other)));
     assert_eq!(reply(&cluster, skip), Some(&refused));
 }
+
+#[test]
+fn a_node_that_stands_in_an_ended_epoch_says_which_records_it_holds() {
+    let (mut cluster, poison) = poisoned(&[1]);
+    cluster.crash(node(3));
+    cluster.run_until_ms(3_000);
+    let request = cluster.submit(node(2), 4);
+    cluster.run_until_ms(4_000);
+    let (later, stands) = (cluster.settlement(request).record, cluster.node(node(1)));
+    assert!(stands.evaluated() < stands.epoch_start());
+    let none = Timestamp {
+        hlc: poison.hlc.next(),
+        ..poison
+    };
+    let is_held = [poison, none, later].map(|at| stands.transaction_at(at).is_some());
+    assert_eq!(is_held, [true, false, true]);
+}

@@ -256,6 +256,12 @@ impl Stream {
         above.take_while(move |held| held.hlc <= upto).map(|held| &held.record)
     }
 
+    /// The record at `hlc`, if it is kept here.
+    pub(crate) fn record_at(&self, hlc: Hlc) -> Option<&Record> {
+        let last = &self.records[self.first_above(hlc).checked_sub(1)?];
+        (last.hlc == hlc).then_some(&last.record)
+    }
+
     /// A piece of the stream from `after` on. It holds at least one record if there are any, and
     /// otherwise about as many as fit into `bytes_max`. It ends at the position that they reach.
     ///

@@ -102,12 +102,9 @@ impl Node {
     /// The transaction at this timestamp, if this node holds its record and has not evaluated it
     /// yet; none otherwise.
     pub fn transaction_at(&self, at: Timestamp) -> Option<&Transaction> {
-        let streams = self.periods().filter_map(|period| period.streams().get(&at.node));
-        let mut records =
-            streams.flat_map(|stream| stream.records_between(at.hlc.prev().max(self.evaluated()), at.hlc));
-        records
-            .find(|record| record.hlc == at.hlc)
-            .map(|record| &record.transaction)
+        let mut streams = self.periods().filter_map(|period| period.streams().get(&at.node));
+        let record = streams.find_map(|stream| stream.record_at(at.hlc))?;
+        (at.hlc > self.evaluated()).then_some(&record.transaction)
     }
 
     /// The record before which evaluation has stopped here; none if it goes on.
@@ -117,10 +114,8 @@ impl Node {
         }
         let (thunk, evaluated) = (self.blocked_by()?, self.evaluated());
         let streams = self.periods().flat_map(|period| period.streams().iter());
-        let next = streams.flat_map(|(coordinator, stream)| {
-            let next = stream.records_between(evaluated, evaluated.next());
-            next.map(|record| (*coordinator, record))
-        });
+        let next =
+            streams.filter_map(|(coordinator, stream)| Some((*coordinator, stream.record_at(evaluated.next())?)));
         let mut stopped = next.filter(|(_, record)| required(&record.transaction).any(|needed| needed == *thunk));
         let (node, record) = stopped.next()?;
         Some(Stop {

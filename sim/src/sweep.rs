@@ -114,6 +114,9 @@ struct Outcome {
     finished: Finished,
 }
 
+/// The result of a run, or else its seed and its panic.
+type End = Result<Outcome, (u64, String)>;
+
 /// Runs `scenario` with every seed of `seeds` on `jobs` threads.
 ///
 /// `replay` returns the command that replays a seed. `on_done` is called after each run, with
@@ -130,19 +133,6 @@ pub fn sweep(
     replay: impl Fn(u64) -> String,
     on_done: &(dyn Fn(bool) + Sync),
 ) -> Result<Summary, Vec<Problem>> {
-    let run = |seed| run(name, scenario, seed, &mut |_| {});
-    sweep_by(run, name, scenario, seeds, jobs, replay, on_done)
-}
-
-fn sweep_by(
-    run: impl Fn(u64) -> Result<Finished, Vec<Problem>> + Sync,
-    name: &str,
-    scenario: &Scenario,
-    seeds: Range<u64>,
-    jobs: usize,
-    replay: impl Fn(u64) -> String,
-    on_done: &(dyn Fn(bool) + Sync),
-) -> Result<Summary, Vec<Problem>> {
     let is_within = |seed| match &scenario.swarm {
         Some(swarm) if swarm.mode == SwarmMode::Budget => budget::check(&draw(scenario, seed)),
         _ => Ok(()),
@@ -151,68 +141,55 @@ fn sweep_by(
     let ends = side_by_side(count, jobs, |number| {
         let seed = seeds.start + number as u64;
         is_within(seed).map_err(|problem| vec![problem])?;
-        let mut finished = match catch_unwind(AssertUnwindSafe(|| run(seed))) {
-            Ok(finished) => finished?,
-            Err(panic) => {
-                on_done(true);
-                return Ok(Err((seed, panic_in_words(&*panic))));
-            }
-        };
-        // The history is long, and only its verdict counts here.
-        finished.history.entries = Vec::new();
-        finished.last_events = Vec::new();
-        finished.watermarks = Vec::new();
-        on_done(finished.report.judgement() == Judgement::Fail);
-        Ok::<_, Vec<Problem>>(Ok(Outcome { seed, finished }))
+        let end = end_of(seed, || run(name, scenario, seed, &mut |_| {}))?;
+        on_done(
+            end.as_ref()
+                .map_or(true, |ran| ran.finished.report.judgement() == Judgement::Fail),
+        );
+        Ok::<_, Vec<Problem>>(end)
     })?;
-    let (mut outcomes, mut panics) = (Vec::new(), Vec::new());
-    for end in ends {
-        match end {
-            Ok(outcome) => outcomes.push(outcome),
-            Err(panic) => panics.push(panic),
-        }
-    }
-    let mut summary = summarize(name, scenario, seeds.end - seeds.start, &outcomes, &replay);
-    for (seed, violation) in panics {
-        let replay = replay(seed);
-        summary.failed += 1;
-        summary.judgements.push((seed, Judgement::Fail));
-        summary.failures.push(Failure {
-            seed,
-            violation,
-            replay,
-        });
-    }
-    summary.judgements.sort_by_key(|(seed, _)| *seed);
-    summary.failures.sort_by_key(|failure| failure.seed);
-    Ok(summary)
+    Ok(summarize(name, scenario, ends, replay))
 }
 
-fn summarize(
-    name: &str,
-    scenario: &Scenario,
-    seeds: u64,
-    outcomes: &[Outcome],
-    replay: impl Fn(u64) -> String,
-) -> Summary {
-    let judged = |judgement: Judgement| {
-        let of = outcomes
-            .iter()
-            .filter(|outcome| outcome.finished.report.judgement() == judgement);
-        of.count() as u64
+/// Makes the run of a seed, and keeps what a summary needs of it.
+fn end_of(seed: u64, run: impl FnOnce() -> Result<Finished, Vec<Problem>>) -> Result<End, Vec<Problem>> {
+    let mut finished = match catch_unwind(AssertUnwindSafe(run)) {
+        Ok(finished) => finished?,
+        Err(panic) => return Ok(Err((seed, panic_in_words(&*panic)))),
     };
+    // The history is long, and only its verdict counts here.
+    finished.history.entries = Vec::new();
+    finished.last_events = Vec::new();
+    finished.watermarks = Vec::new();
+    Ok(Ok(Outcome { seed, finished }))
+}
+
+fn summarize(name: &str, scenario: &Scenario, ends: Vec<End>, replay: impl Fn(u64) -> String) -> Summary {
+    let seeds = ends.len() as u64;
+    let (mut outcomes, mut judgements, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    for end in ends {
+        let (seed, judgement, violation) = match &end {
+            Ok(Outcome { seed, finished }) => {
+                let first = finished.report.violations.first();
+                let first = first.map(|first| format!("{}: {}", first.check, first.violation));
+                (*seed, finished.report.judgement(), first)
+            }
+            Err((seed, panic)) => (*seed, Judgement::Fail, Some(panic.clone())),
+        };
+        judgements.push((seed, judgement));
+        failures.extend(violation.map(|violation| Failure {
+            seed,
+            violation,
+            replay: replay(seed),
+        }));
+        outcomes.extend(end.ok());
+    }
+    let outcomes = &outcomes[..];
+    let judged = |judgement| judgements.iter().filter(|(_, of)| *of == judgement).count() as u64;
     let mut faults = BTreeMap::new();
     for (kind, times) in outcomes.iter().flat_map(|outcome| &outcome.finished.report.faults) {
         *faults.entry(kind.clone()).or_default() += times;
     }
-    let failures = outcomes.iter().filter_map(|Outcome { seed, finished }| {
-        let first = finished.report.violations.first()?;
-        Some(Failure {
-            seed: *seed,
-            violation: format!("{}: {}", first.check, first.violation),
-            replay: replay(*seed),
-        })
-    });
     let mut recoveries: Vec<u64> = outcomes
         .iter()
         .flat_map(|outcome| &outcome.finished.recoveries_us)
@@ -258,8 +235,8 @@ fn summarize(
             max: at(1.0),
         },
         slowest_recoveries: slowest_recoveries(outcomes, &replay),
-        judgements: reports().map(|report| (report.seed, report.judgement())).collect(),
-        failures: failures.collect(),
+        judgements,
+        failures,
         undecided: undecided.map(|report| replay(report.seed)).collect(),
         never_happened,
         recoveries: recoveries.len(),
@@ -387,10 +364,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_that_panics_is_a_failure_with_its_seed_and_the_others_go_on() {
+    fn a_run_that_panics_is_a_failure_with_its_seed() {
         let scenario = crate::bundled::load("lan", &[]).expect("it is bundled");
-        let (run, replay) = (|seed| panic!("in {seed}"), |seed| format!("run {seed}"));
-        let summary = sweep_by(run, "lan", &scenario, 1..4, 2, replay, &|_| {}).expect("it is valid");
+        let ends = (1..4).map(|seed| end_of(seed, || panic!("in {seed}")).expect("a panic is an end"));
+        let summary = summarize("lan", &scenario, ends.collect(), |seed| format!("run {seed}"));
         assert_eq!((summary.failed, summary.judgement()), (3, Judgement::Fail));
         assert!(summary.table().contains("seed 2: panicked: in 2\n  run 2"));
     }

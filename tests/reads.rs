@@ -102,6 +102,8 @@ async fn while_a_thunk_runs_for_long_snapshots_are_read_and_dry_runs_made() {
             let run = run.expect("it does not wait").expect("alive");
             assert_eq!(run.outcome, Ok(vec![Some("2".into())]));
         }
+        let run = timeout(SOON, database.dry_run(&put("c", "3"))).await;
+        assert_eq!(run.expect("it does not wait").expect("alive").writes.len(), 1);
         let asking = database.status(id);
         let status = timeout(SOON, asking).await.expect("it does not wait").expect("alive");
         assert_eq!(status.known, Known::NotYet);

@@ -212,7 +212,9 @@ impl Evaluation {
                     record.clone(),
                 )
             };
-            records.extend(stream.records_between(from, upto).map(stamped));
+            // One more than fits shows that the batch is full, however far the node is behind.
+            let due = stream.records_between(from, upto).take(BATCH_RECORDS_MAX + 1);
+            records.extend(due.map(stamped));
         }
         // This sort merges the streams, each of which is in order.
         records.sort_by_key(|(timestamp, _)| *timestamp);
@@ -369,6 +371,18 @@ mod tests {
         }
         assert_eq!((evaluated.len() as u64, batches), (2 * last - 1, 2));
         assert!(evaluated.is_sorted_by(|one, next| one < next), "each once, in order");
+    }
+
+    #[test]
+    fn a_batch_of_a_long_backlog_ends_with_its_last_record_and_takes_no_room_for_the_rest() {
+        let (full, last) = (BATCH_RECORDS_MAX as u64, 10 * BATCH_RECORDS_MAX as u64);
+        let mut stream = Stream::new(Epoch::FIRST, node(1), Hlc::ZERO);
+        stream.extend(&Vec::from_iter((1..=last).map(record)), hlc(last), SyncMark(1));
+        let (streams, limit) = (NodeMap::from_iter([(node(1), stream)]), Limit::Watermark(hlc(last)));
+        let batch = Evaluation::new(Hlc::ZERO).next_batch((limit, None), &streams, Monotonic(0), |_, _| false);
+        let Batch { records, upto } = batch.expect("records are due");
+        assert_eq!((records.len(), upto), (BATCH_RECORDS_MAX, hlc(full)));
+        assert!(records.capacity() <= 2 * BATCH_RECORDS_MAX, "{}", records.capacity());
     }
 
     #[test]

@@ -1,9 +1,11 @@
 //! The thunks that a node knows, by name and version.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
+
+use ahash::RandomState;
+use indexmap::IndexMap;
 
 use super::cost::{Effects, Metered};
 use super::twice;
@@ -22,7 +24,8 @@ pub const RESERVED_PREFIX: &str = "plimsoll.";
 /// code.
 #[derive(Clone, Default)]
 pub struct Registry {
-    thunks: BTreeMap<ThunkId, Arc<dyn Code>>,
+    /// Ascending. Each evaluation looks for its thunk, which is quicker by hash than by order.
+    thunks: IndexMap<ThunkId, Arc<dyn Code>, RandomState>,
     evaluates_twice: bool,
 }
 
@@ -173,7 +176,7 @@ impl Registry {
         if self.thunks.len() >= THUNKS_MAX {
             return Err(RegistryError::TooMany);
         }
-        self.thunks.insert(id, Arc::new(CodeOf::<T>(PhantomData)));
+        self.thunks.insert_sorted(id, Arc::new(CodeOf::<T>(PhantomData)));
         Ok(self)
     }
 

@@ -7,11 +7,14 @@
 use crate::id::NodeId;
 use crate::key::Value;
 use crate::store::chain::Version;
-use crate::store::touch::front_of;
+use crate::store::touch::{front_of, touch};
 use crate::time::{Hlc, Timestamp};
 
 /// A search among the versions of a hot key leaps over so many bytes at once.
 const STRETCH_BYTES: usize = 32 << 10;
+
+/// How many versions of each key are loaded ahead. Those of a key with more lie close together.
+const TOUCHED_VERSIONS_MAX: usize = 16;
 
 /// Versions, each at a place that never changes.
 #[derive(Debug, Default)]
@@ -47,6 +50,12 @@ impl<'a> Stored<'a> {
     #[inline]
     pub(super) fn version(self) -> Borrowed<'a> {
         (self.at, self.value)
+    }
+
+    /// The place of the version before it, if a snapshot at or above `oldest` can see that.
+    #[inline]
+    fn kept_before(self, oldest: Hlc) -> Option<usize> {
+        self.before.filter(|_| self.at.hlc > oldest)
     }
 }
 
@@ -113,6 +122,16 @@ impl Arena {
         front_of(&self.bytes[place..])
     }
 
+    /// Loads the first versions that are [kept](Arena::kept) of several keys, side by side.
+    pub(super) fn touch_kept(&self, newest: impl Iterator<Item = usize>, oldest: Hlc) {
+        let mut places: Vec<usize> = newest.collect();
+        for _ in 0..TOUCHED_VERSIONS_MAX {
+            let before = |place: &mut usize| self.get(*place).kept_before(oldest).map(|before| *place = before);
+            places.retain_mut(|place| before(place).is_some());
+            touch(places.iter().map(|place| self.bytes[*place]));
+        }
+    }
+
     /// The newest version at or below `at`, among the one at `newest` and those before it.
     #[inline]
     pub(super) fn reached(&self, newest: usize, at: Timestamp) -> Option<Stored<'_>> {
@@ -128,8 +147,7 @@ impl Arena {
     /// The newest comes first.
     pub(super) fn kept(&self, newest: usize, oldest: Hlc) -> impl Iterator<Item = Stored<'_>> {
         std::iter::successors(Some(self.get(newest)), move |version| {
-            let before = version.before.filter(|_| version.at.hlc > oldest);
-            before.map(|place| self.get(place))
+            version.kept_before(oldest).map(|place| self.get(place))
         })
     }
 }

@@ -114,6 +114,7 @@ impl Layer {
         let touched = std::iter::from_fn(move || {
             let next: Vec<_> = ordered.by_ref().take(TOUCHED_AT_ONCE).collect();
             self.touch(next.iter());
+            self.arena.touch_kept(next.iter().map(|(_, head)| **head), oldest);
             (!next.is_empty()).then_some(next)
         });
         let chains = touched.flatten();

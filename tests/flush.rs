@@ -232,6 +232,42 @@ fn only_new_outcomes_are_written_and_expired_ones_leave_the_disk() {
     assert!(extent.outcomes <= 10 * (window_rounds as u64 + 2), "{extent:?}");
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn the_outcomes_of_many_flushes_keep_no_files_open() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let path = folder.path().canonicalize().expect("it exists").join("store");
+    let open = || {
+        let disk = plimsoll::store::disk::FolderDisk::open(&path).expect("it is free");
+        let versions = DiskVersions::open(Arc::new(disk), "versions", CACHE_BYTES).expect("they are sound");
+        SerialExecutor::open(full_registry(), versions).expect("they are sound")
+    };
+    let files_open = || {
+        let descriptors = std::fs::read_dir("/proc/self/fd").expect("Linux lists them").flatten();
+        let files = descriptors.flat_map(|descriptor| descriptor.path().read_link());
+        files.filter(|file| file.starts_with(&path)).count()
+    };
+    let (mut executor, times) = (open(), (1..=40).map(|round| round * 5_000));
+    for ms in times.clone() {
+        let entries = vec![("a".into(), "v".into())];
+        let put = stamped(at_ms(ms), 1, id_made_at_ms(ms, 1), &Put { entries });
+        executor.evaluate(&batch(&[&put], at_ms(ms))).expect("there is room");
+        flush(&mut executor);
+    }
+    assert!((1..16).contains(&files_open()), "{}", files_open());
+    drop(executor);
+    let mut executor = open();
+    for ms in times {
+        assert!(executor.outcome(id_made_at_ms(ms, 1)).expect("it is sound").is_some());
+    }
+    executor.evaluate(&batch(&[], at_ms(3_600_000))).expect("it is sound");
+    for _ in 0..10 {
+        flush(&mut executor);
+        assert!((1..16).contains(&files_open()), "{}", files_open());
+    }
+    assert_eq!(executor.versions().extent().outcomes, 0, "all have expired");
+}
+
 #[test]
 fn a_read_that_fails_lets_nothing_out_and_ends_evaluation() {
     let medium = Memory::default();

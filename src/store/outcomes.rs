@@ -93,17 +93,32 @@ impl OutcomeTable {
     pub(crate) fn insert(&mut self, id: TransactionId, ended: Ended) {
         let at = ended.effective;
         self.bytes += (FIXED_BYTES + encoded_len(&ended.outcome)) as u64;
-        let (number, newest) = (slice_of(id), self.slices.last_key_value());
-        // The next slice will hold about as many as the newest one.
-        let room = newest.filter(|(newest, _)| **newest + 1 == number);
-        let room = room.map_or(0, |(_, newest)| newest.ends.len());
-        let slice = Arc::make_mut(self.slices.entry(number).or_insert_with(|| {
-            let ends = IndexMap::with_capacity_and_hasher(room + room / 8, RandomState::new());
-            Arc::new(Slice { ends, highest: id })
-        }));
+        let slice = Arc::make_mut(match self.slices.get_mut(&slice_of(id)) {
+            Some(slice) => slice,
+            None => self.begin_slice(id),
+        });
         slice.highest = slice.highest.max(id);
         let before = slice.ends.insert(id, Packed::new(ended));
         assert!(before.is_none(), "I-10: {id} has had an outcome before {at}");
+    }
+
+    /// Adds an empty slice for `id`. The next slice will hold about as many as the newest one.
+    fn begin_slice(&mut self, id: TransactionId) -> &mut Arc<Slice> {
+        let number = slice_of(id);
+        let newest = self
+            .slices
+            .last_key_value()
+            .filter(|(newest, _)| **newest + 1 == number);
+        let room = newest.map_or(0, |(_, newest)| newest.ends.len());
+        let ends = IndexMap::with_capacity_and_hasher(room + room / 8, RandomState::new());
+        self.slices
+            .entry(number)
+            .or_insert(Arc::new(Slice { ends, highest: id }))
+    }
+
+    /// The highest id.
+    pub(crate) fn highest(&self) -> Option<TransactionId> {
+        self.slices.values().next_back().map(|slice| slice.highest)
     }
 
     /// Adds the outcomes of other ids.
@@ -164,6 +179,7 @@ mod tests {
             table.insert(id, ended);
         }
         let before = table.clone();
+        assert_eq!(table.highest(), Some(entry(200).0));
         assert!(table.behind(Some(entry(2).0)).eq([9, 63, 64, 200].map(entry)));
         assert!(!table.drop_first_slice_if(|id| id.unix_millis() < 63));
         assert!(table.drop_first_slice_if(|id| id.unix_millis() < 64));

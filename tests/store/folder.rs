@@ -146,3 +146,24 @@ fn a_folder_is_its_owners_alone_and_refused_where_others_can_read_what_lies_in_i
     set(0o700);
     FolderDisk::open(&folder.0).expect("it is private again");
 }
+
+#[test]
+fn a_file_that_is_set_aside_is_still_read_after_it_has_lost_its_name() {
+    let disk = ScratchDisk::new();
+    let names = ["kept", "removed", "renamed", "replaced", "late"];
+    let files = names.map(|name| disk.open(name).unwrap());
+    for (name, file) in names.iter().zip(&files) {
+        file.write(0, name.as_bytes()).and_then(|()| file.sync()).unwrap();
+    }
+    files[..4].iter().for_each(|file| file.set_aside());
+    disk.remove("removed").unwrap();
+    disk.rename("renamed", "replaced").unwrap();
+    disk.remove("late").unwrap();
+    files[4].set_aside();
+    for (name, file) in names.iter().zip(&files) {
+        let mut bytes = vec![0; file.len().unwrap() as usize];
+        file.read(0, &mut bytes).unwrap();
+        assert_eq!(bytes, name.as_bytes());
+    }
+    assert_eq!(disk.names().unwrap(), ["kept", "replaced"]);
+}

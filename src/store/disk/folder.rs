@@ -8,7 +8,7 @@ use std::fs::{self, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, Weak};
 
 use super::{Disk, File, LOCK, check_name};
 use crate::store::StoreError;
@@ -19,6 +19,8 @@ pub struct FolderDisk {
     path: PathBuf,
     /// The locked file. The lock ends with its last handle, or with the process.
     lock: Arc<fs::File>,
+    /// The handles that were given out.
+    handles: Arc<Mutex<Vec<Weak<FolderFile>>>>,
 }
 
 impl FolderDisk {
@@ -46,9 +48,8 @@ impl FolderDisk {
             return Err(failed("open it")(source));
         }
         create(&path).map_err(failed("create the folder"))?;
-        let mut options = fs::File::options();
-        let lock = options.read(true).write(true).create(true).truncate(false);
-        let lock = lock.open(path.join(LOCK)).map_err(failed("create the lock"))?;
+        let lock = options().create(true).open(path.join(LOCK));
+        let lock = lock.map_err(failed("create the lock"))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
@@ -69,6 +70,7 @@ impl FolderDisk {
         Ok(Self {
             path,
             lock: Arc::new(lock),
+            handles: Arc::default(),
         })
     }
 
@@ -76,6 +78,27 @@ impl FolderDisk {
         check_name(name)?;
         Ok(self.path.join(name))
     }
+
+    /// The path of a file that is about to lose its name. Its handles stay open from now on,
+    /// because they could not open it again.
+    fn leaving(&self, name: &str) -> io::Result<PathBuf> {
+        let path = self.file(name)?;
+        let handles: Vec<_> = self.handles().iter().filter_map(Weak::upgrade).collect();
+        let mut of_file = handles.iter().filter(|handle| handle.path == path);
+        of_file.try_for_each(|handle| handle.pin())?;
+        Ok(path)
+    }
+
+    fn handles(&self) -> MutexGuard<'_, Vec<Weak<FolderFile>>> {
+        // Each change is one step, so the list is whole even if a thread has panicked.
+        self.handles.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn options() -> fs::OpenOptions {
+    let mut options = fs::File::options();
+    options.read(true).write(true).truncate(false);
+    options
 }
 
 /// Whether this process has locked the folder.
@@ -144,12 +167,16 @@ fn sync_folder(path: &Path) -> io::Result<()> {
 impl Disk for FolderDisk {
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
         let path = self.file(name)?;
-        let mut options = fs::File::options();
-        let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
-        Ok(Arc::new(FolderFile {
-            file,
+        let file = Some(options().create(true).open(&path)?);
+        let handle = Arc::new(FolderFile {
+            path,
+            descriptor: RwLock::new(Descriptor { file, is_pinned: false }),
             _lock: Arc::clone(&self.lock),
-        }))
+        });
+        let mut handles = self.handles();
+        handles.retain(|handle| handle.strong_count() > 0);
+        handles.push(Arc::downgrade(&handle));
+        Ok(handle)
     }
 
     fn names(&self) -> io::Result<Vec<String>> {
@@ -169,11 +196,11 @@ impl Disk for FolderDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.file(from)?, self.file(to)?)
+        fs::rename(self.leaving(from)?, self.leaving(to)?)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.file(name)?)
+        fs::remove_file(self.leaving(name)?)
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -187,37 +214,80 @@ impl Disk for FolderDisk {
 
 #[derive(Debug)]
 struct FolderFile {
-    file: fs::File,
+    path: PathBuf,
+    descriptor: RwLock<Descriptor>,
     /// No other process opens the folder while this file is open.
     _lock: Arc<fs::File>,
 }
 
+#[derive(Debug)]
+struct Descriptor {
+    /// None while the file is [set aside](File::set_aside).
+    file: Option<fs::File>,
+    /// Whether the path may no longer lead to the file.
+    is_pinned: bool,
+}
+
+impl FolderFile {
+    /// Does something with the file, which is opened for it if it is set aside. It keeps its name
+    /// meanwhile.
+    fn with<T>(&self, act: impl FnOnce(&fs::File) -> io::Result<T>) -> io::Result<T> {
+        match &self.descriptor.read().unwrap_or_else(PoisonError::into_inner).file {
+            Some(file) => act(file),
+            None => act(&options().open(&self.path)?),
+        }
+    }
+
+    /// Keeps the file open from now on.
+    fn pin(&self) -> io::Result<()> {
+        let mut descriptor = self.descriptor();
+        if descriptor.file.is_none() {
+            descriptor.file = Some(options().open(&self.path)?);
+        }
+        descriptor.is_pinned = true;
+        Ok(())
+    }
+
+    fn descriptor(&self) -> RwLockWriteGuard<'_, Descriptor> {
+        // Nothing panics with this lock.
+        self.descriptor.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 impl File for FolderFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.len())
+        self.with(|file| Ok(file.metadata()?.len()))
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {
-        self.file.set_len(bytes)
+        self.with(|file| file.set_len(bytes))
     }
 
     fn read(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(buffer, offset)
+        self.with(|file| file.read_exact_at(buffer, offset))
     }
 
     #[cfg(target_os = "linux")]
     fn announce(&self, offset: u64, bytes: u64) {
+        use rustix::fs::{Advice, fadvise};
         // The read itself reports what is wrong with the file.
-        let _ = rustix::fs::fadvise(&self.file, offset, bytes.try_into().ok(), rustix::fs::Advice::WillNeed);
+        let _ = self.with(|file| Ok(fadvise(file, offset, bytes.try_into().ok(), Advice::WillNeed)?));
+    }
+
+    fn set_aside(&self) {
+        let mut descriptor = self.descriptor();
+        if !descriptor.is_pinned {
+            descriptor.file = None;
+        }
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(bytes, offset)
+        self.with(|file| file.write_all_at(bytes, offset))
     }
 
     fn sync(&self) -> io::Result<()> {
         // `fdatasync` also writes the length. It leaves out only what is not needed to read the
         // bytes back, such as times.
-        self.file.sync_data().inspect_err(|_| forget(&self.file))
+        self.with(|file| file.sync_data().inspect_err(|_| forget(file)))
     }
 }

@@ -77,6 +77,10 @@ pub trait File: Send + Sync + Debug {
         let _ = (offset, bytes);
     }
 
+    /// Announces that the file is synced, and will seldom be read. The medium may close it between
+    /// reads, as a process can have only so many files open. It has no other visible effect.
+    fn set_aside(&self) {}
+
     /// Writes `bytes` from `offset` on. The file grows if necessary.
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 

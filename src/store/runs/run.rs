@@ -245,6 +245,11 @@ impl Run {
         Ok(())
     }
 
+    /// Notes that the run will seldom be read, see [`File::set_aside`].
+    pub(in crate::store) fn set_aside(&self) {
+        self.file.set_aside();
+    }
+
     /// Notes that no manifest names the run any more.
     pub(in crate::store) fn set_obsolete(&self) {
         self.is_obsolete.store(true, Ordering::Relaxed);

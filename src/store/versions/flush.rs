@@ -18,6 +18,10 @@ use crate::time::Hlc;
 /// How far the clock of a sound client may be ahead.
 const CLOCKS_DIFFER: Duration = Duration::from_millis(100);
 
+/// How many runs of outcomes one flush removes at most. After a long pause all have expired, and
+/// the file of a removed run is open until the next flush.
+const EXPIRED_AT_ONCE: usize = 4;
+
 /// The content of a flush: the state at one evaluated bound.
 #[derive(Debug)]
 pub(super) struct Frozen {
@@ -172,7 +176,7 @@ fn write_outcomes(writing: &mut Writing<'_>, outcomes: &OutcomeTable) -> Result<
     // ahead. Only then is a filter worth its memory, which it takes until the outcomes expire.
     let present_ms = writing.next.state.evaluated.plus(CLOCKS_DIFFER).unix_millis();
     let ahead = TransactionId::from_parts(present_ms, [u8::MAX; 10]);
-    let is_ahead = outcomes.behind(Some(ahead)).next().is_some();
+    let is_ahead = outcomes.highest() > Some(ahead);
     let mut run = writing.begin_run(if is_ahead { count } else { 0 })?;
     let (mut value, mut name) = (Vec::new(), RowName::default());
     for (id, ended) in outcomes.behind(None) {
@@ -181,17 +185,18 @@ fn write_outcomes(writing: &mut Writing<'_>, outcomes: &OutcomeTable) -> Result<
         run.add(name.of(&outcome_key(settled.id), settled.ended.effective), Some(&value))?;
     }
     if let Some(run) = writing.end_run(run)? {
+        run.set_aside();
         writing.next.outcomes.insert(0, run);
     }
     Ok(count)
 }
 
-/// Removes the runs in which all outcomes are expired. Returns how many outcomes these are.
+/// Removes runs in which all outcomes are expired. Returns how many outcomes these are.
 fn expire_outcomes(writing: &mut Writing<'_>) -> u64 {
     let evaluated_ms = writing.next.state.evaluated.unix_millis();
     let end_ms = evaluated_ms.saturating_sub(OUTCOME_WINDOW.as_millis() as u64);
     // An id begins with its 48 bits of milliseconds.
     let end = (u128::from(end_ms) << 80).to_be_bytes();
     let expired = writing.next.outcomes.extract_if(.., |run| run.keys().1 < &end[..]);
-    expired.map(|run| run.entry().rows).sum()
+    expired.take(EXPIRED_AT_ONCE).map(|run| run.entry().rows).sum()
 }

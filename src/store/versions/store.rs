@@ -1,5 +1,6 @@
 //! The files of versions as the last flush left them: the manifest and the runs that it names.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Debug};
 use std::io;
 use std::ops::Range;
@@ -49,6 +50,7 @@ pub(super) struct Reader {
     /// The name of the versions in an error.
     pub(super) file: String,
     pub(super) versions: Vec<Arc<Run>>,
+    /// There are hundreds, which are seldom read. So their files are set aside.
     pub(super) outcomes: Vec<Arc<Run>>,
     pub(super) state: State,
     /// The oldest snapshot from which on there is something to merge, if nothing more is written.
@@ -94,13 +96,13 @@ impl Reader {
         &self.outcomes[..upto.iter().take_while(|upto| upto.as_bytes() >= key).count()]
     }
 
-    fn has(&self, number: u64) -> bool {
-        self.runs().any(|run| run.entry().number == number)
+    fn numbers(&self) -> BTreeSet<u64> {
+        self.runs().map(|run| run.entry().number).collect()
     }
 
     /// Whether it has a run that the next reader does not have.
     pub(super) fn is_outdated_by(&self, next: &Self) -> bool {
-        self.runs().any(|run| !next.has(run.entry().number))
+        !self.numbers().is_subset(&next.numbers())
     }
 }
 
@@ -123,23 +125,19 @@ impl Store {
                 upgrade::from_tables(&manifest, &*disk, name, &cache)?
             }
         };
-        let open = |entries: &[RunEntry]| {
-            let runs = entries
-                .iter()
-                .map(|entry| Run::open(&*disk, name, *entry, &cache).map(Arc::new));
-            runs.collect::<Result<Vec<_>, _>>()
-        };
+        let open = |entry: &RunEntry| Run::open(&*disk, name, *entry, &cache).map(Arc::new);
+        let open_aside = |entry| open(entry).inspect(|run| run.set_aside());
         let reader = Reader {
             file: format!("{}/{name}", disk.path()),
-            versions: open(&contents.versions)?,
-            outcomes: open(&contents.outcomes)?,
+            versions: contents.versions.iter().map(open).collect::<Result<_, _>>()?,
+            outcomes: contents.outcomes.iter().map(open_aside).collect::<Result<_, _>>()?,
             merge_from: plan::due_from(&contents.versions),
             state: contents.state,
             outcomes_upto: OnceLock::new(),
         };
         let files = Files {
             manifest,
-            next_number: reader.runs().map(|run| run.entry().number + 1).max().unwrap_or(0),
+            next_number: reader.numbers().last().map_or(0, |last| last + 1),
             reader: Arc::new(reader),
             merges: Vec::new(),
             merge_again_from: 0,
@@ -237,7 +235,8 @@ impl Store {
         match &result {
             Ok(_) => {
                 let before = std::mem::replace(&mut files.reader, Arc::new(next));
-                let is_obsolete = |run: &&Arc<Run>| !files.reader.has(run.entry().number);
+                let kept = files.reader.numbers();
+                let is_obsolete = |run: &&Arc<Run>| !kept.contains(&run.entry().number);
                 before.runs().filter(is_obsolete).for_each(|run| run.set_obsolete());
             }
             Err(StoreError::Full { .. }) => {
@@ -346,8 +345,8 @@ impl Writing<'_> {
             if let Err(StoreError::Full { .. }) = merged {
                 merges.clear();
                 *again_from = flush + FLUSHES_WITHOUT_MERGES;
-                let is_kept = |number| self.before.has(number) || self.next.has(number);
-                Run::remove_others(self.disk, self.name, is_kept)?;
+                let kept = &self.before.numbers() | &self.next.numbers();
+                Run::remove_others(self.disk, self.name, |number| kept.contains(&number))?;
                 merged = Ok(0);
             }
         }
@@ -399,7 +398,8 @@ impl Files {
     /// once its readers are dropped.
     fn remove_strays(&self, disk: &dyn Disk, name: &str) -> Result<(), StoreError> {
         let is_merging = |number| self.merges.iter().any(|merge| merge.writes(number));
-        Run::remove_others(disk, name, |number| self.reader.has(number) || is_merging(number))
+        let kept = self.reader.numbers();
+        Run::remove_others(disk, name, |number| kept.contains(&number) || is_merging(number))
     }
 }
 

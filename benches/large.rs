@@ -250,9 +250,11 @@ async fn main() {
     child.kill().and_then(|()| child.wait()).expect("it is our own");
     let began = Instant::now();
     let database = open(&folder).await;
+    let seconds = began.elapsed().as_secs_f64();
+    let replicas = database.replicas().await;
+    let again: u64 = replicas.iter().map(|status| status.counters.evaluated).sum();
     println!(
-        "opened after a kill in {:.2} s; {}",
-        began.elapsed().as_secs_f64(),
+        "opened after a kill in {seconds:.2} s, with {again} evaluations in all replicas; {}",
         held()
     );
     let first = read(&database, rows).await;

@@ -69,6 +69,8 @@ struct Line {
     /// time that it has used for them. Records with many keys [count more](count_of).
     evaluated: u32,
     busy: Duration,
+    /// All processor time that the worker has used.
+    effort: Duration,
     /// Whether a record takes the worker so long that helpers are worth their price.
     is_costly: bool,
     /// Whether one record holds up the worker, as the driver sees it.
@@ -276,6 +278,7 @@ impl Pipeline {
     /// as long as a record takes more time than they cost.
     pub fn note_effort(&self, busy: Duration) {
         let mut line = self.line();
+        line.effort += busy;
         if line.evaluated == 0 {
             // Helpers have evaluated all records, so this time says nothing about a record.
             return;
@@ -286,6 +289,11 @@ impl Pipeline {
             (line.evaluated, line.busy) = (0, Duration::ZERO);
             self.call(&line);
         }
+    }
+
+    /// All processor time that was [noted](Pipeline::note_effort).
+    pub(super) fn effort(&self) -> Duration {
+        self.line().effort
     }
 
     /// Sets whether one record holds up the worker, as the driver sees it.

@@ -12,15 +12,20 @@ pub struct Policy {
     /// After this much timestamp time anything new is worth a flush. A restart evaluates again what
     /// came after the last one.
     pub flush_after: Duration,
+    /// The same after this much processor time of the worker, as far as the shell
+    /// [reports](super::Pipeline::note_effort) it. A restart takes that time once more.
+    pub flush_effort: Duration,
 }
 
 impl Default for Policy {
-    /// The settings of production: 8 MiB of records, 64 MiB of versions, 5 seconds.
+    /// The settings of production: 8 MiB of records, 64 MiB of versions, 5 seconds, and 0.75 s of
+    /// processor time.
     fn default() -> Self {
         Self {
             prune_bytes: 8 << 20,
             flush_bytes: 64 << 20,
             flush_after: Duration::from_secs(5),
+            flush_effort: Duration::from_millis(750),
         }
     }
 }

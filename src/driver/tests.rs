@@ -316,6 +316,28 @@ fn versions_are_written_once_the_log_behind_them_is_durable() {
     assert_eq!(replica.flushes.len(), 1, "they are durable");
 }
 
+#[test]
+fn a_flush_is_due_whenever_the_worker_has_used_its_processor_time_anew() {
+    let (disk, registry) = (SimulatedDisk::new(1), Arc::new(Registry::with_builtins()));
+    let state = DiskState::open(Arc::new(disk), registry, StateOptions::default()).unwrap();
+    let mut replica = Replica::new(state, Policy::default());
+    let mut is_flushed = |caller: u32| {
+        replica
+            .worker
+            .pipeline()
+            .note_effort(Policy::default().flush_effort / 2);
+        let submit = replica.put(caller, "a", 1);
+        replica.step([submit]);
+        replica.sync();
+        replica.pass(50);
+        let ended = replica.flushes.pop().map(|flush| Work::EndFlush(flush.write()));
+        let ended = ended.map(|ended| replica.worker.step(ended, &mut Vec::<Done<u32>>::new()).unwrap());
+        ended.is_some()
+    };
+    // The first flush is due at once.
+    assert_eq!([1, 2, 3, 4, 5].map(&mut is_flushed), [true, false, true, false, true]);
+}
+
 /// Here only the replica's own time raises the bound below which snapshots are no longer read.
 #[test]
 fn what_was_deleted_leaves_the_disk_of_a_lone_replica_that_nobody_asks_anything() {

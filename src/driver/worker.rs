@@ -11,6 +11,7 @@ mod groups;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
 use super::helper::{self, Helper};
 use super::ledger::AnswerLedger;
@@ -40,8 +41,9 @@ pub struct Worker<S> {
     recent: Recent,
     /// The time before which evaluation has stopped, and the thunk that is missing there.
     stands_before: Option<(Hlc, ThunkId)>,
-    /// The bound at which the last flush began.
+    /// The bound at which the last flush began, and the processor time of the worker until then.
     flush_begun: Hlc,
+    effort_flushed: Duration,
     /// The news of the last step, for [`Worker::follow_up`].
     news: News,
     /// These log entries were written before the last batch.
@@ -78,6 +80,7 @@ impl<S: ReplicaState> Worker<S> {
             recent: Recent::default(),
             stands_before: None,
             flush_begun: Hlc::ZERO,
+            effort_flushed: Duration::ZERO,
             news: News::None,
             behind: SyncMark::default(),
             parts: BTreeMap::new(),
@@ -266,10 +269,10 @@ impl<S: ReplicaState> Worker<S> {
     pub fn follow_up<C>(&mut self, done: &mut Vec<Done<C>>) {
         let news = std::mem::replace(&mut self.news, News::None);
         if news == News::Evaluated {
-            let behind = self.behind;
+            let (effort, behind) = (self.shared.pipeline().effort(), self.behind);
             let report = match self.shared.has_groups() {
-                true => self.flush_a_group(behind),
-                false => self.flush_if_due((1, self.policy.flush_bytes), behind),
+                true => self.flush_a_group(effort, behind),
+                false => self.flush_if_due((1, self.policy.flush_bytes), effort, behind),
             };
             done.extend(report.map(Done::Report));
         }
@@ -279,16 +282,18 @@ impl<S: ReplicaState> Worker<S> {
     }
 
     /// Begins a flush. The pair says how many bytes are worth one, after a long time and before.
-    fn flush_if_due(&mut self, (late_bytes, bytes): (u64, u64), behind: SyncMark) -> Option<Report> {
+    /// `effort` is the processor time that all groups have taken so far.
+    fn flush_if_due(&mut self, (late_bytes, bytes): (u64, u64), effort: Duration, behind: SyncMark) -> Option<Report> {
         let mut state = self.shared.write();
         if !state.executor().is_between_batches() {
             return None;
         }
         let upto = state.evaluated();
         let passed_ms = upto.unix_millis().saturating_sub(self.flush_begun.unix_millis());
-        let is_late = u128::from(passed_ms) >= self.policy.flush_after.as_millis();
+        let is_late = u128::from(passed_ms) >= self.policy.flush_after.as_millis()
+            || effort - self.effort_flushed >= self.policy.flush_effort;
         let flush = state.begin_flush(if is_late { late_bytes } else { bytes })?;
-        self.flush_begun = upto;
+        (self.flush_begun, self.effort_flushed) = (upto, effort);
         Some(Report::Flush { flush, behind })
     }
 

@@ -56,6 +56,8 @@ pub(super) const POLICY: Policy = Policy {
     prune_bytes: 32 << 10,
     flush_bytes: 64 << 20,
     flush_after: Duration::from_secs(1),
+    // Simulated machines report no processor time.
+    flush_effort: Duration::MAX,
 };
 
 /// A crash interrupts the writes within this many disk operations.

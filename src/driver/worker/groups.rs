@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::super::pipeline::Pipeline;
 use super::super::published::Publisher;
@@ -184,7 +185,7 @@ impl<S: ReplicaState> Worker<S> {
 
     /// Begins the flush of the group that has waited longest, among those that are due. A group
     /// without changes is flushed too: the log and the contributions are kept from its bound on.
-    pub(super) fn flush_a_group(&mut self, behind: SyncMark) -> Option<Report> {
+    pub(super) fn flush_a_group(&mut self, effort: Duration, behind: SyncMark) -> Option<Report> {
         if self.flushing.is_some() {
             return None;
         }
@@ -196,8 +197,8 @@ impl<S: ReplicaState> Worker<S> {
         let bytes = (0, (self.policy.flush_bytes / self.parts.len().max(1) as u64).max(1));
         order.into_iter().find_map(|(_, group)| {
             let report = match self.parts.get_mut(&group) {
-                Some(part) => part.worker.flush_if_due(bytes, behind)?,
-                None => self.flush_if_due(bytes, behind)?,
+                Some(part) => part.worker.flush_if_due(bytes, effort, behind)?,
+                None => self.flush_if_due(bytes, effort, behind)?,
             };
             self.flushing = Some(group);
             Some(report)

@@ -60,10 +60,15 @@ impl Block {
         (start == rows_end && rows > 0).then_some(Self { bytes, rows })
     }
 
-    /// The block with these bytes, which this process has built with `rows` rows.
-    pub(super) fn built(bytes: &[u8], rows: usize) -> Self {
-        let bytes = Arc::from(bytes);
-        Self { bytes, rows }
+    /// The block with these bytes, which this process has built with `rows` rows. They are copied
+    /// into `buffer`, which must have their length.
+    pub(super) fn built(mut buffer: Arc<[u8]>, bytes: &[u8], rows: usize) -> Self {
+        Arc::make_mut(&mut buffer).copy_from_slice(bytes);
+        Self { bytes: buffer, rows }
+    }
+
+    pub(super) fn into_bytes(self) -> Arc<[u8]> {
+        self.bytes
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -2,11 +2,13 @@
 
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 
 use super::block::{BLOCK_BYTES, Block};
+use super::spares::Spares;
 
 /// How many parts have their own lock. The number is fixed, so that the content of the cache does
 /// not depend on the machine.
@@ -23,6 +25,7 @@ type Place = (u64, usize);
 #[derive(Debug)]
 pub(in crate::store) struct BlockCache {
     blocks: Cache<Place, Block, ByBytes, BuildHasherDefault<PlaceHasher>>,
+    spares: Mutex<Spares>,
     /// How many reads have asked for a block since the last flush began.
     reads: AtomicU64,
 }
@@ -79,6 +82,7 @@ impl BlockCache {
                 BuildHasherDefault::default(),
                 DefaultLifecycle::default(),
             ),
+            spares: Mutex::default(),
             reads: AtomicU64::new(0),
         }
     }
@@ -108,13 +112,31 @@ impl BlockCache {
         self.blocks.peek(&place)
     }
 
+    /// Memory for a block that is about to be inserted. It has any content, and no other owner.
+    pub(super) fn buffer(&self, length: usize) -> Arc<[u8]> {
+        let spare = self.spares().take(length);
+        spare.unwrap_or_else(|| std::iter::repeat_n(0, length).collect())
+    }
+
     pub(super) fn insert(&self, place: Place, block: Block) {
-        self.blocks.insert(place, block);
+        let evicted = self.blocks.insert_with_lifecycle(place, block);
+        self.keep_memory(evicted.into_iter().flatten());
     }
 
     /// Removes a block of a run that is closed.
     pub(super) fn remove(&self, place: Place) {
-        self.blocks.remove(&place);
+        self.keep_memory(self.blocks.remove(&place));
+    }
+
+    fn keep_memory(&self, gone: impl IntoIterator<Item = (Place, Block)>) {
+        for (_, block) in gone {
+            self.spares().put(block.into_bytes());
+        }
+    }
+
+    fn spares(&self) -> MutexGuard<'_, Spares> {
+        // Each change is one step, so the spares are whole even if a thread has panicked.
+        self.spares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -135,5 +157,20 @@ mod tests {
             [false, false, true]
         );
         assert!(is_kept(READS_COUNTED + 1, u64::MAX));
+    }
+
+    #[test]
+    fn blocks_that_are_evicted_or_removed_leave_their_memory_to_later_ones() {
+        let cache = BlockCache::new(1 << 20);
+        let is_new = |place: Place| {
+            let buffer = cache.buffer(BLOCK_BYTES);
+            let is_new = buffer[0] == 0;
+            cache.insert(place, Block::built(buffer, &[1; BLOCK_BYTES], 1));
+            is_new
+        };
+        let made = (0..2_000).filter(|block| is_new((1, *block))).count();
+        assert!(made <= (1 << 20) / BLOCK_BYTES + 1, "{made}");
+        (0..2_000).for_each(|block| cache.remove((1, block)));
+        assert!(!(0..100).any(|block| is_new((2, block))));
     }
 }

@@ -18,6 +18,7 @@ pub mod fuzzing;
 mod name;
 mod row;
 mod run;
+mod spares;
 mod tree;
 mod writer;
 

@@ -336,7 +336,7 @@ impl Run {
         if let Some(block) = self.cache.get(place) {
             return Ok(block);
         }
-        let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, self.index.lengths[number] as usize).collect();
+        let mut bytes = self.cache.buffer(self.index.lengths[number] as usize);
         self.read_from(number, Arc::make_mut(&mut bytes))?;
         let block = self.verified(number, bytes)?;
         self.cache.insert(place, block.clone());

@@ -128,7 +128,7 @@ impl RunWriter {
         let block = &self.buffer[start..];
         if let Some(cache) = &self.cache {
             let place = (self.entry.number, self.index.lengths.len());
-            cache.insert(place, Block::built(block, rows));
+            cache.insert(place, Block::built(cache.buffer(block.len()), block, rows));
         }
         self.index.lengths.push(block.len() as u32);
         self.index.sums.push(xxh3_64(block));

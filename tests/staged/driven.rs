@@ -3,15 +3,16 @@
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use plimsoll::client::staged::{self, Ask, AskId, End, Ended, Mailbox, Stage, Staging, Told};
 use plimsoll::executor::Answer;
 use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::key::{Key, Value};
+use plimsoll::key::{Direction, Key, KeyRange, Value};
 use plimsoll::protocol::ReadMode;
-use plimsoll::thunk::{Put, Registry, Reserve};
+use plimsoll::thunk::{Portion, Put, Registry, Reservations, Reserve, View};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction, Versioned};
 
 fn id() -> TransactionId {
     TransactionId::from_parts(1_800_000_000_000, *b"driven by ")
@@ -172,4 +173,45 @@ fn ends_have_ids_of_the_transaction_and_reservations_of_the_start_however_they_a
         assert_eq!(reservation.thunk, ThunkId::of::<Reserve>());
         assert_eq!(reservation.id, holder().attempt(number as u32));
     }
+}
+
+struct Empty;
+
+impl View for Empty {
+    fn get(&self, _: &Key) -> Option<Versioned> {
+        None
+    }
+
+    fn scan(&self, _: &KeyRange, _: Portion, _: Direction) -> Vec<(Key, Versioned)> {
+        Vec::new()
+    }
+}
+
+#[test]
+fn a_reservation_doubles_after_each_run_that_has_outlasted_its_turn() {
+    let registry = Arc::new(Registry::with_builtins());
+    let staging = Staging {
+        reserve_after: Some(1),
+        ..Staging::default()
+    };
+    let no_reads = async |_: Stage| Ok(Put { entries: Vec::new() });
+    let (mailbox, stages) = staged::start(Arc::clone(&registry), id(), holder(), staging, no_reads);
+    let (mut stages, mut now) = (pin!(stages), at(1));
+    // The first run has no turn, and the second one ends within its turn.
+    let lengths = [9, 1, 3, 3, 9, 9].map(|run_s| {
+        now.hlc = now.hlc.plus(Duration::from_secs(run_s));
+        let (key, by, until) = (Key::from("a"), id(), Hlc::MAX);
+        let yielded = Abort::Reserved { key, by, until };
+        expect_submit(&mut stages, &mailbox, now, Outcome::Aborted(yielded));
+        let reserve = expect_submit(&mut stages, &mailbox, now, committed());
+        let mut effects = registry.evaluate(&reserve, now, &Empty).unwrap();
+        let value = effects.writes.remove(&Reservations::key()).flatten().unwrap();
+        let keys = vec![Some(Versioned { timestamp: now, value })];
+        let (look, _) = asked(&mut stages, &mailbox);
+        let ranges = Vec::new();
+        mailbox.answer(look, Told::Rows(now.hlc, Answer { keys, ranges }));
+        let reserve: Reserve = plimsoll::codec::decode_value(&reserve.arguments).unwrap();
+        reserve.lasts_ms
+    });
+    assert_eq!(lengths, [2_000, 2_000, 4_000, 4_000, 5_000, 5_000]);
 }

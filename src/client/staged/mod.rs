@@ -28,6 +28,7 @@ use super::{NotSubmitted, admit, arguments};
 use crate::codec::EncodeError;
 use crate::id::TransactionId;
 use crate::key::{Key, KeyRange, Value};
+use crate::limits::RESERVATION_MAX;
 use crate::protocol::{Query, ReadMode};
 use crate::thunk::{Guarded, Guards, Refuse, Registry, Reservations, Reserve, Thunk};
 use crate::time::{Hlc, Timestamp};
@@ -41,7 +42,8 @@ pub struct Staging {
     /// After how many stale runs the client reserves what was read; `None`: never.
     pub reserve_after: Option<u32>,
     /// How long a reservation lasts at most, in timestamp time. Others wait this long if this
-    /// client is gone.
+    /// client is gone. It doubles after each run that it was too short for, up to
+    /// [`RESERVATION_MAX`].
     pub reservation: Duration,
     /// The snapshot of the first run. An old snapshot does no harm, because the guards notice it,
     /// but it costs another run.
@@ -173,6 +175,8 @@ struct Course {
     pause: Duration,
     /// Whether there was a reservation, which may still exist.
     has_reserved: bool,
+    /// When the reservation ends under which the present run has its turn.
+    turn_ends: Option<Hlc>,
 }
 
 /// The thunk in which a run of the stages ended.
@@ -213,6 +217,7 @@ impl Course {
             pause: staging.pause,
             staging,
             has_reserved: false,
+            turn_ends: None,
             mailbox: Mailbox::default(),
         }
     }
@@ -272,6 +277,10 @@ impl Course {
         };
         if self.runs >= self.staging.runs_max {
             return Some(End::Exhausted { keys });
+        }
+        if self.turn_ends.take().is_some_and(|ends| ends <= settlement.record.hlc) {
+            // Transactions that all outlast their turns would yield to each other again and again.
+            self.staging.reservation = self.staging.reservation.saturating_mul(2).min(RESERVATION_MAX);
         }
         self.mode = if self.staging.reserve_after.is_some_and(|stale| self.runs >= stale) {
             let Footprint { reads, ranges, writes } = self.found.clone();
@@ -365,6 +374,7 @@ impl Course {
                     break;
                 };
                 if reservations.ahead_of(self.holder).is_none() {
+                    self.turn_ends = Some(own.until);
                     return mode;
                 }
                 if own.until <= at.plus(self.staging.reservation / 2) {

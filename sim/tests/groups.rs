@@ -184,7 +184,8 @@ fn each_bug_between_groups_breaks_its_invariant() {
             GroupBug::NoVerdict | GroupBug::HeldIsPresent | GroupBug::HomeIgnored => (swarm, "I-23"),
             GroupBug::TimeoutAbsent => (swarm, "I-24"),
             GroupBug::ReadLatest | GroupBug::IgnorePending => (swarm, "I-25"),
-            GroupBug::VoidLedger => (swarm, "I-27"),
+            // Void records are rare in a short run.
+            GroupBug::VoidLedger => (("groups-swarm", 6.0), "I-27"),
             GroupBug::ForgottenEarly => (brief, "I-29"),
             GroupBug::OwnBounds => (swarm, "I-30"),
         };

@@ -122,6 +122,24 @@ pub struct GroupStatus {
     pub is_available: bool,
 }
 
+/// How `node` stands, in the process whose root group has `root`.
+fn standing_of(node: &Node, root: &Node, (is_full, long): (bool, Option<(Timestamp, Duration)>), now: Now) -> Standing {
+    match node.standing_beside(root, now.monotonic) {
+        // Without room a run of the node cannot begin, even if all peers answer.
+        Standing::Serving | Standing::Starting { .. } if is_full => Standing::Full,
+        standing @ (Standing::Serving | Standing::Behind { .. }) => {
+            let long = long.and_then(|(record, lasts)| Some((node.transaction_at(record)?, record, lasts)));
+            long.map_or(standing, |(transaction, at, lasts)| Standing::Evaluating {
+                at,
+                id: transaction.id,
+                thunk: transaction.thunk.clone(),
+                seconds: lasts.as_secs(),
+            })
+        }
+        standing => standing,
+    }
+}
+
 impl ReplicaStatus {
     /// The status of `node`, whose thunks are those of `registry`. The pair says whether its log
     /// has no room, and which record has been evaluated for long.
@@ -148,20 +166,7 @@ impl ReplicaStatus {
             thunks: registry.ids().cloned().collect(),
             lacking: lacking.filter(|(_, nodes)| !nodes.is_empty()).collect(),
             divergence: node.quarantine().cloned(),
-            standing: match node.standing(now.monotonic) {
-                // Without room a run of the node cannot begin, even if all peers answer.
-                Standing::Serving | Standing::Starting { .. } if is_full => Standing::Full,
-                standing @ (Standing::Serving | Standing::Behind { .. }) => {
-                    let long = long.and_then(|(record, lasts)| Some((node.transaction_at(record)?, record, lasts)));
-                    long.map_or(standing, |(transaction, at, lasts)| Standing::Evaluating {
-                        at,
-                        id: transaction.id,
-                        thunk: transaction.thunk.clone(),
-                        seconds: lasts.as_secs(),
-                    })
-                }
-                standing => standing,
-            },
+            standing: standing_of(node, node, (is_full, long), now),
             now: node.time(now),
             resting: node.resting(now.monotonic),
             refused: node.refused_peers().collect(),
@@ -200,14 +205,15 @@ impl ReplicaStatus {
     ) {
         for (group, node) in host.nodes() {
             let one = Self::of(node, registry, (false, long), now);
-            let comes_first = match (&self.standing, &one.standing) {
+            let standing = standing_of(node, root, (false, long), now);
+            let comes_first = match (&self.standing, &standing) {
                 // A later record may wait for this one at another replica.
                 (Standing::Blocked(known), Standing::Blocked(stop)) => stop.at < known.at,
                 (Standing::Behind { .. }, Standing::Blocked(_) | Standing::Evaluating { .. }) => true,
                 (known, _) => *known == Standing::Serving,
             };
             if comes_first && node.is_member() {
-                self.standing = one.standing;
+                self.standing = standing;
             }
             self.blocked = self.blocked.take().or(one.blocked);
             self.divergence = self.divergence.take().or(one.divergence);

@@ -16,7 +16,12 @@
 //! A removed coordinator comes back once it has been heard for some time without a pause. Each
 //! further removal makes that time longer. The detector only guesses. A wrong guess costs a change
 //! of the epoch, and nothing else.
+//!
+//! A process with groups hears each node once: the detector of the root group lends its
+//! [`Hearing`] to those of the other groups. They add what they see of their own streams.
 
+mod hearing;
+mod lag;
 mod pauses;
 mod silence;
 #[cfg(test)]
@@ -24,9 +29,11 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use self::pauses::Pauses;
+use self::hearing::{Heard, Hearing};
+use self::lag::Lag;
 use super::config::{Membership, Profile};
 use super::node_map::NodeMap;
 use crate::encoding::{Decode, Encode};
@@ -35,43 +42,52 @@ use crate::quorum::majority;
 use crate::time::{Hlc, Monotonic};
 
 /// When each node last gave a sign of life.
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug)]
 pub(crate) struct Detector {
     own: NodeId,
+    scope: Scope,
+    hearing: Box<Hearing>,
     /// Every member and coordinator, this node included.
     signs: NodeMap<Signs>,
-    /// Since when every node should send in each quiet tick; none while the cluster is idle.
-    active_since: Option<Monotonic>,
+    /// How much of the time that the hearing has forgiven is taken into `signs`.
+    forgiven: Duration,
     /// When the streams were last compared.
     compared_at: Monotonic,
-    /// When a silence of all other nodes was last forgiven.
-    forgiven_at: Monotonic,
     /// The last pause of this node, until another node is known to have run meanwhile.
     slept: Option<Duration>,
     /// The coordinators of the root group, if this is another group. Only they may return.
     seated: Option<Vec<NodeId>>,
 }
 
+/// Whose hearing a detector uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Scope {
+    /// Its own, of the nodes of its epoch.
+    Epoch,
+    /// Its own, of all peers of the process. This is the root group's detector.
+    Process,
+    /// That of the root group's detector.
+    Borrowed,
+}
+
+/// What one group knows of a node.
 #[derive(Clone, Debug, Hash)]
 struct Signs {
-    heard_at: Monotonic,
+    /// When the node last gave a sign other than a message of its own. It counts in this group
+    /// only: the members of another group may have no way to the node.
+    seen_at: Monotonic,
     moved_at: Monotonic,
     /// How far its stream is known to reach.
     position: Hlc,
     /// The same when the last pause of this node began.
     slept_from: Hlc,
-    /// How long its messages are on their way.
-    one_way: Duration,
     /// Whether its stream has grown in this epoch.
     has_moved: bool,
     /// Whether it has resigned. Then its stream will not grow again, and it holds back no other
     /// node.
     has_resigned: bool,
-    /// Whether the machine says that nothing listens any more at the node's address.
-    is_gone: bool,
-    pauses: Pauses,
-    /// Since when it has been heard without a pause.
-    steady_since: Monotonic,
+    /// No earlier time counts as its rest.
+    rests_from: Monotonic,
     /// When it was removed from the coordinators, within the last ten minutes.
     outings: Vec<Monotonic>,
     /// Whether its process had ended when it was last removed.
@@ -128,52 +144,16 @@ fn noticed_above(profile: &Profile) -> Duration {
     profile.suspect_after / 20
 }
 
-/// For how much of the time a coordinator has held back the watermark.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Lag {
-    late_for: Duration,
-    /// The same in the window before this one.
-    late_before: Duration,
-    since: Monotonic,
-}
-
-impl Lag {
-    /// The length of a window. Nodes find a detour around a broken link in less time.
-    const WINDOW: Duration = Duration::from_secs(1);
-    /// A coordinator limps if it is late for longer than this in each of two windows in a row. This
-    /// is a fifth of a window.
-    const LATE_MAX: Duration = Duration::from_millis(200);
-    /// A coordinator that is behind by less than this is not late.
-    const LATE_FROM: Duration = Duration::from_millis(20);
-    const LOOK_EVERY: Duration = Duration::from_millis(10);
-
-    fn note(&mut self, is_late: bool, passed: Duration, now: Monotonic) {
-        if now.since(self.since) >= Self::WINDOW {
-            (self.late_before, self.late_for, self.since) = (self.late_for, Duration::ZERO, now);
-        }
-        if is_late {
-            self.late_for += passed;
-        }
-    }
-
-    fn is_limping(&self) -> bool {
-        self.late_for.min(self.late_before) > Self::LATE_MAX
-    }
-}
-
 impl Signs {
     fn new(now: Monotonic) -> Self {
         Self {
-            heard_at: now,
+            seen_at: now,
             moved_at: now,
             position: Hlc::ZERO,
             slept_from: Hlc::ZERO,
-            one_way: Duration::ZERO,
             has_moved: false,
             has_resigned: false,
-            is_gone: false,
-            pauses: Pauses::default(),
-            steady_since: now,
+            rests_from: now,
             outings: Vec::new(),
             was_gone: false,
             was_limping: false,
@@ -202,26 +182,66 @@ impl Signs {
             }
         }
     }
-
-    /// How much of that time is left.
-    fn rest_left(&self, now: Monotonic, profile: &Profile) -> Duration {
-        self.rest(now, profile).saturating_sub(now.since(self.steady_since))
-    }
 }
 
 impl Detector {
     /// The state in which every node has just been heard and has moved.
     pub(crate) fn new(own: NodeId, membership: &Membership, now: Monotonic) -> Self {
-        let everybody = membership.peers_of(own).into_iter().chain([own]);
+        let everybody = || membership.peers_of(own).into_iter().chain([own]);
         Self {
             own,
-            signs: everybody.map(|node| (node, Signs::new(now))).collect(),
-            active_since: None,
+            scope: Scope::Epoch,
+            hearing: Box::new(Hearing::new(everybody(), now)),
+            signs: everybody().map(|node| (node, Signs::new(now))).collect(),
+            forgiven: Duration::ZERO,
             compared_at: now,
-            forgiven_at: now,
             slept: None,
             seated: None,
         }
+    }
+
+    /// Makes this the detector of a process with groups, which has these peers in all epochs.
+    pub(crate) fn listen_to(&mut self, peers: &[NodeId]) {
+        self.scope = Scope::Process;
+        let now = self.heard(self.own).at;
+        peers.iter().for_each(|peer| self.hearing.add(*peer, now));
+    }
+
+    /// Makes this the detector of a group that owns keys. It has a hearing only while it is
+    /// [lent](Detector::swap_hearing) one.
+    pub(crate) fn borrow_hearing(&mut self) {
+        self.scope = Scope::Borrowed;
+        self.hearing.nodes.clear();
+    }
+
+    /// Lends the hearing to another detector of the process, or takes it back.
+    pub(crate) fn swap_hearing(&mut self, to: &mut Self, now: Monotonic) {
+        std::mem::swap(&mut self.hearing, &mut to.hearing);
+        to.take_in_forgiven(now);
+    }
+
+    /// Forgets all signs: every node has just been heard and has moved.
+    pub(crate) fn begin(&mut self, membership: &Membership, now: Monotonic) {
+        let mut next = self.fresh(membership, now);
+        if self.scope != Scope::Borrowed {
+            next.hearing.nodes = Hearing::new(next.hearing.nodes.keys(), now).nodes;
+        }
+        *self = next;
+    }
+
+    /// A detector that knows nothing of the streams of `membership`, with the same hearing.
+    fn fresh(&self, membership: &Membership, now: Monotonic) -> Self {
+        let mut next = Self::new(self.own, membership, now);
+        *next.hearing = match self.scope {
+            Scope::Epoch => self.hearing.succeed(next.signs.keys(), now),
+            Scope::Process => self.hearing.succeed(self.hearing.nodes.keys(), now),
+            Scope::Borrowed => Hearing::clone(&self.hearing),
+        };
+        (next.scope, next.forgiven) = (self.scope, self.forgiven);
+        if let Some(seated) = &self.seated {
+            next.follow(seated, now);
+        }
+        next
     }
 
     /// The detector for the next epoch. `ended` is the membership of the epoch that has ended.
@@ -229,10 +249,7 @@ impl Detector {
     /// The coordinators of the new epoch were alive when it was decided, and have had no time yet
     /// to move. Of the other nodes nothing new is known.
     pub(crate) fn succeed(&self, ended: &Membership, membership: &Membership, now: Monotonic) -> Self {
-        let mut next = Self::new(self.own, membership, now);
-        if let Some(seated) = &self.seated {
-            next.follow(seated, now);
-        }
+        let mut next = self.fresh(membership, now);
         // The nodes that would coordinate now if all of them could. The placement leaves out the
         // others, so these were not removed for their silence.
         let able = ended.coordinators.iter().chain(&membership.coordinators).copied();
@@ -241,24 +258,32 @@ impl Detector {
             let Some(known) = self.signs.get(node) else { continue };
             let is_removed = ended.is_coordinator(*node) && !membership.is_coordinator(*node);
             let is_put_out = is_removed && !known.has_resigned && wanted.contains(node);
-            signs.one_way = known.one_way;
-            signs.pauses = known.pauses;
             signs.outings.clone_from(&known.outings);
             signs.outings.retain(|outing| now.since(*outing) < OUTINGS_KEPT_FOR);
             (signs.was_limping, signs.was_gone) = match is_put_out {
-                true => (known.lag.is_limping(), known.is_gone),
+                true => (known.lag.is_limping(), self.heard(*node).is_gone),
                 false => (known.was_limping, known.was_gone),
             };
             if !membership.is_coordinator(*node) {
-                (signs.heard_at, signs.moved_at) = (known.heard_at, known.moved_at);
-                signs.steady_since = known.steady_since;
+                (signs.seen_at, signs.moved_at) = (known.seen_at, known.moved_at);
+                signs.rests_from = known.rests_from;
             }
             if is_put_out {
                 signs.outings.push(now);
-                signs.steady_since = now;
+                signs.rests_from = now;
             }
         }
         next
+    }
+
+    /// What the process has heard of `node`, with what this group has seen of it.
+    fn heard(&self, node: NodeId) -> Heard {
+        let mut heard = self.hearing.nodes.get(&node).copied().unwrap_or_default();
+        if let Some(signs) = self.signs.get(&node) {
+            heard.at = heard.at.max(signs.seen_at);
+            heard.steady_since = heard.steady_since.max(signs.rests_from);
+        }
+        heard
     }
 
     /// Notes that this node runs. `late` says by how much later than planned. For that time, the
@@ -271,14 +296,14 @@ impl Detector {
         now: Monotonic,
         profile: &Profile,
     ) {
-        self.active_since = active_since;
+        self.hearing.active_since = active_since;
         let is_long = late > noticed_above(profile) && late > self.patience(now, profile);
         if late > noticed_above(profile) {
             self.forgive(late, now);
             self.on_slept(late);
         }
-        if let Some(own) = self.signs.get_mut(&self.own) {
-            own.heard_at = now;
+        if let Some(own) = self.hearing.nodes.get_mut(&self.own) {
+            own.at = now;
             if is_long {
                 own.steady_since = now;
             }
@@ -300,13 +325,13 @@ impl Detector {
 
     /// How many nodes may propose an epoch with these coordinators before this one does.
     pub(crate) fn rank(&self, ending: &Membership, coordinators: &[NodeId], profile: &Profile) -> usize {
-        let Some(own) = self.signs.get(&self.own).filter(|_| self.seated.is_some()) else {
+        if self.seated.is_none() {
             return coordinators.iter().filter(|node| **node < self.own).count();
-        };
+        }
         // Only members propose, and it may be that none of them coordinates.
         let is_able = |node: &&NodeId| match ending.is_coordinator(**node) {
             true => coordinators.contains(node),
-            false => self.is_live(**node, own.heard_at, profile),
+            false => self.is_live(**node, self.heard(self.own).at, profile),
         };
         ending
             .members
@@ -318,8 +343,18 @@ impl Detector {
 
     /// Does not count a time as silence of other nodes.
     fn forgive(&mut self, silence: Duration, now: Monotonic) {
+        self.hearing.forgive(silence, now);
+        self.take_in_forgiven(now);
+    }
+
+    /// The same for the time that any detector of the process has forgiven since the last call.
+    fn take_in_forgiven(&mut self, now: Monotonic) {
+        if self.forgiven == self.hearing.forgiven {
+            return;
+        }
+        let silence = self.hearing.forgiven - std::mem::replace(&mut self.forgiven, self.hearing.forgiven);
         for signs in self.signs.values_mut() {
-            signs.heard_at = signs.heard_at.plus(silence).min(now);
+            signs.seen_at = signs.seen_at.plus(silence).min(now);
             signs.moved_at = signs.moved_at.plus(silence).min(now);
         }
     }
@@ -327,34 +362,50 @@ impl Detector {
     /// Notes that nodes had no reason to send until now.
     pub(crate) fn forgive_silence(&mut self, now: Monotonic) {
         for signs in self.signs.values_mut() {
-            (signs.heard_at, signs.moved_at) = (now, now);
+            (signs.seen_at, signs.moved_at) = (now, now);
+        }
+        if self.scope != Scope::Borrowed {
+            self.hearing.nodes.values_mut().for_each(|heard| heard.at = now);
         }
     }
 
     /// Notes that a message of `node` has come that belongs to the current epoch.
     pub(crate) fn on_heard(&mut self, node: NodeId, now: Monotonic, profile: &Profile) {
-        // Most messages follow closely on the last one, and need no look at the other nodes.
-        let is_recent = |signs: &Signs| now.since(signs.heard_at) <= noticed_above(profile);
-        let mut pauses = None;
-        if node == self.own || !self.signs.get(&node).is_some_and(is_recent) {
-            self.end_common_silence(now, profile);
-            pauses = Some((self.active_since, self.patience(now, profile)));
+        self.on_seen(node, now, profile);
+        if let Some(heard) = self.hearing.nodes.get_mut(&node) {
+            heard.at = now;
         }
-        if let Some(signs) = self.signs.get_mut(&node) {
-            if pauses.is_some_and(|pauses| signs.is_silent(pauses, now, profile)) {
-                signs.steady_since = now;
+    }
+
+    /// The same if another node may have carried the message.
+    pub(crate) fn on_seen(&mut self, node: NodeId, now: Monotonic, profile: &Profile) {
+        // Most messages follow closely on the last one, and need no look at the other nodes.
+        let is_known = self.hearing.nodes.contains_key(&node);
+        let mut pause = None;
+        if node == self.own || !is_known || now.since(self.heard(node).at) > noticed_above(profile) {
+            self.end_common_silence(now, profile);
+            let (heard, pauses) = (
+                self.heard(node),
+                (self.hearing.active_since, self.patience(now, profile)),
+            );
+            pause = heard.is_silent(pauses, now, profile).then(|| now.since(heard.at));
+        }
+        if let Some(heard) = self.hearing.nodes.get_mut(&node) {
+            if let Some(pause) = pause {
+                heard.steady_since = now;
                 // The node was silent for that long, and is alive nevertheless. So pauses may be
                 // this long here. A node that was away for longer has probably restarted.
-                let pause = now.since(signs.heard_at);
                 if pause <= profile.suspect_after {
-                    signs.pauses.note(pause, now);
+                    heard.pauses.note(pause, now);
                 }
             }
+            heard.is_gone = false;
+        }
+        if let Some(signs) = self.signs.get_mut(&node) {
             // It has hardly restarted since it was removed. So it was not gone, but slow.
             let is_soon = |outing: &Monotonic| now.since(*outing) < profile.suspect_after;
             signs.was_limping |= !signs.was_gone && signs.outings.last().is_some_and(is_soon);
-            signs.heard_at = now;
-            signs.is_gone = false;
+            signs.seen_at = now;
         }
     }
 
@@ -362,15 +413,18 @@ impl Detector {
     /// is how long this news was on its way from the other node.
     pub(crate) fn on_moved(&mut self, node: NodeId, position: Hlc, carried: Duration, now: Monotonic) {
         self.learn_from_sleep(node, position, now);
-        let active_since = self.active_since;
-        if let Some(signs) = self.signs.get_mut(&node).filter(|signs| position > signs.position) {
+        // A stream of another group may pause for reasons of that group.
+        let active_since = self.hearing.active_since.filter(|_| self.scope != Scope::Borrowed);
+        if let Some(signs) = self.signs.get_mut(&node).filter(|signs| position > signs.position)
+            && let Some(heard) = self.hearing.nodes.get_mut(&node)
+        {
             signs.position = position;
-            let sent_at = now.minus(signs.one_way + carried);
+            let sent_at = now.minus(heard.one_way + carried);
             if active_since.is_some_and(|since| signs.has_moved && signs.moved_at >= since) {
-                signs.pauses.note(sent_at.since(signs.moved_at), now);
+                heard.pauses.note(sent_at.since(signs.moved_at), now);
             }
             // A message that had come directly would have come then.
-            signs.heard_at = sent_at.plus(signs.one_way * 2).min(now).max(signs.heard_at);
+            signs.seen_at = sent_at.plus(heard.one_way * 2).min(now).max(signs.seen_at);
             signs.moved_at = sent_at.max(signs.moved_at);
             signs.has_moved = true;
         }
@@ -378,8 +432,8 @@ impl Detector {
 
     /// Notes how long messages of `node` are on their way.
     pub(crate) fn on_measured(&mut self, node: NodeId, one_way: Duration) {
-        if let Some(signs) = self.signs.get_mut(&node) {
-            signs.one_way = one_way;
+        if let Some(heard) = self.hearing.nodes.get_mut(&node) {
+            heard.one_way = one_way;
         }
     }
 
@@ -392,14 +446,14 @@ impl Detector {
 
     /// Notes that nothing listens any more at the address of `node`: its process has ended.
     pub(crate) fn on_gone(&mut self, node: NodeId) {
-        if let Some(signs) = self.signs.get_mut(&node) {
-            signs.is_gone = true;
+        if let Some(heard) = self.hearing.nodes.get_mut(&node) {
+            heard.is_gone = true;
         }
     }
 
     /// Whether it is time to compare how far the coordinators' streams have come.
     pub(crate) fn compares_streams(&self, now: Monotonic) -> bool {
-        self.active_since.is_some() && now.since(self.compared_at) >= Lag::LOOK_EVERY
+        self.hearing.active_since.is_some() && now.since(self.compared_at) >= Lag::LOOK_EVERY
     }
 
     /// Notes how far coordinators are behind the middle one, in what a majority holds of their
@@ -409,7 +463,8 @@ impl Detector {
         self.compared_at = now;
         // A distant coordinator is behind by the delay of the link, and by that of a detour if
         // there is one.
-        let farthest = self.signs.values().map(|signs| signs.one_way).max().unwrap_or_default();
+        let one_way = self.signs.keys().map(|node| self.heard(node).one_way);
+        let farthest = one_way.max().unwrap_or_default();
         let late_from = Lag::LATE_FROM.max(farthest * 3);
         for (node, behind) in behind {
             if let Some(signs) = self.signs.get_mut(&node) {
@@ -420,8 +475,8 @@ impl Detector {
 
     /// Whether `node` was heard within `suspect_after`. For this node itself it is always true.
     pub(crate) fn is_live(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        let heard = |signs: &Signs| !signs.is_gone && now.since(signs.heard_at) < profile.suspect_after;
-        node == self.own || self.signs.get(&node).is_some_and(heard)
+        let (heard, is_known) = (self.heard(node), self.hearing.nodes.contains_key(&node));
+        node == self.own || is_known && !heard.is_gone && now.since(heard.at) < profile.suspect_after
     }
 
     /// Whether `node` counts when code is checked. It does if it was heard recently. It also does
@@ -433,13 +488,12 @@ impl Detector {
 
     /// Whether `node`, which may have been removed, has been heard for long enough to coordinate.
     pub(crate) fn is_fit(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        let rested = now.since(self.heard(node).steady_since);
         let is_rested = |signs: &Signs| match &self.seated {
             // The root group makes a node rest for long. If groups did so too, each might keep out
             // another front, and no front could issue over them.
-            Some(seated) => {
-                seated.contains(&node) && now.since(signs.steady_since) >= signs.rest(now, profile).min(REST_MIN)
-            }
-            None => signs.rest_left(now, profile).is_zero(),
+            Some(seated) => seated.contains(&node) && rested >= signs.rest(now, profile).min(REST_MIN),
+            None => rested >= signs.rest(now, profile),
         };
         self.signs.get(&node).is_some_and(is_rested)
     }
@@ -449,12 +503,16 @@ impl Detector {
     pub(crate) fn resting(&self, membership: &Membership, now: Monotonic, profile: &Profile) -> BTreeMap<NodeId, Rest> {
         let members = self.signs.iter().filter(|(node, _)| membership.is_member(**node));
         let resting = members.filter(|(node, signs)| !membership.is_coordinator(**node) && signs.outings(now) > 0);
-        let rest = |signs: &Signs| Rest {
-            outings: signs.outings(now) as u32,
-            was_limping: signs.was_limping,
-            left_ms: signs.rest_left(now, profile).as_millis() as u64,
+        let rest = |(node, signs): (&NodeId, &Signs)| {
+            let rested = now.since(self.heard(*node).steady_since);
+            let rest = Rest {
+                outings: signs.outings(now) as u32,
+                was_limping: signs.was_limping,
+                left_ms: signs.rest(now, profile).saturating_sub(rested).as_millis() as u64,
+            };
+            (*node, rest)
         };
-        resting.map(|(node, signs)| (*node, rest(signs))).collect()
+        resting.map(rest).collect()
     }
 
     /// How long a pause of an active coordinator may be. Where machines are busy, all nodes make
@@ -463,7 +521,7 @@ impl Detector {
     pub(crate) fn patience(&self, now: Monotonic, profile: &Profile) -> Duration {
         const FACTOR: u32 = 3;
         let (mut longest, mut second) = (Duration::ZERO, Duration::ZERO);
-        for pause in self.signs.values().map(|signs| signs.pauses.longest(now)) {
+        for pause in self.signs.keys().map(|node| self.heard(node).pauses.longest(now)) {
             second = second.max(pause.min(longest));
             longest = longest.max(pause);
         }
@@ -474,18 +532,19 @@ impl Detector {
     /// epoch is fenced, no stream grows, so any message counts as a sign.
     fn silent_from(
         &self,
-        signs: &Signs,
+        (node, signs): (NodeId, &Signs),
         is_fenced: bool,
         pause_max: Duration,
         profile: &Profile,
     ) -> (Monotonic, Duration) {
-        let last = if is_fenced { signs.heard_at } else { signs.moved_at };
+        let heard = self.heard(node);
+        let last = if is_fenced { heard.at } else { signs.moved_at };
         let slow = (last, profile.suspect_after);
-        match self.active_since {
+        match self.hearing.active_since {
             Some(since) if signs.has_moved => {
                 // Any message counts as a sign here, because a large record on its way keeps the
                 // stream from growing.
-                let quick = (signs.expected_from(since), pause_max);
+                let quick = (heard.expected_from(since), pause_max);
                 if quick.0.plus(quick.1) < slow.0.plus(slow.1) {
                     quick
                 } else {
@@ -503,8 +562,8 @@ impl Detector {
             |node: &NodeId, signs: &Signs| *node != self.own && membership.is_coordinator(*node) && !signs.has_resigned;
         let coordinators = self.signs.iter().filter(|(node, signs)| is_suspect(node, signs));
         let pause_max = self.patience(now, profile);
-        let due = coordinators.map(|(_, signs)| {
-            let (last, patience) = self.silent_from(signs, false, pause_max, profile);
+        let due = coordinators.map(|(node, signs)| {
+            let (last, patience) = self.silent_from((*node, signs), false, pause_max, profile);
             last.plus(patience)
         });
         due.filter(|due| *due > now).min().unwrap_or(Monotonic::NEVER)
@@ -530,9 +589,9 @@ impl Detector {
     ) -> Option<Vec<NodeId>> {
         let pause_max = self.patience(now, profile);
         let is_lost = |node: &NodeId, signs: &Signs, is_early: bool| {
-            let (last, patience) = self.silent_from(signs, is_fenced, pause_max, profile);
+            let (last, patience) = self.silent_from((*node, signs), is_fenced, pause_max, profile);
             let patience = if is_early { patience * 3 / 4 } else { patience };
-            *node != self.own && (signs.is_gone || now.since(last) >= patience || signs.lag.is_limping())
+            *node != self.own && (self.heard(*node).is_gone || now.since(last) >= patience || signs.lag.is_limping())
         };
         let coordinators = || {
             let coordinators = self.signs.iter().filter(|(node, _)| membership.is_coordinator(**node));
@@ -543,14 +602,12 @@ impl Detector {
         let is_early = is_fenced || coordinators().any(|(node, signs)| is_lost(node, signs, false));
         let stay = coordinators().filter(|(node, signs)| !is_lost(node, signs, is_early));
         let stay: BTreeSet<NodeId> = stay.map(|(node, _)| *node).collect();
-        let is_heard = |node: &NodeId, signs: &Signs| {
-            *node == self.own || !signs.is_gone && now.since(signs.heard_at) < profile.suspect_after / 2
+        let is_heard = |node: &NodeId| {
+            let heard = self.heard(*node);
+            *node == self.own || !heard.is_gone && now.since(heard.at) < profile.suspect_after / 2
         };
-        let waiting = self
-            .signs
-            .iter()
-            .filter(|(node, signs)| !membership.is_coordinator(**node) && is_heard(node, signs));
-        let waiting: BTreeSet<NodeId> = waiting.map(|(node, _)| *node).collect();
+        let waiting = self.signs.keys().filter(|node| !membership.is_coordinator(*node));
+        let waiting: BTreeSet<NodeId> = waiting.filter(is_heard).collect();
         let heard = stay.union(&waiting).filter(|node| membership.is_member(**node)).count();
         if heard < majority(membership.members.len()) {
             return None;
@@ -566,5 +623,48 @@ impl Detector {
         let asked_for = choose(&wish.iter().copied().filter(is_asked_for).collect());
         let is_same = asked_for.iter().eq(coordinators().map(|(node, _)| node));
         (!is_same).then(|| choose(&wish).into_iter().collect())
+    }
+}
+
+/// For model checks. Of two times, only the later one counts.
+impl Hash for Detector {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let Self {
+            own,
+            scope,
+            hearing,
+            signs,
+            forgiven,
+            compared_at,
+            slept,
+            seated,
+        } = self;
+        (own, scope, compared_at, slept, seated).hash(state);
+        (
+            hearing.active_since,
+            hearing.forgiven_at,
+            hearing.forgiven.saturating_sub(*forgiven),
+        )
+            .hash(state);
+        hearing
+            .nodes
+            .keys()
+            .for_each(|node| (node, self.heard(node)).hash(state));
+        for (node, signs) in signs.iter() {
+            let Heard {
+                at: seen_at,
+                steady_since: rests_from,
+                ..
+            } = self.heard(*node);
+            (
+                node,
+                Signs {
+                    seen_at,
+                    rests_from,
+                    ..signs.clone()
+                },
+            )
+                .hash(state);
+        }
     }
 }

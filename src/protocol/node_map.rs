@@ -58,6 +58,10 @@ impl<T> NodeMap<T> {
         self.0.iter_mut().map(|(node, value)| (&*node, value))
     }
 
+    pub(crate) fn keys(&self) -> impl Iterator<Item = NodeId> {
+        self.0.iter().map(|(node, _)| *node)
+    }
+
     pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
         self.0.iter().map(|(_, value)| value)
     }

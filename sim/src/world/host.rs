@@ -238,7 +238,8 @@ impl Host {
         };
         let counters = node.counters();
         let epoch = node.membership().epoch;
-        let standing = node.standing(self.clock.now(time_us).monotonic);
+        let root = self.driver().next().map_or(node, Driver::node);
+        let standing = node.standing_beside(root, self.clock.now(time_us).monotonic);
         format!("{standing}; in {epoch}, {} decrees refused", counters.decrees_refused)
     }
 

@@ -64,7 +64,7 @@ impl Detector {
         let middle = signs.slept_from.plus(lasted / 4)..signs.slept_from.plus(lasted * 3 / 4);
         if middle.contains(&promise) {
             self.slept = None;
-            if let Some(own) = self.signs.get_mut(&self.own) {
+            if let Some(own) = self.hearing.nodes.get_mut(&self.own) {
                 own.pauses.note(lasted, now);
             }
         }
@@ -76,11 +76,11 @@ impl Detector {
     /// This happens once in [`suspect_after`](Profile::suspect_after) at most. Otherwise a node
     /// that is heard seldom would keep a dead one among the coordinators.
     pub(super) fn end_common_silence(&mut self, now: Monotonic, profile: &Profile) {
-        let others = self.signs.iter().filter(|(node, _)| **node != self.own);
-        let last_heard = others.map(|(_, signs)| signs.heard_at).max().unwrap_or(now);
-        let silence = now.since(self.active_since.unwrap_or(now).max(last_heard));
-        if silence > noticed_above(profile) && now.since(self.forgiven_at) >= profile.suspect_after {
-            self.forgiven_at = now;
+        let others = self.hearing.nodes.keys().filter(|node| *node != self.own);
+        let last_heard = others.map(|node| self.heard(node).at).max().unwrap_or(now);
+        let silence = now.since(self.hearing.active_since.unwrap_or(now).max(last_heard));
+        if silence > noticed_above(profile) && now.since(self.hearing.forgiven_at) >= profile.suspect_after {
+            self.hearing.forgiven_at = now;
             self.forgive(silence, now);
         }
     }

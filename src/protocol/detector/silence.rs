@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use super::{Detector, Signs};
+use super::{Detector, Heard};
 use crate::id::NodeId;
 use crate::protocol::config::Profile;
 use crate::time::Monotonic;
 
-impl Signs {
+impl Heard {
     /// From when on a silence of the node counts, if the cluster has been active since then.
     ///
     /// The node heard of the activity after one one-way delay. Its answer takes another one.
     pub(super) fn expected_from(&self, active_since: Monotonic) -> Monotonic {
-        self.heard_at.max(active_since.plus(self.one_way * 2))
+        self.at.max(active_since.plus(self.one_way * 2))
     }
 
     /// Whether the node has given no sign of life for too long. `active_since` says since when the
@@ -25,17 +25,17 @@ impl Signs {
         profile: &Profile,
     ) -> bool {
         let is_late = |since: Monotonic| now.since(self.expected_from(since)) > patience;
-        now.since(self.heard_at) > profile.suspect_after / 2 || active_since.is_some_and(is_late)
+        now.since(self.at) > profile.suspect_after / 2 || active_since.is_some_and(is_late)
     }
 }
 
 impl Detector {
     /// The nodes that are silent now, ascending.
     pub(crate) fn silent(&self, now: Monotonic, profile: &Profile) -> Vec<NodeId> {
-        let pauses = (self.active_since, self.patience(now, profile));
-        let others = self.signs.iter().filter(|(node, _)| **node != self.own);
-        let silent = others.filter(|(_, signs)| signs.is_gone || signs.is_silent(pauses, now, profile));
-        silent.map(|(node, _)| *node).collect()
+        let pauses = (self.hearing.active_since, self.patience(now, profile));
+        let is_silent = |heard: Heard| heard.is_gone || heard.is_silent(pauses, now, profile);
+        let others = self.signs.keys().filter(|node| *node != self.own);
+        others.filter(|node| is_silent(self.heard(*node))).collect()
     }
 }
 

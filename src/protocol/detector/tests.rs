@@ -308,3 +308,65 @@ fn a_member_that_died_stays_out_and_the_rest_are_a_majority_with_who_rests() {
         "5 and 3 were not heard again"
     );
 }
+
+/// The detectors of node 1 for the root group and for another group. Nodes 1 and 2 are the fronts,
+/// and nodes 1, 4 and 5 the members of that group.
+fn of_process(coordinators: &[u32]) -> (Detector, Detector, Membership) {
+    let fronts = Membership::new(Epoch::FIRST, [1, 2].map(node), [1, 2].map(node)).unwrap();
+    let members = Membership::new(
+        Epoch::FIRST,
+        [1, 4, 5].map(node),
+        coordinators.iter().copied().map(node),
+    )
+    .unwrap();
+    let members = Membership {
+        placement: Placement::Nodes(fronts.members.clone()),
+        ..members
+    };
+    let mut root = Detector::new(node(1), &fronts, at(0));
+    root.listen_to(&[2, 4, 5].map(node));
+    let mut group = Detector::new(node(1), &members, at(0));
+    group.borrow_hearing();
+    group.follow(&fronts.members, at(0));
+    (root, group, members)
+}
+
+fn wish_of_group((root, group, members): &mut (Detector, Detector, Membership), time: u64) -> Option<Vec<NodeId>> {
+    root.swap_hearing(group, at(time));
+    let wish = group.wish(members, false, at(time), &Profile::lan());
+    group.swap_hearing(root, at(time));
+    wish
+}
+
+#[test]
+fn a_group_knows_whom_the_process_has_heard_and_who_is_gone() {
+    let mut process = of_process(&[1, 2]);
+    process.0.on_gone(node(2));
+    assert_eq!(wish_of_group(&mut process, 300), None, "no majority is heard");
+    process.0.on_heard(node(4), at(300), &Profile::lan());
+    assert_eq!(wish_of_group(&mut process, 300), nodes(&[1]));
+}
+
+#[test]
+fn a_pause_of_the_process_is_no_silence_in_any_group() {
+    let mut process = of_process(&[1, 2]);
+    process.0.on_step(ms(900), None, at(900), &Profile::lan());
+    assert_eq!(wish_of_group(&mut process, 900), None);
+    process.0.on_heard(node(4), at(1400), &Profile::lan());
+    assert_eq!(
+        wish_of_group(&mut process, 1400),
+        nodes(&[1]),
+        "the stream has stood still since"
+    );
+}
+
+#[test]
+fn a_front_that_only_other_fronts_hear_does_not_return_to_a_group() {
+    let (mut process, profile) = (of_process(&[1]), Profile::lan());
+    process.0.on_heard(node(4), at(2000), &profile);
+    process.0.on_moved(node(2), hlc(2000), Duration::ZERO, at(2000));
+    process.0.on_seen(node(2), at(2000), &profile);
+    assert_eq!(wish_of_group(&mut process, 2000), None);
+    process.0.on_heard(node(2), at(2000), &profile);
+    assert_eq!(wish_of_group(&mut process, 2000), nodes(&[1, 2]));
+}

@@ -108,7 +108,7 @@ impl Host {
     /// written and evaluated nothing.
     pub fn new(config: &NodeConfig, layout: Arc<Layout>, restart: Option<Restart<'_>>) -> (Self, Node) {
         let genesis = layout.genesis(config.genesis);
-        let node = |group, start, peers| {
+        let node = |group, start, peers: Vec<NodeId>| {
             let (config, first) = (
                 NodeConfig {
                     genesis,
@@ -118,7 +118,7 @@ impl Host {
                 first_membership(&layout, group),
             );
             let mut node = Restart::node(restart, group, config, first);
-            node.join_host(peers);
+            node.join_host(group, peers);
             node.avoid(restart.map_or(&[], |restart| restart.recovered.deadly()));
             node
         };

@@ -162,9 +162,8 @@ impl Step<'_> {
         };
         let mut patience = profile.retransmit_min;
         for group in read.groups.iter() {
-            let node = &self.host.groups[&group].node;
             let mut members = self.host.layout.members(group).to_vec();
-            members.sort_by_key(|member| (!node.hears(*member), *member != own, self.root.one_way(*member)));
+            members.sort_by_key(|member| (!self.root.hears(*member), *member != own, self.root.one_way(*member)));
             let asked = members[read.attempts as usize % members.len()];
             patience = patience.max(profile.retransmit_min + self.root.one_way(asked) * 2);
             let query = Box::new(read.query.clone());

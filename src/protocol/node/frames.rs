@@ -63,13 +63,19 @@ impl Node {
     /// Notes that this node runs, and by how much later than planned.
     pub(crate) fn note_step(&mut self, now: Monotonic) {
         self.be_patient_with_sleepers(now);
+        let before = std::mem::replace(&mut self.last_step, now);
+        if !self.leads() {
+            return;
+        }
         let profile = &self.config.profile;
-        let late = self.pacing.late(self.last_step, now, profile);
-        self.last_step = now;
+        let late = self.pacing.late(before, now, profile);
         let active_since = self.pacing.active_since(now, profile);
         // This node alone may be catching up with what happened long ago. The others are idle then.
         let active_since = active_since.filter(|_| {
-            let furthest = self.period.furthest();
+            let furthest = match self.logs_records() {
+                true => self.period.furthest(),
+                false => self.watermark(),
+            };
             let is_recent = |at: Hlc| at.plus(profile.active_for) >= furthest;
             is_recent(self.period.watermark().matrix().wanted()) || is_recent(self.period.last_record())
         });

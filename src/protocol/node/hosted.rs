@@ -1,10 +1,11 @@
 //! A node as one of several in a process: what its [host](crate::protocol::host) may ask of it.
 //!
 //! The node of the root group has what a process has once: its identity, the time, the clock with
-//! its ceiling, the marks of the log, and the cadence of frames. It lends these to the node of
-//! another group for each of that node's steps. Epochs, streams and watermarks stay apart.
+//! its ceiling, the marks of the log, the cadence of frames, and what it hears of other nodes. It
+//! lends these to the node of another group for each of that node's steps. Epochs, streams and
+//! watermarks stay apart.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use super::super::config::Profile;
 use super::super::{Effect, LogEntry, Refusal, SyncMark};
 use super::Node;
 use super::stops::Stops;
-use crate::id::{Epoch, NodeId};
+use crate::id::{Epoch, GroupId, NodeId};
 use crate::lattice::Row;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::{Record, Transaction};
@@ -24,7 +25,7 @@ const UNWANTED_FOR: Duration = Duration::from_millis(2);
 /// What a node knows of its host.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Hosted {
-    /// The nodes that get frames, in every epoch.
+    /// The nodes that get frames, in every epoch, ascending.
     pub(super) peers: Vec<NodeId>,
     /// The latest start of an epoch in any group. Clocks may have followed it.
     pub(super) started: Hlc,
@@ -63,11 +64,17 @@ impl Promises {
 
 /// Every hosted node.
 impl Node {
-    /// Gives the node a host, before its first step.
-    pub(crate) fn join_host(&mut self, mut peers: Vec<NodeId>) {
-        peers.retain(|peer| *peer != self.config.id);
+    /// Makes this the node of `group` at a host, before its first step.
+    pub(crate) fn join_host(&mut self, group: GroupId, peers: impl IntoIterator<Item = NodeId>) {
+        let peers: BTreeSet<_> = peers.into_iter().filter(|peer| *peer != self.config.id).collect();
+        let (peers, is_root) = (Vec::from_iter(peers), group == GroupId::ROOT);
+        match is_root {
+            true => self.succession.detector().listen_to(&peers),
+            false => self.succession.detector().borrow_hearing(),
+        }
         self.hosted = Some(Box::new(Hosted {
             peers,
+            limit: (!is_root).then_some(Hlc::ZERO),
             ..Hosted::default()
         }));
         self.begin_hosted_epoch();
@@ -120,11 +127,6 @@ impl Node {
         self.period.watermark().matrix().row(member)
     }
 
-    /// Whether `node` was heard recently in this group.
-    pub(crate) fn hears(&self, node: NodeId) -> bool {
-        self.succession.is_live(node, self.last_step, &self.config.profile)
-    }
-
     /// Whether the driver was told that this node may stop.
     pub(crate) fn has_resigned(&self) -> bool {
         self.has_resigned
@@ -138,20 +140,27 @@ impl Node {
         self.hosted().promises = self.is_member().then(Promises::default);
     }
 
-    /// Lets `step` use the node of another group with the clocks and the log of this one (I-20).
+    /// Whether the process has heard `node` recently.
+    pub(crate) fn hears(&self, node: NodeId) -> bool {
+        self.succession.is_live(node, self.last_step, &self.config.profile)
+    }
+
+    /// Lets `step` use the node of another group with what the process has once (I-20).
     pub(crate) fn lend<T>(&mut self, node: &mut Self, step: impl FnOnce(&mut Self) -> T) -> T {
-        let swap = |root: &mut Self, node: &mut Self| {
-            std::mem::swap(&mut root.clock, &mut node.clock);
-            std::mem::swap(&mut root.time, &mut node.time);
+        let now = self.last_step;
+        let hand_over = |from: &mut Self, to: &mut Self| {
+            std::mem::swap(&mut from.clock, &mut to.clock);
+            std::mem::swap(&mut from.time, &mut to.time);
+            from.succession.detector().swap_hearing(to.succession.detector(), now);
         };
         let records = |node: &Self| node.counters.records_held;
         let (started, before) = (self.started().max(node.started()), records(node));
         self.clock.begin_epoch(node.epoch_start());
         (node.mark, node.hosted().started) = (self.mark, started);
         node.pacing.join_activity(&self.pacing);
-        swap(self, node);
+        hand_over(self, node);
         let result = step(node);
-        swap(self, node);
+        hand_over(node, self);
         self.on_started(node.started());
         if node.is_promise_awaited() && node.is_issuing() {
             node.pacing.hurry_all();
@@ -274,7 +283,7 @@ impl Node {
     /// a frame.
     pub(crate) fn is_moved_by(&self, limit: Hlc, peers: &[NodeId], now: Monotonic) -> bool {
         let waits = |known: Hlc| self.is_member() && known < self.watermark() || self.pacing.is_alone();
-        self.limit().is_none_or(|known| known < limit && waits(known))
+        self.limit().is_some_and(|known| known < limit && waits(known))
             || peers
                 .iter()
                 .any(|peer| self.pacing.rides_to(*peer, now, &self.config.profile))

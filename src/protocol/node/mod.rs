@@ -74,7 +74,7 @@ pub struct Node {
     profile: Profile,
     /// This node's identity, and the nodes from which it takes messages.
     door: Door,
-    time: ClusterTime,
+    time: Box<ClusterTime>,
     clock: HybridClock,
     /// The ceiling that is being written to the disk, and since when.
     ceiling_asked: Option<(SyncMark, Hlc, Monotonic)>,
@@ -144,7 +144,7 @@ impl Node {
     pub fn new(config: NodeConfig, membership: Membership, floor: Hlc) -> Self {
         Self {
             door: Door::new(&config, &membership, &Recovered::default()),
-            time: ClusterTime::new(config.id, config.start),
+            time: Box::new(ClusterTime::new(config.id, config.start)),
             clock: HybridClock::new(floor),
             ceiling_asked: None,
             ceiling_took: Duration::ZERO,
@@ -371,7 +371,7 @@ impl Node {
         if known.is_none_or(|known| row.evaluated > known.evaluated) {
             // The node may be heard over a third one only. If it is dead, the rows that others
             // carry for it say nothing new.
-            self.succession.on_heard(row.node, now.monotonic, &self.config.profile);
+            self.succession.on_seen(row.node, now.monotonic, &self.config.profile);
         }
         let is_digest_new = known.is_none_or(|known| row.digest > known.digest);
         let is_wanted_new = row.wanted > known.map_or(Hlc::ZERO, |known| known.wanted);

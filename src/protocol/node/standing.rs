@@ -190,6 +190,11 @@ impl Node {
     /// How this node stands now. The result is the first reason for which it cannot do everything
     /// for a client.
     pub fn standing(&self, now: Monotonic) -> Standing {
+        self.standing_beside(self, now)
+    }
+
+    /// The same for the node of any group. `root` is that of the root group, which hears for all.
+    pub fn standing_beside(&self, root: &Self, now: Monotonic) -> Standing {
         let (own, membership) = (self.config.id, self.membership());
         if let (Some((by, why)), Err(_)) = (self.refused_by_who_counts().next(), self.check_admitted()) {
             return Standing::Outcast { by, why };
@@ -205,7 +210,7 @@ impl Node {
             let missing = members().filter(|member| !self.time.has_answered(*member)).collect();
             return Standing::Starting { missing };
         }
-        let is_live = |member: &NodeId| self.succession.is_live(*member, now, &self.config.profile);
+        let is_live = |member: &NodeId| root.succession.is_live(*member, now, &root.config.profile);
         let missing: Vec<NodeId> = members().filter(|member| !is_live(member)).collect();
         if membership.members.len() - missing.len() < majority(membership.members.len()) {
             return Standing::NoMajority { missing };

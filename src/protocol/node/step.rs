@@ -100,7 +100,7 @@ impl Node {
         );
     }
 
-    /// Whether the clock and the frames of the process are this node's own.
+    /// Whether what a process has once, such as the clock and the frames, is this node's own.
     pub(super) fn leads(&self) -> bool {
         self.limit().is_none()
     }

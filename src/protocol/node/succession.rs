@@ -151,8 +151,13 @@ impl Succession {
     /// Starts to judge the silence of other nodes. Nothing was known of them before, so none of
     /// them counts as silent.
     pub(super) fn begin(&mut self, now: Monotonic) {
-        self.detector = Detector::new(self.own, &self.ending, now);
+        self.detector.begin(&self.ending, now);
         self.look_at = now;
+    }
+
+    /// The detector, for a host that shares its hearing among groups.
+    pub(super) fn detector(&mut self) -> &mut Detector {
+        &mut self.detector
     }
 
     /// Notes the coordinators of the root group.
@@ -273,6 +278,11 @@ impl Succession {
     /// Notes that a message of `node` has come.
     pub(super) fn on_heard(&mut self, node: NodeId, now: Monotonic, profile: &Profile) {
         self.detector.on_heard(node, now, profile);
+    }
+
+    /// The same if another node may have carried the message.
+    pub(super) fn on_seen(&mut self, node: NodeId, now: Monotonic, profile: &Profile) {
+        self.detector.on_seen(node, now, profile);
     }
 
     /// Handles a prepare. Returns whether the promise is new. Then the caller must persist it under

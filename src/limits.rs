@@ -356,9 +356,9 @@ const _: () = {
     );
 };
 
-/// Nodes of which declarations are known at a time: those of the epoch, and those outside it that a
-/// node talks to. Beyond: the message is refused.
-pub const DECLARATIONS_MAX: usize = MEMBERS_MAX + COORDINATORS_MAX + GUESTS_MAX;
+/// Nodes of which declarations are known at a time: all that a node talks to. A front talks to
+/// the members of every group. Beyond: the message is refused.
+pub const DECLARATIONS_MAX: usize = (GROUPS_MAX as usize + 1) * MEMBERS_MAX;
 
 /// Nodes outside the epoch that a node talks to at a time: learners and former members.
 pub const GUESTS_MAX: usize = 16;

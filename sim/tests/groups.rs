@@ -76,6 +76,17 @@ fn between_transactions_groups_send_in_quiet_ticks() {
 }
 
 #[test]
+fn code_is_declared_once_for_all_groups_of_a_process() {
+    let declarations = |groups: u32| -> u64 {
+        let brief = "world.load_s=0.5 world.warm_up_s=0 world.profile.active_tick_ms=30";
+        let nodes = passed("three-regions", &format!("{brief} world.groups.count={groups}")).nodes;
+        nodes.iter().map(|node| node.counters.declarations).sum()
+    };
+    let (of_two, of_eight) = (declarations(2), declarations(8));
+    assert!(of_two > 0 && of_eight < of_two * 2, "{of_two} and {of_eight}");
+}
+
+#[test]
 fn a_member_whose_contributions_are_deleted_takes_a_snapshot() {
     let run = passed("groups-forgotten", "");
     assert!(

@@ -572,7 +572,7 @@ impl<C: Caller> Driver<C> {
             ..ReplicaStatus::of(&self.node, &self.registry, (self.is_full, long), now)
         };
         if let Some(host) = self.host() {
-            status.add_groups(host, &self.node, &self.registry, long, now);
+            status.add_groups(host, &self.node, long, now);
         }
         status
     }

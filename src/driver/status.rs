@@ -195,16 +195,8 @@ impl ReplicaStatus {
 
     /// Adds the groups of a host to the status of its root group. What stops one of them counts for
     /// the replica.
-    pub(super) fn add_groups(
-        &mut self,
-        host: &Host,
-        root: &Node,
-        registry: &Registry,
-        long: Option<(Timestamp, Duration)>,
-        now: Now,
-    ) {
+    pub(super) fn add_groups(&mut self, host: &Host, root: &Node, long: Option<(Timestamp, Duration)>, now: Now) {
         for (group, node) in host.nodes() {
-            let one = Self::of(node, registry, (false, long), now);
             let standing = standing_of(node, root, (false, long), now);
             let comes_first = match (&self.standing, &standing) {
                 // A later record may wait for this one at another replica.
@@ -215,23 +207,18 @@ impl ReplicaStatus {
             if comes_first && node.is_member() {
                 self.standing = standing;
             }
-            self.blocked = self.blocked.take().or(one.blocked);
-            self.divergence = self.divergence.take().or(one.divergence);
-            for (thunk, nodes) in one.lacking {
-                let lacking = self.lacking.entry(thunk).or_default();
-                lacking.extend(nodes);
-                lacking.sort_unstable();
-                lacking.dedup();
-            }
-            self.records_bytes_kept += one.records_bytes_kept;
+            self.blocked = self.blocked.take().or(node.blocked_by().cloned());
+            self.divergence = self.divergence.take().or(node.quarantine().cloned());
+            self.records_bytes_kept += node.records_bytes_kept() as u64;
+            let membership = node.membership();
             self.groups.push(GroupStatus {
                 group,
-                epoch: one.epoch,
-                members: one.members,
-                coordinators: one.coordinators,
-                watermark: one.watermark,
-                evaluated: one.evaluated,
-                records: one.counters.evaluated,
+                epoch: membership.epoch,
+                members: membership.members.clone(),
+                coordinators: membership.coordinators.clone(),
+                watermark: node.watermark(),
+                evaluated: node.evaluated(),
+                records: node.counters().evaluated,
                 is_available: host.is_available(group, root, now.monotonic),
             });
         }

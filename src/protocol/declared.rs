@@ -164,7 +164,8 @@ impl Declarations {
         is_owed
     }
 
-    /// What `peer` should be told now, if anything. `members` are those of the current epoch.
+    /// What `peer` should be told now, if anything. The declarations of `members`, which are
+    /// ascending, are carried to it.
     pub(crate) fn message_for(
         &mut self,
         peer: NodeId,

@@ -34,9 +34,8 @@ impl Step<'_> {
                 self.refuse(request, Refusal::NotWithGroups { what: what.into() });
             }
             Input::Resign => self.host.leaving = self.host.leaving.max(Leaving::Finishing),
-            Input::Declare { .. } => self.take_in_groups(&input),
             Input::Persisted(mark) => self.on_persisted(mark),
-            Input::Gone(_) => {
+            Input::Declare { .. } | Input::Gone(_) => {
                 self.take_at_root(input.clone());
                 self.take_in_groups(&input);
             }

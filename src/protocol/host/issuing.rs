@@ -119,9 +119,12 @@ impl Step<'_> {
         self.root.check_serves()?;
         let mut is_open = self.root.is_seated();
         for group in route.participants.iter() {
-            let group = self.host.group_mut(group);
+            let group = &self.host.groups[&group];
             group.check_available(self.root, now)?;
-            is_open &= group.node.check_takes(transaction, now)?;
+            is_open &= group.node.check_takes(now)?;
+            is_open &= !self
+                .root
+                .check_code_of(&group.node.membership().members, now, transaction)?;
         }
         if !is_open {
             // The caller is better off at another front, if one coordinates in all these groups.

@@ -350,6 +350,8 @@ impl Step<'_> {
         let peers = self.root.lead(self.now);
         self.end_groups(&peers);
         self.root.note_stops(self.host.stops(self.root));
+        self.root
+            .declare_blocked(self.host.nodes().find_map(|(_, node)| node.blocked_by()));
         self.end_root();
         // Messages of the host to itself arrive at once.
         while let Some(messages) = self.host.frames.take(self.root.id()) {

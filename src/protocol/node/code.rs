@@ -2,14 +2,17 @@
 //! refuses for lack of code, and what a missing thunk stops.
 //!
 //! Realises the registry of section 4 of the design, at the point where a coordinator accepts
-//! transactions. Every way of submitting comes through here.
+//! transactions. Every way of submitting comes through here. In a process with groups, the root
+//! group's node declares and judges for all of them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::super::config::Membership;
 use super::super::declared::Verdict;
 use super::super::message::{Declared, Message};
 use super::super::{Batch, Change, ChangeError, Doubt, Effect, Refusal};
-use super::{Node, Stop};
+use super::{Hosted, Node, Stop};
 use crate::id::NodeId;
 use crate::thunk::{Skipped, required};
 use crate::time::{Monotonic, Now, Timestamp};
@@ -24,7 +27,8 @@ impl Node {
 
     /// Declares this node's code, if that is due and the clock gives a stamp.
     pub(super) fn stamp_declaration(&mut self, now: Now) {
-        if self.declarations.wants_stamp()
+        if self.leads()
+            && self.declarations.wants_stamp()
             && let Some(stamp) = self.clock.issue(now.wall)
         {
             self.declarations.stamp(stamp);
@@ -33,15 +37,13 @@ impl Node {
     }
 
     pub(super) fn on_declared(&mut self, from: NodeId, declared: Declared) {
-        let (membership, guests) = (self.period.membership(), &self.guests);
-        let is_peer = |node: NodeId| membership.is_member(node) || membership.is_coordinator(node);
-        if !is_peer(from) && !guests.contains_key(&from) {
+        let is_kept = talked_to(self.period.membership(), &self.guests, self.hosted.as_deref());
+        if !is_kept(from) || !self.leads() {
             // The other messages of such a node make it a guest. Then the two nodes exchange
             // declarations.
             self.counters.not_for_us += 1;
             return;
         }
-        let is_kept = |node: NodeId| is_peer(node) || guests.contains_key(&node);
         if self.declarations.on_declared(from, declared, is_kept) {
             self.pacing.hurry(from);
         }
@@ -50,33 +52,57 @@ impl Node {
     /// The message about declarations that is due for `peer`, if there is one.
     pub(super) fn declared_for(&mut self, peer: NodeId, now: Monotonic) -> Option<Message> {
         let membership = self.period.membership();
-        let (epoch, members) = (membership.epoch, &membership.members);
+        let carried = match &self.hosted {
+            None => &membership.members[..],
+            Some(_) if !self.leads() => return None,
+            // Only fronts judge transactions.
+            Some(hosted) if membership.is_member(peer) => &hosted.peers,
+            Some(_) => &[],
+        };
         let declared = self
             .declarations
-            .message_for(peer, epoch, members, now, &self.config.profile)?;
+            .message_for(peer, membership.epoch, carried, now, &self.config.profile)?;
         self.counters.declarations += 1;
         Some(Message::Declared(declared))
     }
 
     /// Removes the declarations of nodes that this node no longer talks to.
     pub(super) fn forget_declarations(&mut self) {
-        let (membership, guests) = (self.period.membership(), &self.guests);
-        self.declarations
-            .retain(|node| membership.is_member(node) || membership.is_coordinator(node) || guests.contains_key(&node));
+        // The peers of a process with groups are fixed.
+        if self.hosted.is_none() {
+            self.declarations
+                .retain(talked_to(self.period.membership(), &self.guests, None));
+        }
     }
 
     /// Whether a member that counts has not declared its code yet.
     pub(super) fn awaits_declarations(&self, now: Monotonic) -> bool {
-        self.declarations.awaits(self.present_members(now))
+        self.declarations.awaits(self.present(&self.membership().members, now))
     }
 
     /// Checks that no member that counts lacks the transaction's code. Returns whether one of them
     /// has not declared its code yet.
     pub(super) fn check_code(&mut self, now: Monotonic, transaction: &Transaction) -> Result<bool, Refusal> {
-        match self
+        let present = self.present(&self.membership().members, now);
+        let verdict = self.declarations.judge(required(transaction), present);
+        self.follow_verdict(verdict)
+    }
+
+    /// The same at the root group's node, for these members of another group.
+    pub(crate) fn check_code_of(
+        &mut self,
+        members: &[NodeId],
+        now: Monotonic,
+        transaction: &Transaction,
+    ) -> Result<bool, Refusal> {
+        let verdict = self
             .declarations
-            .judge(required(transaction), self.present_members(now))
-        {
+            .judge(required(transaction), self.present(members, now));
+        self.follow_verdict(verdict)
+    }
+
+    fn follow_verdict(&mut self, verdict: Verdict) -> Result<bool, Refusal> {
+        match verdict {
             Verdict::Known => Ok(false),
             Verdict::Awaited => Ok(true),
             Verdict::Lacking { thunk, nodes } => {
@@ -86,16 +112,21 @@ impl Node {
         }
     }
 
-    /// The members because of which this node refuses a transaction of the thunk.
+    /// The members because of which this node refuses a transaction of the thunk. With groups,
+    /// these are the members of all of them.
     pub fn lacking(&self, thunk: &ThunkId, now: Monotonic) -> Vec<NodeId> {
-        self.declarations.lacking(thunk, self.present_members(now))
+        let mut members = self.membership().members.clone();
+        members.extend(self.hosted.iter().flat_map(|hosted| &hosted.peers));
+        members.sort_unstable();
+        members.dedup();
+        self.declarations.lacking(thunk, self.present(&members, now))
     }
 
     /// The members that count: those that were heard recently, and the coordinators that have not
     /// resigned.
-    fn present_members(&self, now: Monotonic) -> impl Iterator<Item = NodeId> + Clone {
+    fn present(&self, members: &[NodeId], now: Monotonic) -> impl Iterator<Item = NodeId> + Clone {
         let (succession, profile) = (&self.succession, &self.config.profile);
-        let members = self.period.membership().members.iter().copied();
+        let members = members.iter().copied();
         members.filter(move |member| succession.is_present(*member, now, profile))
     }
 
@@ -184,7 +215,14 @@ impl Node {
             }
             None => tracing::info!(%node, "evaluation goes on"),
         }
-        self.declarations.on_blocked(blocked.as_ref());
+        if self.hosted.is_none() {
+            self.declare_blocked(blocked.as_ref());
+        }
+    }
+
+    /// Declares which thunk keeps this process from evaluating, or that none does.
+    pub(crate) fn declare_blocked(&mut self, thunk: Option<&ThunkId>) {
+        self.declarations.on_blocked(thunk);
     }
 
     /// If a missing thunk has stopped evaluation, this answers the callers that wait for it. They
@@ -202,5 +240,17 @@ impl Node {
         };
         let refusal = Refusal::Blocked { node, thunk };
         self.abandon(&doubt, &refusal, effects);
+    }
+}
+
+/// Whether a node talks to another one.
+fn talked_to(
+    membership: &Membership,
+    guests: &BTreeMap<NodeId, Monotonic>,
+    hosted: Option<&Hosted>,
+) -> impl Fn(NodeId) -> bool {
+    move |node| match hosted {
+        Some(hosted) => hosted.peers.binary_search(&node).is_ok(),
+        None => membership.is_member(node) || membership.is_coordinator(node) || guests.contains_key(&node),
     }
 }

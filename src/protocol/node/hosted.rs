@@ -1,9 +1,9 @@
 //! A node as one of several in a process: what its [host](crate::protocol::host) may ask of it.
 //!
 //! The node of the root group has what a process has once: its identity, the time, the clock with
-//! its ceiling, the marks of the log, the cadence of frames, and what it hears of other nodes. It
-//! lends these to the node of another group for each of that node's steps. Epochs, streams and
-//! watermarks stay apart.
+//! its ceiling, the marks of the log, the cadence of frames, what it hears of other nodes, and
+//! which code they have. It lends these to the node of another group for each of that node's steps.
+//! Epochs, streams and watermarks stay apart.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::stops::Stops;
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::lattice::Row;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
-use crate::transaction::{Record, Transaction};
+use crate::transaction::Record;
 
 /// How often promises are logged while no request waits for them, unless ticks are longer. Each of
 /// their syncs may delay that of a record.
@@ -151,6 +151,7 @@ impl Node {
         let hand_over = |from: &mut Self, to: &mut Self| {
             std::mem::swap(&mut from.clock, &mut to.clock);
             std::mem::swap(&mut from.time, &mut to.time);
+            std::mem::swap(&mut from.declarations, &mut to.declarations);
             from.succession.detector().swap_hearing(to.succession.detector(), now);
         };
         let records = |node: &Self| node.counters.records_held;
@@ -321,8 +322,8 @@ impl Node {
         }
     }
 
-    /// Checks that the group takes the transaction. Returns whether it may be issued now.
-    pub(crate) fn check_takes(&mut self, transaction: &Transaction, now: Monotonic) -> Result<bool, Refusal> {
+    /// Checks that the group takes a transaction. Returns whether it may be issued now.
+    pub(crate) fn check_takes(&self, now: Monotonic) -> Result<bool, Refusal> {
         if self.is_member() {
             self.check_answers(now)?;
             self.check_evaluates()?;
@@ -331,7 +332,7 @@ impl Node {
         let (unstable_bytes, kept_bytes) = self.own_bytes();
         self.submissions
             .check_capacity(usize::MAX, unstable_bytes, kept_bytes)?;
-        Ok(!self.check_code(now, transaction)? && self.is_seated())
+        Ok(self.is_seated())
     }
 
     /// Appends a record that the root group's node has stamped.

@@ -127,7 +127,7 @@ pub struct Node {
     /// learners and former members.
     guests: BTreeMap<NodeId, Monotonic>,
     /// Which node has which code.
-    declarations: Declarations,
+    declarations: Box<Declarations>,
     /// None in a cluster without groups.
     hosted: Option<Box<Hosted>>,
     counters: Counters,
@@ -174,7 +174,7 @@ impl Node {
             has_resigned: false,
             reconfiguration: Reconfiguration::new(config.id),
             guests: BTreeMap::new(),
-            declarations: Declarations::new(config.id),
+            declarations: Box::new(Declarations::new(config.id)),
             hosted: None,
             counters: Counters::default(),
             traces: Traces::default(),

@@ -12,6 +12,7 @@ mod digest;
 mod durable;
 mod exchange;
 mod leases;
+mod map;
 mod outcomes;
 mod participant;
 mod recent;

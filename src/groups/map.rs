@@ -4,14 +4,14 @@
 //! into a bucket, and rendezvous hashing gives each bucket a group. The keys themselves do not
 //! change. `docs/decisions/ranges.md` says why. Tests: `tests/groups/map.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
 use super::set::GroupSet;
 use crate::codec;
 use crate::id::GroupId;
-use crate::key::{Key, KeyRange, SYSTEM_PREFIX};
+use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
 use crate::query::Query;
 use crate::table::Table;
@@ -182,6 +182,40 @@ impl GroupMap {
         xxh3_128(&bytes)
     }
 
+    /// How `other` differs from this map, in words; none if it does not. It names the first
+    /// difference, as this map has it and as the other one does.
+    pub(crate) fn difference(&self, other: &Self) -> Option<String> {
+        if self.all != other.all {
+            return Some(format!("it has {} groups, and not {}", self.all.len(), other.all.len()));
+        }
+        let starts: BTreeSet<_> = self.spans.iter().chain(&other.spans).map(|span| &span.start).collect();
+        starts.into_iter().find_map(|start| {
+            let (own, others) = (&self.from(start)[0], &other.from(start)[0]);
+            let (is, is_not) = (own.place(), others.place());
+            (own.buckets != others.buckets).then(|| format!("its keys from {start} on are {is}, and not {is_not}"))
+        })
+    }
+
+    /// One value for each range, ascending.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Value> {
+        self.spans.iter().map(|span| {
+            let mut bytes = Vec::new();
+            codec::encode_plain(&(self.all.len() as u32, &span.start, &span.buckets), &mut bytes);
+            Value::new(bytes)
+        })
+    }
+
+    /// The map that has these [rows](GroupMap::rows); none without any.
+    pub(crate) fn from_rows<'a>(rows: impl Iterator<Item = &'a Value>) -> Option<Self> {
+        let (mut all, mut spans) = (None, Vec::new());
+        for row in rows {
+            let (count, start, buckets): (u32, _, _) = codec::decode_verified(row.as_bytes()).ok()?;
+            all = Some((1..=count).map(GroupId::new).collect());
+            spans.push(Span::of(start, buckets));
+        }
+        Some(Self { all: all?, spans })
+    }
+
     /// The span that holds `key`, and those behind it.
     fn from(&self, key: &Key) -> &[Span] {
         &self.spans[self.spans.partition_point(|span| span.start <= *key) - 1..]
@@ -199,7 +233,19 @@ impl Span {
             Target::Group(group) => vec![GroupId::new(group)],
             Target::Buckets(count) => (0..count).map(winner).collect(),
         };
+        Self::of(start, buckets)
+    }
+
+    fn of(start: Key, buckets: Vec<GroupId>) -> Self {
         let owners = buckets.iter().copied().collect();
         Self { start, buckets, owners }
+    }
+
+    /// Where its keys are, in the words of a [`Rule`].
+    fn place(&self) -> String {
+        match &self.buckets[..] {
+            [only] => format!("in group {}", only.number()),
+            buckets => format!("hashed in {} buckets", buckets.len()),
+        }
     }
 }

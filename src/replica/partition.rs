@@ -1,5 +1,6 @@
 //! The groups of a replica, as its folder keeps them. With another map, a replica would look for
-//! its keys in the wrong groups.
+//! its keys in the wrong groups. The root group's state has the whole map, but only a flush makes
+//! that durable. This file is written before the replica takes any record.
 
 use super::identity::{load_sealed, save_sealed};
 use crate::encoding::{Decode, Encode};

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use plimsoll::client::staged::{Stage, Staging};
 use plimsoll::executor::Known;
+use plimsoll::groups::Rule;
 use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::prelude::*;
 use plimsoll::protocol::{Change, Placement, Refusal};
@@ -224,6 +225,35 @@ async fn a_folder_opens_after_a_crash_with_its_own_groups_only() {
         assert_eq!(accounts(&database, ReadMode::Strict).await, [(10, -3), (40, 3)]);
         database.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_says_how_its_keys_are_placed_if_the_rules_differ() {
+    let folder = tempfile::tempdir().unwrap();
+    let builder = || builder(1).folder(folder.path());
+    let refusal = async |other: Builder| other.open().await.err().unwrap().to_string();
+    let moved = || builder().place([Rule::hashed(ACCOUNTS.range(25..27), 8)]);
+    let difference = format!(
+        "its keys from {} on are in group 2, and not hashed in 8 buckets",
+        ACCOUNTS.key(25)
+    );
+    // The first flush of the root group may come after a short run has ended.
+    for attempt in 0.. {
+        let database = builder().open().await.unwrap();
+        database.submit(&pay(10, 40, 1)).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(200 * attempt)).await;
+        database.shutdown().await;
+        let said = refusal(moved()).await;
+        if said.contains(&difference) {
+            break;
+        }
+        assert!(attempt < 15, "{said}");
+    }
+    assert!(
+        refusal(builder().groups(5))
+            .await
+            .contains("it has 4 groups, and not 5")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

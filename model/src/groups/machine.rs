@@ -96,7 +96,9 @@ impl Machine {
             ..Policy::default()
         };
         let states = layout.held_by(id).iter().map(|group| (group, state(group))).collect();
-        let worker = Worker::new(id, state(GroupId::ROOT), policy).with_groups(layout, states);
+        let worker = Worker::new(id, state(GroupId::ROOT), policy)
+            .with_groups(layout, states)
+            .expect("memory does not fail");
         let flushed = worker
             .states()
             .map(|(group, state)| (group, state.evaluated()))

@@ -463,8 +463,8 @@ impl Storage {
         notes.complete(&mut recovered);
         let root = states.remove(&GroupId::ROOT).expect("it was opened first");
         let mut worker = Worker::noting(self.node, root, POLICY, notes);
-        if let Some(layout) = &self.layout {
-            worker = worker.with_groups(layout, states);
+        if let Some(layout) = self.layout.clone() {
+            worker = worker.with_groups(&layout, states).map_err(|error| self.judge(error))?;
         }
         Ok(Found {
             installed,

@@ -13,7 +13,7 @@ use super::super::pipeline::Pipeline;
 use super::super::published::Publisher;
 use super::super::work::{Done, Report};
 use super::Worker;
-use crate::executor::Participant;
+use crate::executor::{Computed, Participant};
 use crate::groups::{Given, GroupSet, Layout};
 use crate::handoff::{Batch, Gift};
 use crate::id::GroupId;
@@ -55,18 +55,28 @@ pub(super) struct Part<S> {
 
 impl<S: ReplicaState> Worker<S> {
     /// Makes this the worker of a process with groups, before anything else is done with it. Its
-    /// own state is the root group's.
+    /// own state is the root group's, and gets the map if it is new.
+    ///
+    /// # Errors
+    ///
+    /// The root group's state has failed.
     ///
     /// # Panics
     ///
     /// `states` are not those of the groups that the layout gives to this node.
-    #[must_use]
-    pub fn with_groups(mut self, layout: &Arc<Layout>, states: BTreeMap<GroupId, S>) -> Self {
+    pub fn with_groups(mut self, layout: &Arc<Layout>, states: BTreeMap<GroupId, S>) -> Result<Self, StoreError> {
         assert_eq!(
             layout.held_by(self.node),
             states.keys().copied().collect(),
             "each group has a state"
         );
+        if self.evaluated() == Hlc::ZERO && layout.fronts().contains(&self.node) {
+            let (mut root, map) = (self.shared.write(), Computed::of_map(layout.map()));
+            let bound = bound_at(map.settlement().record.hlc);
+            let mut run = root.executor().begin(&bound);
+            root.apply(&mut run, map);
+            root.finish(run)?;
+        }
         for (group, state) in states {
             let worker = Self::new(self.node, state, self.policy);
             let noted = Publisher::new(Arc::clone(worker.shared.published()));
@@ -91,7 +101,7 @@ impl<S: ReplicaState> Worker<S> {
         let states = self.parts.iter().map(|(group, part)| (*group, part.worker.shared()));
         self.shared.set_groups(Arc::clone(layout), states.collect());
         self.note_table_sizes();
-        self
+        Ok(self)
     }
 
     /// The states of the root group and of the groups here, ascending, see [`Worker::state`].
@@ -281,10 +291,7 @@ impl<S: ReplicaState> Part<S> {
             .map(|batch| batch.upto)
             .filter(|_| !self.is_quarantined)
         {
-            let bound = Batch {
-                records: Vec::new(),
-                upto,
-            };
+            let bound = bound_at(upto);
             let mut run = shared.read().executor().begin(&bound);
             std::mem::swap(run.settled(), &mut self.settled);
             // The state is shared while a thunk runs.
@@ -331,10 +338,7 @@ impl<S: ReplicaState> Part<S> {
         let upto = below.filter(|below| applied.is_some_and(|applied| applied <= *below));
         let mut state = self.worker.shared.write();
         if let Some(upto) = upto.filter(|upto| *upto > state.evaluated()) {
-            let bound = Batch {
-                records: Vec::new(),
-                upto,
-            };
+            let bound = bound_at(upto);
             let run = state.executor().begin(&bound);
             self.digests.extend(state.finish(run)?.digests);
         }
@@ -356,4 +360,10 @@ impl<S: ReplicaState> Part<S> {
         news.extend(self.news.drain(..).map(|one| (self.group, one)));
         Ok(())
     }
+}
+
+/// A batch without records. The results up to its bound come from elsewhere.
+fn bound_at(upto: Hlc) -> Batch {
+    let records = Vec::new();
+    Batch { records, upto }
 }

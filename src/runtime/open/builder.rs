@@ -27,8 +27,8 @@ use crate::limits::MEMBERS_MAX;
 use crate::protocol::config::{Membership, NodeConfig, Profile, Start};
 use crate::protocol::host::Restart;
 use crate::protocol::{LogEntry, Query, ReadMode};
-use crate::replica::{MemoryState, Partition, ReplicaLog, ReplicaState};
-use crate::store::MemoryLog;
+use crate::replica::{MemoryState, ReplicaLog, ReplicaState};
+use crate::store::{MemoryLog, StoreError};
 use crate::thunk::{Registry, Thunk, ThunkList};
 use crate::time::Hlc;
 
@@ -219,9 +219,10 @@ impl Builder {
                 limit: MEMBERS_MAX,
             })?;
         let layout = Layout::new(GroupMap::new(self.groups, self.rules)?, |_| nodes.clone())?;
-        let (partition, shape) = match self.groups {
-            1 => (None, Shape::Whole(membership)),
-            _ => (Some(Partition::of(layout.map())), Shape::Groups(Arc::new(layout))),
+        let map = layout.map().clone();
+        let shape = match self.groups {
+            1 => Shape::Whole(membership),
+            _ => Shape::Groups(Arc::new(layout)),
         };
         let code = Code::new(self.thunks.into_registry()?);
         let registry = code.current();
@@ -232,9 +233,8 @@ impl Builder {
         if let Some(folder) = folder.clone() {
             let (nodes, registry) = (nodes.clone(), Arc::clone(&registry));
             let cache_bytes = self.cache_bytes / nodes.len();
-            let opening = tokio::task::spawn_blocking(move || {
-                storage::open_all(&folder, &nodes, partition, &registry, cache_bytes)
-            });
+            let opening =
+                tokio::task::spawn_blocking(move || storage::open_all(&folder, &nodes, &map, &registry, cache_bytes));
             // The task is never cancelled, so it can only have panicked.
             (genesis, stores) = opening
                 .await
@@ -299,7 +299,7 @@ impl Builder {
                             gate,
                         ),
                         log: LogWriter::new(log),
-                        worker: shaped(Worker::noting(id, state, Policy::default(), notes), &shape, groups),
+                        worker: shaped(Worker::noting(id, state, Policy::default(), notes), &shape, groups)?,
                         evaluation_threads: self.evaluation_threads,
                         transport,
                         clocks,
@@ -315,7 +315,7 @@ impl Builder {
                     replica::start(Parts {
                         driver: Driver::new(config, shape.clone(), None, Policy::default(), gate),
                         log: LogWriter::new(log),
-                        worker: shaped(Worker::new(id, state(), Policy::default()), &shape, groups),
+                        worker: shaped(Worker::new(id, state(), Policy::default()), &shape, groups)?,
                         evaluation_threads: self.evaluation_threads,
                         transport,
                         clocks,
@@ -381,9 +381,9 @@ fn shaped<S: ReplicaState>(
     worker: Worker<S>,
     shape: &Shape,
     groups: impl IntoIterator<Item = (GroupId, S)>,
-) -> Worker<S> {
+) -> Result<Worker<S>, StoreError> {
     match shape {
-        Shape::Whole(_) => worker,
+        Shape::Whole(_) => Ok(worker),
         Shape::Groups(layout) => worker.with_groups(layout, groups.into_iter().collect()),
     }
 }

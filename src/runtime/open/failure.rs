@@ -41,15 +41,19 @@ pub enum OpenError {
     Groups(#[from] GroupsError),
     /// The folder was made with another number of groups, or with other rules.
     #[error(
-"{} was made with `groups({found})` and keys placed otherwise than now: open it with the groups and rules of then. To change them, restore a \
-         backup into a new database",
-folder.display()
-)]
+        "{} was made with `groups({found})`, and {}: open it with the groups and rules of then. To change them, \
+         restore a backup into a new database",
+        folder.display(),
+        difference.as_deref().unwrap_or("its keys are placed otherwise than now")
+    )]
     OtherGroups {
         /// The folder of a replica.
         folder: PathBuf,
         /// How many groups it has.
         found: u32,
+        /// The first difference between its map and the one that was asked for, in words. None if
+        /// the replica has not flushed its map.
+        difference: Option<String>,
     },
     /// The folder of a replica is gone. It may have held the only copy of acknowledged data.
     #[error(

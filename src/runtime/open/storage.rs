@@ -9,10 +9,11 @@ use std::thread;
 use std::time::Duration;
 
 use super::failure::OpenError;
+use crate::groups::GroupMap;
 use crate::id::{ClusterId, GenesisId, GroupId, NodeId, StorageId};
 use crate::protocol::config::MembershipError;
 use crate::protocol::{LogEntry, Recovered};
-use crate::replica::{DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, StateOptions};
+use crate::replica::{DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, StateOptions};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, FolderDisk};
 use crate::store::segments::{SegmentLog, SegmentOptions};
@@ -54,7 +55,7 @@ const CLOSING: Duration = Duration::from_secs(2);
 pub(crate) fn open_all(
     folder: &Path,
     nodes: &[NodeId],
-    partition: Option<Partition>,
+    map: &GroupMap,
     registry: &Arc<Registry>,
     cache_bytes: usize,
 ) -> Result<(Genesis, Vec<Opened>), OpenError> {
@@ -80,10 +81,10 @@ pub(crate) fn open_all(
     let mut disks = Vec::new();
     let mut cluster = None;
     for node in nodes {
-        let disk = folder_when_free(folder_of(folder, *node))?;
-        cluster = cluster.or(Identity::load(&disk)?.map(|identity| identity.cluster));
-        let groups = open_groups(&folder_of(folder, *node), &disk, partition)?;
-        disks.push((*node, (Arc::new(disk) as Arc<dyn Disk>, groups)));
+        let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder_of(folder, *node))?);
+        cluster = cluster.or(Identity::load(&*disk)?.map(|identity| identity.cluster));
+        let groups = open_groups(&folder_of(folder, *node), &disk, map, registry)?;
+        disks.push((*node, (disk, groups)));
     }
     let cluster = cluster.unwrap_or_else(|| ClusterId::new(uuid::Uuid::new_v4().as_u128()));
     // Each reads its log and its versions, which takes long if they are large.
@@ -193,9 +194,9 @@ pub(crate) fn open_one(
     registry: &Arc<Registry>,
     cache_bytes: usize,
 ) -> Result<Opened, OpenError> {
-    let disk = folder_when_free(folder)?;
-    let groups = open_groups(folder, &disk, None)?;
-    let opened = open((Arc::new(disk), groups), node, cluster, registry, cache_bytes)?;
+    let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder)?);
+    let groups = open_groups(folder, &disk, &GroupMap::new(1, [])?, registry)?;
+    let opened = open((disk, groups), node, cluster, registry, cache_bytes)?;
     let found = opened.identity.cluster;
     if found != cluster {
         return Err(StoreError::Foreign {
@@ -208,18 +209,30 @@ pub(crate) fn open_one(
     Ok(opened)
 }
 
-/// Checks that the replica in `folder` has these groups, or gives them to a new one. Returns their
-/// folders.
-fn open_groups(folder: &Path, disk: &dyn Disk, asked: Option<Partition>) -> Result<Vec<Arc<dyn Disk>>, OpenError> {
-    match (Partition::load(disk)?, asked) {
-        (None, Some(asked)) if !has_replica(folder) => asked.save(disk)?,
+/// Checks that the replica in `folder` has this map, or gives it to a new one. Returns the folders
+/// of its groups. A single group has none: it is the replica.
+fn open_groups(
+    folder: &Path,
+    disk: &Arc<dyn Disk>,
+    map: &GroupMap,
+    registry: &Arc<Registry>,
+) -> Result<Vec<Arc<dyn Disk>>, OpenError> {
+    let asked = (map.all().len() > 1).then(|| Partition::of(map));
+    match (Partition::load(&**disk)?, asked) {
+        (None, Some(asked)) if !has_replica(folder) => asked.save(&**disk)?,
         (found, asked) if found == asked => {}
         (found, _) => {
-            let (folder, found) = (folder.to_owned(), found.map_or(1, |found| found.groups));
-            return Err(OpenError::OtherGroups { folder, found });
+            // The root group has the whole map from its first flush on.
+            let open_root = |_| DiskState::open(Arc::clone(disk), Arc::clone(registry), StateOptions::default()).ok();
+            let kept = found.and_then(open_root).and_then(|root| root.executor().group_map());
+            return Err(OpenError::OtherGroups {
+                folder: folder.to_owned(),
+                found: found.map_or(1, |found| found.groups),
+                difference: kept.and_then(|kept| kept.difference(map)),
+            });
         }
     }
-    Ok(group_disks(folder, disk)?)
+    Ok(group_disks(folder, &**disk)?)
 }
 
 /// Opens the folders in which the replica in `folder` has the versions of its groups, ascending.

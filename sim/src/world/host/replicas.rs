@@ -107,6 +107,12 @@ impl Host {
             return Vec::new();
         };
         let has_groups = self.storage.layout().is_some();
+        let front = self
+            .storage
+            .layout()
+            .filter(|layout| layout.fronts().contains(&self.id));
+        let has_lost_map = front
+            .is_some_and(|layout| running.stores.worker.state().executor().group_map().as_ref() != Some(layout.map()));
         let states = running.stores.worker.states().skip(usize::from(has_groups));
         let replicas = states.map(|(group, state)| {
             // An evaluated batch is in the versions, even if the node learns of it only later.
@@ -130,8 +136,13 @@ impl Host {
         });
         let replicas: Option<Vec<_>> = replicas.collect();
         // A node that only now finds its disk damaged would have stopped at the next read.
-        if replicas.is_none() && !self.storage.is_rotten() {
-            self.breach(Rule::Storage, "cannot read in the end what it has evaluated".to_owned());
+        if (replicas.is_none() || has_lost_map) && !self.storage.is_rotten() {
+            let what = if has_lost_map {
+                "the map"
+            } else {
+                "what it has evaluated"
+            };
+            self.breach(Rule::Storage, format!("cannot read in the end {what}"));
         }
         replicas.unwrap_or_default()
     }

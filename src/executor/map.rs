@@ -1,0 +1,38 @@
+//! The map of the groups, as the first rows of the root group.
+//!
+//! Every front applies the same rows before any record. From then on they are part of flushes,
+//! digests and snapshots like all data.
+
+use super::serial::SerialExecutor;
+use super::steps::Computed;
+use crate::groups::GroupMap;
+use crate::id::TransactionId;
+use crate::key::{Direction, Key, KeyRange, SYSTEM_PREFIX};
+use crate::store::{Portion, Versions};
+use crate::time::{Hlc, Timestamp};
+
+/// The key of a row. With `&[]` it is the prefix of all of them.
+fn key(place: &[u8]) -> Key {
+    Key::new([&SYSTEM_PREFIX[..], b"map", place].concat())
+}
+
+impl Computed {
+    /// The writes with which the root group begins. They lie below every record.
+    pub(crate) fn of_map(map: &GroupMap) -> Self {
+        let rows = (0_u32..).zip(map.rows());
+        Self::passed(Timestamp::last_at(Hlc::ZERO.next()), TransactionId::from_u128(0))
+            .writing(rows.map(|(place, row)| (key(&place.to_be_bytes()), Some(row))))
+    }
+}
+
+impl<V: Versions> SerialExecutor<V> {
+    /// The map in the state of a root group. None in any other state, and if the store has failed.
+    pub fn group_map(&self) -> Option<GroupMap> {
+        let (range, newest) = (KeyRange::prefix(key(&[])), Timestamp::last_at(Hlc::MAX));
+        let rows = self
+            .versions
+            .portion(&range, newest, Portion::of_entries(usize::MAX), Direction::Forward);
+        let rows = self.unless_failed(rows).ok()?;
+        GroupMap::from_rows(rows.iter().map(|(_, row)| &row.value))
+    }
+}

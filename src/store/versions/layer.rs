@@ -34,7 +34,9 @@ pub(super) struct Layer {
     keys_bytes: u64,
     /// How many versions were put here.
     versions: u64,
-    /// No version here lies above this timestamp.
+    /// No version here lies below this timestamp.
+    lowest: Option<Timestamp>,
+    /// No version here lies above this one.
     highest: Option<Timestamp>,
 }
 
@@ -97,7 +99,9 @@ impl Layer {
     ) -> impl DoubleEndedIterator<Item = (&[u8], Borrowed<'_>)> + use<'_> {
         let start = Bound::Included(range.start());
         let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
-        let chains = (!range.is_empty()).then(|| self.order.between(&self.chains, (start, end)));
+        // A scan of an older snapshot must not make the layer keep an order.
+        let is_seen = !range.is_empty() && self.lowest.is_some_and(|lowest| lowest <= at);
+        let chains = is_seen.then(|| self.order.between(&self.chains, (start, end)));
         let chains = chains.into_iter().flatten();
         chains.filter_map(move |(key, head)| Some((key.as_bytes(), self.arena.reached(*head, at)?.version())))
     }
@@ -127,6 +131,7 @@ impl Layer {
         self.versions += 1;
         let key_bytes = key.as_bytes().len();
         self.bytes += (key_bytes + value.map_or(0, <[u8]>::len)) as u64;
+        self.lowest = Some(self.lowest.map_or(at, |lowest| lowest.min(at)));
         self.highest = self.highest.max(Some(at));
         match self.chains.entry(key) {
             Entry::Vacant(place) => {
@@ -191,4 +196,24 @@ impl Layer {
 /// How many bytes of a key lie outside of the key itself.
 fn apart(bytes: usize) -> u64 {
     if bytes > Value::SHORT_BYTES { bytes as u64 } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::time::at;
+
+    #[test]
+    fn only_a_scan_that_sees_the_layer_makes_it_keep_an_order() {
+        let (mut layer, all) = (Layer::default(), KeyRange::from(Key::default()));
+        // The versions of a checkpoint come in the order of their keys, and not of their times.
+        layer.put("a".into(), at(7), Some(b"x"));
+        layer.put("b".into(), at(5), Some(b"x"));
+        assert_eq!(layer.scan(&all, at(4)).count(), 0);
+        layer.put("c".into(), at(8), None);
+        assert!(matches!(layer.order, Order::Made(_)));
+        assert_eq!(layer.scan(&all, at(5)).count(), 1);
+        layer.put("d".into(), at(9), None);
+        assert!(matches!(layer.order, Order::Kept { .. }));
+    }
 }

@@ -145,7 +145,11 @@ impl Computed {
 
     /// The same result with further writes.
     pub(super) fn writing(mut self, writes: impl IntoIterator<Item = (Key, Option<Value>)>) -> Self {
-        self.writes.extend(writes);
+        match self.writes.is_empty() {
+            // A tree is built much faster from all its entries than from one after the other.
+            true => self.writes = writes.into_iter().collect(),
+            false => self.writes.extend(writes),
+        }
         self
     }
 

@@ -291,8 +291,9 @@ impl Participant {
             },
             footprint: &transaction.footprint,
             received: self.received.get(&at).map_or(&[], Vec::as_slice),
+            given: None,
         };
-        let case = Case {
+        let mut case = Case {
             at,
             transaction,
             route,
@@ -318,7 +319,8 @@ impl Participant {
                 contribution,
             });
         }
-        match repeated.map_or_else(|| case.verdict(given.as_deref(), announce), Verdict::Ended) {
+        case.view.given = given.as_deref();
+        match repeated.map_or_else(|| case.verdict(announce), Verdict::Ended) {
             Verdict::Ended(computed) => {
                 self.ended.push(computed.settlement().clone());
                 Some(computed)

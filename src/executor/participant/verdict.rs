@@ -5,7 +5,7 @@ use super::super::outcomes::Outcomes;
 use super::super::resolve::{resolution, target_of};
 use super::super::serial::SerialExecutor;
 use super::super::steps::Computed;
-use super::views::{Whole, present};
+use super::views::Whole;
 use crate::groups::{Contribution, Given, GroupBug, Layout, Route};
 use crate::limits::CONTRIBUTION_BYTES_MAX;
 use crate::query::Scan;
@@ -76,14 +76,13 @@ impl<V: Versions> Case<'_, V> {
         self.executor.ledger().first(target)
     }
 
-    /// The verdict on a record that is not repeated. `given` is this group's contribution, if
-    /// another group needs one. `announce` is called before the thunk runs.
-    pub(super) fn verdict(&self, given: Option<&Contribution>, announce: impl FnOnce(Timestamp)) -> Verdict {
+    /// The verdict on a record that is not repeated. `announce` is called before the thunk runs.
+    pub(super) fn verdict(&self, announce: impl FnOnce(Timestamp)) -> Verdict {
         let (group, received) = (self.view.own.group, self.view.received);
         let is_planted = |bug| self.layout.is_planted(bug);
         let is_void = received.iter().any(|(_, given)| *given == Given::Absent) && !is_planted(GroupBug::HeldIsPresent);
         let is_repeated =
-            present(received).any(|one| *one == Contribution::Repeated) && !is_planted(GroupBug::HomeIgnored);
+            self.view.contributions().any(|one| *one == Contribution::Repeated) && !is_planted(GroupBug::HomeIgnored);
         if is_void && is_planted(GroupBug::VoidLedger) {
             return Verdict::Done(self.aborted(Abort::Skipped));
         }
@@ -102,15 +101,16 @@ impl<V: Versions> Case<'_, V> {
             return Verdict::Pending;
         }
         announce(self.at);
-        let computed = self.evaluate(present(received).chain(given));
+        let computed = self.evaluate();
         match self.is_home() {
             true => Verdict::Ended(computed),
             false => Verdict::Done(computed.without_outcome()),
         }
     }
 
-    fn evaluate<'c>(&self, mut contributions: impl Iterator<Item = &'c Contribution>) -> Computed {
+    fn evaluate(&self) -> Computed {
         let (at, transaction, own) = (self.at, self.transaction, &self.view.own);
+        let mut contributions = self.view.contributions();
         if Resolve::is(&transaction.thunk) {
             let targets = contributions.filter_map(|contribution| match contribution {
                 Contribution::Target(ended) => ended.clone(),

@@ -77,11 +77,22 @@ pub(super) struct Whole<'a, V> {
     pub(super) own: Own<'a, V>,
     pub(super) footprint: &'a Footprint,
     pub(super) received: &'a [(GroupId, Given)],
+    /// This group's contribution, if it has made one. Then its versions are not read again.
+    pub(super) given: Option<&'a Contribution>,
 }
 
 impl<V> Whole<'_, V> {
-    fn others(&self) -> impl Iterator<Item = &Values> {
-        present(self.received).filter_map(|contribution| match contribution {
+    /// The contributions of all groups.
+    pub(super) fn contributions(&self) -> impl Iterator<Item = &Contribution> {
+        let received = self.received.iter().filter_map(|(_, given)| match given {
+            Given::Present(contribution) => Some(&**contribution),
+            Given::Absent | Given::Forgotten => None,
+        });
+        received.chain(self.given)
+    }
+
+    fn values(&self) -> impl Iterator<Item = &Values> {
+        self.contributions().filter_map(|contribution| match contribution {
             Contribution::Values(values) => Some(values),
             Contribution::TooLarge | Contribution::Repeated | Contribution::Target(_) => None,
         })
@@ -92,10 +103,10 @@ impl<V: Versions> View for Whole<'_, V> {
     fn get(&self, key: &Key) -> Option<Versioned> {
         if !self.footprint.may_read(key) {
             None
-        } else if self.received.is_empty() || self.own.map.owner(key) == self.own.group {
+        } else if self.given.is_none() && (self.received.is_empty() || self.own.map.owner(key) == self.own.group) {
             self.own.get(key)
         } else {
-            self.others().find_map(|values| values.get(key))
+            self.values().find_map(|values| values.get(key))
         }
     }
 
@@ -104,16 +115,11 @@ impl<V: Versions> View for Whole<'_, V> {
             return Vec::new();
         }
         let range = range.of_users();
-        let mut found = self.own.scan(&range, portion, direction);
-        found.extend(self.others().flat_map(|values| values.scan(&range, portion, direction)));
+        let mut found = match self.given {
+            Some(_) => Vec::new(),
+            None => self.own.scan(&range, portion, direction),
+        };
+        found.extend(self.values().flat_map(|values| values.scan(&range, portion, direction)));
         portion.of_unordered(found, direction)
     }
-}
-
-/// The contributions among these answers.
-pub(super) fn present(received: &[(GroupId, Given)]) -> impl Iterator<Item = &Contribution> + Clone {
-    received.iter().filter_map(|(_, given)| match given {
-        Given::Present(contribution) => Some(&**contribution),
-        Given::Absent | Given::Forgotten => None,
-    })
 }

@@ -73,8 +73,8 @@ enum Scope {
 /// What one group knows of a node.
 #[derive(Clone, Debug, Hash)]
 struct Signs {
-    /// When the node last gave a sign other than a message of its own. It counts in this group
-    /// only: the members of another group may have no way to the node.
+    /// When the node last gave a sign in this group, directly or over a third node. The second kind
+    /// counts here only: the members of another group may have no way to the node.
     seen_at: Monotonic,
     moved_at: Monotonic,
     /// How far its stream is known to reach.

@@ -124,7 +124,7 @@ impl Step<'_> {
             is_open &= group.node.check_takes(now)?;
             is_open &= !self
                 .root
-                .check_code_of(&group.node.membership().members, now, transaction)?;
+                .check_code(Some(&group.node.membership().members), now, transaction)?;
         }
         if !is_open {
             // The caller is better off at another front, if one coordinates in all these groups.

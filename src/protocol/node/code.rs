@@ -81,27 +81,16 @@ impl Node {
     }
 
     /// Checks that no member that counts lacks the transaction's code. Returns whether one of them
-    /// has not declared its code yet.
-    pub(super) fn check_code(&mut self, now: Monotonic, transaction: &Transaction) -> Result<bool, Refusal> {
-        let present = self.present(&self.membership().members, now);
-        let verdict = self.declarations.judge(required(transaction), present);
-        self.follow_verdict(verdict)
-    }
-
-    /// The same at the root group's node, for these members of another group.
-    pub(crate) fn check_code_of(
+    /// has not declared its code yet. `members` are those of another group, if the root group's
+    /// node judges for it.
+    pub(crate) fn check_code(
         &mut self,
-        members: &[NodeId],
+        members: Option<&[NodeId]>,
         now: Monotonic,
         transaction: &Transaction,
     ) -> Result<bool, Refusal> {
-        let verdict = self
-            .declarations
-            .judge(required(transaction), self.present(members, now));
-        self.follow_verdict(verdict)
-    }
-
-    fn follow_verdict(&mut self, verdict: Verdict) -> Result<bool, Refusal> {
+        let present = self.present(members.unwrap_or(&self.membership().members), now);
+        let verdict = self.declarations.judge(required(transaction), present);
         match verdict {
             Verdict::Known => Ok(false),
             Verdict::Awaited => Ok(true),

@@ -535,7 +535,7 @@ impl Node {
                 HeldBack::Transaction { request, transaction } => (
                     request,
                     self.check_evaluates()
-                        .and_then(|()| self.check_code(now.monotonic, &transaction))
+                        .and_then(|()| self.check_code(None, now.monotonic, &transaction))
                         .and_then(|_| self.issue_or_forward(now, request, transaction)),
                 ),
                 HeldBack::Strict { request, query } => (

@@ -28,7 +28,7 @@ impl Node {
         let waiting_max = self.config.profile.submissions_max;
         self.submissions
             .check_capacity(waiting_max, unstable_bytes, kept_bytes)?;
-        let must_wait = self.check_code(now.monotonic, &transaction)?;
+        let must_wait = self.check_code(None, now.monotonic, &transaction)?;
         if must_wait || !self.is_issuing() && !self.is_forwarding() {
             let request = Some(request);
             return self.hold_back(HeldBack::Transaction { request, transaction });

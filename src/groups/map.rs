@@ -186,7 +186,7 @@ impl GroupMap {
     /// difference, as this map has it and as the other one does.
     pub(crate) fn difference(&self, other: &Self) -> Option<String> {
         if self.all != other.all {
-            return Some(format!("it has {} groups, and not {}", self.all.len(), other.all.len()));
+            return Some(format!("not with `groups({})`", other.all.len()));
         }
         let starts: BTreeSet<_> = self.spans.iter().chain(&other.spans).map(|span| &span.start).collect();
         starts.into_iter().find_map(|start| {

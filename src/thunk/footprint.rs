@@ -70,11 +70,11 @@ impl Footprint {
         self
     }
 
-    /// Whether `key` may be read.
+    /// Whether `key` may be read. A range gives no key that belongs to Plimsoll.
     pub fn may_read(&self, key: &Key) -> bool {
         self.writes.binary_search(key).is_ok()
             || self.reads.binary_search(key).is_ok()
-            || self.ranges.iter().any(|range| range.contains(key))
+            || !key.is_system() && self.ranges.iter().any(|range| range.contains(key))
     }
 
     /// Whether `range` may be scanned. One declared range must cover all of it.

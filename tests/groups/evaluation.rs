@@ -10,9 +10,9 @@ use plimsoll::handoff::Batch;
 use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
 use plimsoll::store::MemoryVersions;
-use plimsoll::thunk::Registry;
+use plimsoll::thunk::{Registry, Reservations};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Record, Settlement, ThunkId, Transaction};
+use plimsoll::transaction::{Outcome, Record, Settlement, ThunkId, Transaction};
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
@@ -25,6 +25,7 @@ fn registry() -> Arc<Registry> {
     let mut registry = Registry::with_builtins();
     registry.register::<Pay>().unwrap();
     registry.register::<Audit>().unwrap();
+    registry.register::<Peek>().unwrap();
     Arc::new(registry)
 }
 
@@ -184,4 +185,30 @@ fn a_pending_record_holds_up_only_what_may_read_its_writes() {
     assert!(reads(&groups, 13) && !reads(&groups, 11));
     (0..2).for_each(|_| groups.round(false, || true));
     assert!(groups.ended.len() == 3 && reads(&groups, 11));
+}
+
+/// Reads a key of the system that lies in its declared range.
+#[thunk(scans(KeyRange::from(ACCOUNTS.key(0))), writes(ACCOUNTS.key(first), ACCOUNTS.key(second)))]
+fn peek(tx: &mut Evaluation<'_>, first: u64, second: u64) -> Result<bool, Abort> {
+    ACCOUNTS.put(tx, first, &1)?;
+    ACCOUNTS.put(tx, second, &1)?;
+    Ok(tx.get(&Reservations::key())?.is_some())
+}
+
+/// Only the first group has these keys, and no contribution carries them for a range. So the groups
+/// would see different values.
+#[test]
+fn a_range_without_an_end_gives_no_group_the_keys_of_the_system() {
+    let mut groups = Groups::new();
+    for (number, second) in (0..).zip([11, 20]) {
+        groups.add(number, admitted(number, &peek(10, second)), GroupId::ROOT);
+    }
+    (0..4).for_each(|_| groups.round(false, || true));
+    assert_eq!(groups.ended.len(), 2);
+    for Settlement { outcome, .. } in &groups.ended {
+        assert!(
+            matches!(outcome, Outcome::Aborted(Abort::Undeclared { .. })),
+            "{outcome:?}"
+        );
+    }
 }

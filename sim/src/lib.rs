@@ -33,7 +33,7 @@ pub mod world;
 
 pub use kit::Kit;
 
-/// Compiles and runs the examples of `docs/testing.md` together with the tests.
+/// Compiles and runs the examples of `docs/guide/testing.md` together with the tests.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/testing.md")]
+#[doc = include_str!("../../docs/guide/testing.md")]
 struct TestingPage;

@@ -1,4 +1,4 @@
-//! Who may do what: walks the table of `docs/security.md` over a cluster on loopback, cell by cell.
+//! Roles: tries every cell of the table in `docs/operate/security.md` on a loopback cluster.
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
@@ -25,7 +25,7 @@ use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
 use tokio::time::{sleep, timeout};
 
-const PAGE: &str = include_str!("../docs/security.md");
+const PAGE: &str = include_str!("../docs/operate/security.md");
 
 /// How long a call may take that nobody answers.
 const IN_VAIN: Duration = Duration::from_secs(3);
@@ -44,7 +44,7 @@ fn put(key: &str) -> Put {
 
 /// The cells of the table, by what is asked and who asks.
 fn cells() -> Vec<(String, String, bool)> {
-    let lines = PAGE.lines().skip_while(|line| !line.starts_with("| asks to |"));
+    let lines = PAGE.lines().skip_while(|line| !line.starts_with("| request |"));
     let mut rows = lines.take_while(|line| line.starts_with('|')).map(|line| {
         let cells = line.trim_matches('|').split('|');
         cells.map(|cell| cell.trim().to_owned()).collect::<Vec<_>>()
@@ -69,9 +69,9 @@ async fn does(what: &str, database: &Plimsoll) -> bool {
     match what {
         "read" => database.get("seen").await.is_ok(),
         "watch" => database.watch(KeyRange::from("seen".into())).begin().await.is_ok(),
-        "run dry" => database.dry_run(&put("dry")).await.is_ok(),
-        "ask what became of a transaction" => database.status(Plimsoll::new_id()).await.is_ok(),
-        "ask how nodes stand" => !database.replicas().await.is_empty(),
+        "dry run" => database.dry_run(&put("dry")).await.is_ok(),
+        "look up an outcome" => database.status(Plimsoll::new_id()).await.is_ok(),
+        "get node status" => !database.replicas().await.is_empty(),
         "submit" => database.submit(&put("written")).await.is_ok(),
         "resolve" => database.resolve(Plimsoll::new_id()).await.is_ok(),
         "change the members" => match database.change_members(1, Change::Leave(NodeId::new(9))).await {

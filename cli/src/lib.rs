@@ -170,9 +170,9 @@ mod tests {
                 missing(other, page, found);
             }
         }
-        let page = include_str!("../../docs/command-line.md");
+        let page = include_str!("../../docs/reference/command-line.md");
         let mut found = Vec::new();
         missing(&Arguments::command(), page, &mut found);
-        assert!(found.is_empty(), "docs/command-line.md says nothing of {found:?}");
+        assert!(found.is_empty(), "the command-line reference omits {found:?}");
     }
 }

@@ -79,50 +79,25 @@
 //! no I/O. `docs/architecture.md` describes how they fit together, and `docs/protocol.md` argues
 //! why the protocol is safe.
 
-// -- floor 0: words
-mod encoding;
-pub mod id;
-pub mod key;
-pub mod limits;
-pub mod query;
-pub mod role;
-pub mod time;
-// -- floor 1: arithmetic
-#[doc(hidden)]
-pub mod codec;
-#[doc(hidden)]
-pub mod lattice;
-#[doc(hidden)]
-pub mod quorum;
-// -- floor 2: transactions
-pub mod groups;
-#[doc(hidden)]
-pub mod handoff;
-pub mod table;
-pub mod thunk;
-pub mod transaction;
-// -- floor 3: memory
-#[doc(hidden)]
-pub mod store;
-// -- floor 4: protocol and evaluation
-#[doc(hidden)]
-pub mod executor;
-#[doc(hidden)]
-pub mod protocol;
-// -- floor 5: clients, and drivers without threads
-#[doc(hidden)]
-pub mod client;
-#[doc(hidden)]
-pub mod replica;
-// -- floor 6: one driver for every process
-#[doc(hidden)]
-pub mod driver;
-// -- roof
+use plimsoll_core::encoding;
+
 pub mod guide;
 pub mod net;
 pub mod prelude;
 pub mod runtime;
 
+#[doc(hidden)]
+pub use plimsoll_core::{client, codec, driver, executor, handoff, lattice, protocol, quorum, replica, store};
+#[doc(inline)]
+pub use plimsoll_core::{groups, id, key, limits, query, role, table, thunk, time, transaction};
+
+#[doc(inline)]
+pub use plimsoll_core::{
+    client::staged::{Stage, Staging},
+    codec::{decode_value, encode_value},
+    executor::Known,
+    protocol::{Change, Refusal, config::Profile},
+};
 pub use runtime::Plimsoll;
 
 /// The parts of which the library is made: for other drivers of the protocol, such as a simulator.
@@ -132,7 +107,7 @@ pub use runtime::Plimsoll;
 /// `plimsoll::machinery::protocol`.
 pub mod machinery {
     #[doc(inline)]
-    pub use crate::{client, codec, driver, executor, handoff, lattice, protocol, quorum, replica, store};
+    pub use plimsoll_core::{client, codec, driver, executor, handoff, lattice, protocol, quorum, replica, store};
 }
 
 /// The names that the code written by `#[thunk]` uses.

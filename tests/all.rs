@@ -63,7 +63,5 @@ mod store;
 mod table;
 #[path = "thunks/main.rs"]
 mod thunks;
-#[path = "tpcc/main.rs"]
-mod tpcc;
 #[path = "values/main.rs"]
 mod values;

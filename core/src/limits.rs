@@ -382,4 +382,5 @@ const _: () = assert!(APPEND_BYTES_MAX + CONTRIBUTION_BYTES_MAX < FRAME_BYTES_MA
 
 /// How many requests that come together share a task, at either end of a connection. Their answers
 /// mostly come together too, and wake it once. Further ones may run on other processors.
-pub(crate) const REQUESTS_IN_TASK: usize = 64;
+#[doc(hidden)]
+pub const REQUESTS_IN_TASK: usize = 64;

@@ -24,7 +24,8 @@ use crate::time::{Hlc, Timestamp};
 
 /// The target in the log of what happens to single transactions. Every event has the `id`, so a
 /// transaction can be followed over all nodes.
-pub(crate) const LOG_TARGET: &str = "plimsoll::transaction";
+#[doc(hidden)]
+pub const LOG_TARGET: &str = "plimsoll::transaction";
 
 /// The name and version of a registered thunk.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,13 +1,11 @@
 //! TPC-C in the simulator, under the faults of a swarm, with its conditions of consistency: of
 //! every snapshot, behind every transaction, on every replica in the end. The workload is that of
-//! `tests/tpcc/`.
+//! `plimsoll_workload::tpcc`.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 #[path = "tpcc/found.rs"]
 mod found;
-#[path = "../../tests/tpcc/workload/mod.rs"]
-mod workload;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,6 +20,7 @@ use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Abort, Footprint};
 use plimsoll_sim::Kit;
 use plimsoll_sim::kit::{CallEnd, Passed, State, Stream, Told};
+use plimsoll_workload::tpcc as workload;
 use serde::{Deserialize, Serialize};
 use workload::conditions::{CONDITIONS, Picture};
 use workload::delivery::{Deliver, Delivery, Picked};
@@ -30,7 +29,7 @@ use workload::order_status::{OrderStatus, ShowOrder};
 use workload::payment::{NamedPayment, Payment};
 use workload::schema::{self, HISTORY, ORDER, WAREHOUSE};
 use workload::stock_level::{CountLow, StockLevel};
-use workload::{Dice, Scale, Token, between, last_name};
+use workload::{Scale, Token, between, last_name};
 
 /// What the data of the set-up are drawn of: the same with every seed of a kit.
 const LOAD: u64 = 1;
@@ -83,12 +82,6 @@ const HOT: Size = Size {
     order_status: 100,
     stock_level: 100,
 };
-
-impl Dice for Stream {
-    fn below(&mut self, end: u64) -> u64 {
-        Stream::below(self, end)
-    }
-}
 
 fn token(random: &mut Stream) -> Token {
     Token::from(random.bits()) << 64 | Token::from(random.bits())

@@ -208,7 +208,8 @@ impl Gate {
     }
 
     /// The transactions that are not answered yet.
-    pub(crate) fn transactions(&self) -> Queue {
+    #[doc(hidden)]
+    pub fn transactions(&self) -> Queue {
         Queue::new(self.submitted.load(Ordering::Relaxed), self.submitted_max)
     }
 
@@ -249,7 +250,8 @@ impl Gate {
 impl Ticket {
     /// Notes the end of the transaction: the price of its evaluation, whether it has committed, and
     /// the bytes of its output if these are many. Returns what holds these bytes.
-    pub(crate) fn end(&mut self, (price, is_committed): (u64, bool), output_bytes: usize, now: Monotonic) -> HeldBytes {
+    #[doc(hidden)]
+    pub fn end(&mut self, (price, is_committed): (u64, bool), output_bytes: usize, now: Monotonic) -> HeldBytes {
         let client = self.client.take();
         if let Some((share, entry)) = &client {
             let mut present = self.gate.present();

@@ -81,8 +81,6 @@ pub use helper::Helper;
 pub use latencies::Latencies;
 pub use ledger::HeldBytes;
 pub use local::LocalReader;
-#[cfg(test)]
-pub(crate) use log::tests::writer as log_writer;
 pub use log::{LogWriter, MayBeFull, Synced, Write};
 pub use observer::Observer;
 pub use pipeline::Pipeline;

@@ -184,7 +184,8 @@ impl GroupMap {
 
     /// How `other` differs from this map, in words; none if it does not. It names the first
     /// difference, as this map has it and as the other one does.
-    pub(crate) fn difference(&self, other: &Self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn difference(&self, other: &Self) -> Option<String> {
         if self.all != other.all {
             return Some(format!("not with `groups({})`", other.all.len()));
         }

@@ -22,7 +22,6 @@ pub struct Membership {
 
 /// Why a membership is not possible.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum MembershipError {
     /// A set is empty or too large.
     #[error("{count} {what}: an epoch has 1 to {limit}")]

@@ -97,7 +97,8 @@ fn folder_of(file: &str) -> &str {
 
 impl StoreError {
     /// The error for what a medium reports about a file of this disk.
-    pub(crate) fn of_medium(disk: &dyn Disk, name: &str, action: &'static str, error: io::Error) -> Self {
+    #[doc(hidden)]
+    pub fn of_medium(disk: &dyn Disk, name: &str, action: &'static str, error: io::Error) -> Self {
         Self::of_file(format!("{}/{name}", disk.path()), action, error)
     }
 

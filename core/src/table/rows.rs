@@ -113,7 +113,8 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     }
 
     /// Whether reads show a stored row at `now`.
-    pub(crate) fn is_seen(&self, key: K::Borrowed<'_>, value: &V, now: Hlc) -> bool {
+    #[doc(hidden)]
+    pub fn is_seen(&self, key: K::Borrowed<'_>, value: &V, now: Hlc) -> bool {
         !I::HAS_ENTRIES || self.indexes.entries(key, value).is_seen(now)
     }
 

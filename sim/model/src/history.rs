@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll::id::{Epoch, NodeId, TransactionId};
-use plimsoll::protocol::LogEntry;
-use plimsoll::protocol::decree::{Ballot, Decree};
-use plimsoll::protocol::message::Message;
-use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::id::{Epoch, NodeId, TransactionId};
+use plimsoll_core::protocol::LogEntry;
+use plimsoll_core::protocol::decree::{Ballot, Decree};
+use plimsoll_core::protocol::message::Message;
+use plimsoll_core::time::{Hlc, Timestamp};
 
 use crate::host::Place;
 use crate::property::{Broken, Invariant, Milestone, Reached};

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use plimsoll::id::{Epoch, NodeId, TransactionId};
-use plimsoll::protocol::node::Node;
-use plimsoll::protocol::{Batch, LogEntry, SyncMark};
-use plimsoll::time::{Hlc, Monotonic, Timestamp};
+use plimsoll_core::id::{Epoch, NodeId, TransactionId};
+use plimsoll_core::protocol::node::Node;
+use plimsoll_core::protocol::{Batch, LogEntry, SyncMark};
+use plimsoll_core::time::{Hlc, Monotonic, Timestamp};
 
 /// The place of a record: its epoch, its coordinator, its time.
 pub type Place = (Epoch, NodeId, Hlc);

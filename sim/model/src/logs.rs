@@ -8,8 +8,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use plimsoll::codec::decode_plain;
-use plimsoll::protocol::LogEntry;
+use plimsoll_core::codec::decode_plain;
+use plimsoll_core::protocol::LogEntry;
 
 use crate::action::Action;
 use crate::host::Host;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::{Parser, Subcommand};
-use plimsoll::groups::GroupBug;
+use plimsoll_core::groups::GroupBug;
 use plimsoll_model::groups::sweep;
 use plimsoll_model::search::search;
 use plimsoll_model::settings::Settings;

@@ -8,12 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use plimsoll::id::{Epoch, NodeId};
-use plimsoll::protocol::LogEntry;
-use plimsoll::protocol::config::Membership;
-use plimsoll::protocol::decree::{Ballot, Decree};
-use plimsoll::quorum::majority;
-use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::id::{Epoch, NodeId};
+use plimsoll_core::protocol::LogEntry;
+use plimsoll_core::protocol::config::Membership;
+use plimsoll_core::protocol::decree::{Ballot, Decree};
+use plimsoll_core::quorum::majority;
+use plimsoll_core::time::{Hlc, Timestamp};
 
 use crate::history::History;
 use crate::property::Broken;

@@ -6,10 +6,10 @@
 
 use std::fmt;
 
-use plimsoll::id::NodeId;
-use plimsoll::protocol::decree::Decree;
-use plimsoll::quorum::majority;
-use plimsoll::time::Hlc;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::protocol::decree::Decree;
+use plimsoll_core::quorum::majority;
+use plimsoll_core::time::Hlc;
 
 use crate::host::Host;
 use crate::settings::Settings;

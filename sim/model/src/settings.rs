@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId, StorageId};
-use plimsoll::protocol::Bug;
-use plimsoll::protocol::config::{Membership, NodeConfig, Profile, Start};
-use plimsoll::time::{Hlc, WallTime};
+use plimsoll_core::id::{ClusterId, Epoch, GenesisId, NodeId, StorageId};
+use plimsoll_core::protocol::Bug;
+use plimsoll_core::protocol::config::{Membership, NodeConfig, Profile, Start};
+use plimsoll_core::time::{Hlc, WallTime};
 
 use crate::logs::Logs;
 use crate::scene::Scene;

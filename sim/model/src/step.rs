@@ -7,13 +7,13 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use plimsoll::id::{NodeId, RequestId, TransactionId};
-use plimsoll::key::Value;
-use plimsoll::protocol::message::Message;
-use plimsoll::protocol::node::Node;
-use plimsoll::protocol::{Batch, Effect, Evaluated, Input, LogEntry, Query, ReadMode, Recovered, Reply};
-use plimsoll::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
-use plimsoll::transaction::{Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::id::{NodeId, RequestId, TransactionId};
+use plimsoll_core::key::Value;
+use plimsoll_core::protocol::message::Message;
+use plimsoll_core::protocol::node::Node;
+use plimsoll_core::protocol::{Batch, Effect, Evaluated, Input, LogEntry, Query, ReadMode, Recovered, Reply};
+use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
+use plimsoll_core::transaction::{Footprint, Outcome, Settlement, ThunkId, Transaction};
 
 use crate::action::{Action, Arrival};
 use crate::history::History;

@@ -1,7 +1,7 @@
 //! Every bug that can be planted is found, by a shortest way, and what the search reports without
 //! it is nothing.
 
-use plimsoll::protocol::Bug;
+use plimsoll_core::protocol::Bug;
 use plimsoll_model::property::Invariant;
 use plimsoll_model::scene::Scene;
 use plimsoll_model::search::search;

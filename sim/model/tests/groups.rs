@@ -1,6 +1,6 @@
 //! Walks through clusters of groups: all checks hold, and each rule that is left out breaks one.
 
-use plimsoll::groups::GroupBug;
+use plimsoll_core::groups::GroupBug;
 use plimsoll_model::groups::sweep;
 
 #[test]

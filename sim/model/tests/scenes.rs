@@ -17,7 +17,7 @@ fn in_the_answered_scene_n3_lacks_what_was_answered_and_has_promised_beyond() {
     for disk in [Disk::Slow, Disk::Instant] {
         let state = scene(Scene::Answered, disk);
         let answered = *state.history.answered.first().expect("n1 was answered");
-        let first = (plimsoll::id::Epoch::FIRST, answered.node, answered.hlc);
+        let first = (plimsoll_core::id::Epoch::FIRST, answered.node, answered.hlc);
         let holders: Vec<bool> = state.hosts.iter().map(|host| host.holds(first)).collect();
         assert_eq!(holders, [true, true, false]);
         let promised = state.history.promised[&Settings::node_id(2)];

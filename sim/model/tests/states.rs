@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use plimsoll::protocol::Bug;
+use plimsoll_core::protocol::Bug;
 use plimsoll_model::logs::Logs;
 use plimsoll_model::property::{Invariant, Milestone};
 use plimsoll_model::search::search;

@@ -1,6 +1,6 @@
 //! Walks with wider bounds than a search can have: all holds, and everything happens.
 
-use plimsoll::protocol::Bug;
+use plimsoll_core::protocol::Bug;
 use plimsoll_model::property::Milestone;
 use plimsoll_model::settings::{Disk, Settings};
 use plimsoll_model::walk::walk;

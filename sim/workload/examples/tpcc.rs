@@ -2,16 +2,11 @@
 //! `cargo run --release --example tpcc -- --seconds 20`.
 //!
 //! The transactions, the data and the conditions of consistency are those of
-//! `tests/tpcc/workload/`; `docs/workloads.md` says what they are, and has figures of a run. They
+//! `plimsoll_workload::tpcc`; `docs/workloads.md` says what they are, and has figures of a run. They
 //! are not comparable with published ones: there are no terminals that wait, no think times, and
 //! the scale is what one likes.
 
 #![expect(clippy::disallowed_methods, reason = "an example lives in real time")]
-
-#[path = "../tests/tpcc/drive.rs"]
-mod drive;
-#[path = "../tests/tpcc/workload/mod.rs"]
-mod workload;
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -21,6 +16,7 @@ use drive::Tally;
 use plimsoll::Plimsoll;
 use plimsoll::client::staged::Staging;
 use plimsoll::protocol::ReadMode;
+use plimsoll_workload::tpcc::{self as workload, drive};
 use workload::Scale;
 
 const USAGE: &str = "tpcc [--seconds 20] [--clients 16] [--warehouses 2] [--districts 10] [--customers 300] [--items 1000] [--orders 300] [--look-every-ms 4] [--seed 1]

@@ -25,6 +25,8 @@ mod stored;
 #[cfg(test)]
 mod tests;
 mod thunks;
+#[doc(hidden)]
+pub mod tpcc;
 pub mod trial;
 mod versions;
 

@@ -365,7 +365,13 @@ async fn ask_one(replica: &Calls, query: &ChangesQuery) -> Asked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::time::at;
+
+    fn at(count: u64) -> Timestamp {
+        Timestamp {
+            hlc: crate::time::Hlc::from_bits(count),
+            node: crate::id::NodeId::new(1),
+        }
+    }
 
     fn changes(names: &[(u64, &str)], upto: Place) -> Changes {
         let changes = names.iter().map(|(count, key)| KeyChange {

@@ -11,6 +11,7 @@ use crate::runtime::handle::error::ReadError;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
 
+use super::Opening;
 use super::failure::OpenError;
 use super::machine;
 use super::storage::{self, Opened, RUN_BYTES};
@@ -210,6 +211,15 @@ impl Builder {
     /// Nothing runs. The data in the folder is as it was; a new folder may have been created,
     /// without data.
     pub async fn open(self) -> Result<Plimsoll, OpenError> {
+        self.opening().await
+    }
+
+    #[inline(never)]
+    fn opening(self) -> Opening {
+        Box::pin(self.start())
+    }
+
+    async fn start(self) -> Result<Plimsoll, OpenError> {
         check_runtime()?;
         self.profile.validate()?;
         let nodes: Vec<NodeId> = (1..=self.replicas).map(NodeId::new).collect();

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
+use super::Opening;
 use super::failure::OpenError;
 use super::thunks::Thunks;
 use crate::driver::Gate;
@@ -118,6 +119,15 @@ impl RemoteBuilder {
     ///
     /// No handle is open, and nothing happened at the database.
     pub async fn open(self) -> Result<Plimsoll, OpenError> {
+        self.opening().await
+    }
+
+    #[inline(never)]
+    fn opening(self) -> Opening {
+        Box::pin(self.start())
+    }
+
+    async fn start(self) -> Result<Plimsoll, OpenError> {
         check_runtime()?;
         if self.nodes.is_empty() {
             return Err(OpenError::NoNode);

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::Opening;
 use super::distance::Distances;
 use super::failure::OpenError;
 use super::machine;
@@ -210,6 +211,15 @@ impl NodeBuilder {
     /// Nothing runs. The data in the folder is as it was; a new folder may have been created,
     /// without data.
     pub async fn open(self) -> Result<Plimsoll, OpenError> {
+        self.opening().await
+    }
+
+    #[inline(never)]
+    fn opening(self) -> Opening {
+        Box::pin(self.start())
+    }
+
+    async fn start(self) -> Result<Plimsoll, OpenError> {
         check_runtime()?;
         let Caller::Node(own) = self.credentials.caller() else {
             return Err(OpenError::NotANode);

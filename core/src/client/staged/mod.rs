@@ -102,7 +102,6 @@ pub enum End {
 
 /// Why the last stage cannot be submitted.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Invalid {
     /// It is not a valid transaction.
     #[error(transparent)]

@@ -1,11 +1,11 @@
 //! What clients ask: transactions and reads over a handful of keys.
 
-use plimsoll::client;
-use plimsoll::id::TransactionId;
-use plimsoll::key::{Direction, Key, KeyRange, Value};
-use plimsoll::query::{Query, ReadMode, Scan};
-use plimsoll::thunk::{Evaluation, Registry, Thunk};
-use plimsoll::transaction::{Abort, Footprint, ThunkId, Transaction};
+use plimsoll_core::client;
+use plimsoll_core::id::TransactionId;
+use plimsoll_core::key::{Direction, Key, KeyRange, Value};
+use plimsoll_core::query::{Query, ReadMode, Scan};
+use plimsoll_core::thunk::{Evaluation, Registry, Thunk};
+use plimsoll_core::transaction::{Abort, Footprint, ThunkId, Transaction};
 use serde::{Deserialize, Serialize};
 
 use crate::dice::Dice;

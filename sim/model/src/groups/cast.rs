@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use plimsoll::groups::{GroupId, GroupMap, Layout, Rule};
-use plimsoll::id::NodeId;
-use plimsoll::protocol::config::{NodeConfig, Profile, Start};
+use plimsoll_core::groups::{GroupId, GroupMap, Layout, Rule};
+use plimsoll_core::id::NodeId;
+use plimsoll_core::protocol::config::{NodeConfig, Profile, Start};
 
 use super::calls::{KEYS, range};
 use super::machine::Machine;

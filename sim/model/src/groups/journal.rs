@@ -6,15 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use plimsoll::driver::{Answer, Page};
-use plimsoll::executor::{SerialExecutor, SnapshotError};
-use plimsoll::groups::{Forget, GroupId, GroupMap, GroupSet, Route};
-use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::protocol::{Batch, Query, ReadMode, Reply};
-use plimsoll::store::MemoryVersions;
-use plimsoll::thunk::Registry;
-use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Outcome, Record, Settlement};
+use plimsoll_core::driver::{Answer, Page};
+use plimsoll_core::executor::{SerialExecutor, SnapshotError};
+use plimsoll_core::groups::{Forget, GroupId, GroupMap, GroupSet, Route};
+use plimsoll_core::id::{NodeId, TransactionId};
+use plimsoll_core::protocol::{Batch, Query, ReadMode, Reply};
+use plimsoll_core::store::MemoryVersions;
+use plimsoll_core::thunk::Registry;
+use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_core::transaction::{Abort, Outcome, Record, Settlement};
 
 use super::calls::Request;
 

@@ -6,17 +6,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll::driver::{Caller, Driver, Gate, Policy, Reader, Shape, Worker, Write};
-use plimsoll::executor::{Checkpoint, ChunkCursor};
-use plimsoll::groups::{GroupId, Layout};
-use plimsoll::limits::SNAPSHOT_CHUNK_BYTES_MAX;
-use plimsoll::protocol::config::NodeConfig;
-use plimsoll::protocol::host::Restart;
-use plimsoll::protocol::{LogEntry, Recovered, SyncMark};
-use plimsoll::replica::{MemoryState, ReplicaLog, ReplicaState};
-use plimsoll::store::MemoryLog;
-use plimsoll::thunk::Registry;
-use plimsoll::time::{Hlc, Monotonic, Now, WallTime};
+use plimsoll_core::driver::{Caller, Driver, Gate, Policy, Reader, Shape, Worker, Write};
+use plimsoll_core::executor::{Checkpoint, ChunkCursor};
+use plimsoll_core::groups::{GroupId, Layout};
+use plimsoll_core::limits::SNAPSHOT_CHUNK_BYTES_MAX;
+use plimsoll_core::protocol::config::NodeConfig;
+use plimsoll_core::protocol::host::Restart;
+use plimsoll_core::protocol::{LogEntry, Recovered, SyncMark};
+use plimsoll_core::replica::{MemoryState, ReplicaLog, ReplicaState};
+use plimsoll_core::store::MemoryLog;
+use plimsoll_core::thunk::Registry;
+use plimsoll_core::time::{Hlc, Monotonic, Now, WallTime};
 
 /// After so many bytes a log may lose its front.
 const PRUNE_BYTES: usize = 2_000;

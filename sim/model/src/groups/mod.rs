@@ -13,7 +13,7 @@ mod world;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use plimsoll::groups::GroupBug;
+use plimsoll_core::groups::GroupBug;
 
 pub use journal::{Check, Violation};
 use world::World;

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use plimsoll::driver::{Answer, Call, Done, Effect, Input, Question, Report, Work, Write};
-use plimsoll::executor::Checkpoint;
-use plimsoll::groups::{GroupBug, GroupId, Layout};
-use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::protocol::host::{News, Task};
-use plimsoll::protocol::message::Message;
-use plimsoll::protocol::node::Node;
-use plimsoll::protocol::{self, validation};
-use plimsoll::thunk::Registry;
-use plimsoll::transaction::Transaction;
+use plimsoll_core::driver::{Answer, Call, Done, Effect, Input, Question, Report, Work, Write};
+use plimsoll_core::executor::Checkpoint;
+use plimsoll_core::groups::{GroupBug, GroupId, Layout};
+use plimsoll_core::id::{NodeId, TransactionId};
+use plimsoll_core::protocol::host::{News, Task};
+use plimsoll_core::protocol::message::Message;
+use plimsoll_core::protocol::node::Node;
+use plimsoll_core::protocol::{self, validation};
+use plimsoll_core::thunk::Registry;
+use plimsoll_core::transaction::Transaction;
 
 use super::calls::{Mix, Request};
 use super::cast::{Cast, TICK_MS};

@@ -13,7 +13,7 @@ use super::schema::{
 };
 
 /// Everything at one moment.
-pub(crate) trait Picture {
+pub trait Picture {
     /// The entries in a range, ascending.
     fn within(&self, range: &KeyRange) -> Vec<(Key, Value)>;
 }
@@ -28,15 +28,15 @@ impl Picture for BTreeMap<Key, Value> {
 
 /// A condition.
 #[derive(Clone, Copy)]
-pub(crate) struct Condition {
-    pub(crate) name: &'static str,
+pub struct Condition {
+    pub name: &'static str,
     /// *Errors* with where it does not hold.
-    pub(crate) holds: fn(&dyn Picture) -> Result<(), String>,
+    pub holds: fn(&dyn Picture) -> Result<(), String>,
 }
 
 /// All of them. The first four are asked for everywhere; the others are further ones of the
 /// standard, and two of this way to keep orders.
-pub(crate) const CONDITIONS: [Condition; 9] = [
+pub const CONDITIONS: [Condition; 9] = [
     Condition {
         name: "W_YTD = sum of D_YTD",
         holds: warehouses_have_what_districts_have,
@@ -76,7 +76,7 @@ pub(crate) const CONDITIONS: [Condition; 9] = [
 ];
 
 /// The names of the conditions that do not hold, each with where.
-pub(crate) fn broken(picture: &dyn Picture) -> Vec<(&'static str, String)> {
+pub fn broken(picture: &dyn Picture) -> Vec<(&'static str, String)> {
     let broken = |condition: &Condition| Some((condition.name, (condition.holds)(picture).err()?));
     CONDITIONS.iter().filter_map(broken).collect()
 }

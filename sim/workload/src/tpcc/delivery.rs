@@ -17,37 +17,37 @@ const PAGE_MAX: usize = 64;
 
 /// What is asked for.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Delivery {
+pub struct Delivery {
     warehouse: u32,
     carrier: u32,
 }
 
 /// One order of each district that has one to deliver.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Deliver {
-    pub(crate) warehouse: u32,
-    pub(crate) carrier: u32,
-    pub(crate) picked: Vec<Picked>,
+pub struct Deliver {
+    pub warehouse: u32,
+    pub carrier: u32,
+    pub picked: Vec<Picked>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Picked {
-    pub(crate) district: u32,
-    pub(crate) token: Token,
-    pub(crate) number: u32,
-    pub(crate) customer: u32,
-    pub(crate) lines: u32,
+pub struct Picked {
+    pub district: u32,
+    pub token: Token,
+    pub number: u32,
+    pub customer: u32,
+    pub lines: u32,
 }
 
 impl Delivery {
-    pub(crate) fn draw(scale: &Scale, dice: &mut dyn Dice) -> Self {
+    pub fn draw(scale: &Scale, dice: &mut dyn Dice) -> Self {
         Self {
             warehouse: between(1, scale.warehouses, dice),
             carrier: between(1, 10, dice),
         }
     }
 
-    pub(crate) async fn stages(self, stage: Stage) -> Result<Deliver, Abort> {
+    pub async fn stages(self, stage: Stage) -> Result<Deliver, Abort> {
         let warehouse = self.warehouse;
         let next = Scan::forward(NEXT_DELIVERY.prefix((warehouse,)), usize::MAX);
         let mut oldest = Vec::new();

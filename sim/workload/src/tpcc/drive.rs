@@ -1,7 +1,6 @@
 //! Clients of an embedded database: each draws a transaction of the standard's mix, waits for its
 //! end, and draws the next.
 
-#![allow(dead_code, reason = "each of those who include it uses a part of it")]
 #![allow(
     clippy::disallowed_methods,
     reason = "what clients measure is real time; no test depends on it"
@@ -19,17 +18,17 @@ use plimsoll::runtime::{Builder, Committed, ReadError, StagedCommitted, StagedEr
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
 
-use super::workload::conditions;
-use super::workload::delivery::{Deliver, Delivery};
-use super::workload::load;
-use super::workload::new_order::{NO_SUCH_ITEM, NewOrder};
-use super::workload::order_status::{OrderStatus, ShowOrder};
-use super::workload::payment::{NamedPayment, Payment};
-use super::workload::stock_level::{CountLow, StockLevel};
-use super::workload::{Dice, Scale, Seeded, Token, percent};
+use super::conditions;
+use super::delivery::{Deliver, Delivery};
+use super::load;
+use super::new_order::{NO_SUCH_ITEM, NewOrder};
+use super::order_status::{OrderStatus, ShowOrder};
+use super::payment::{NamedPayment, Payment};
+use super::stock_level::{CountLow, StockLevel};
+use super::{Dice, Scale, Seeded, Token, percent};
 
 /// The thunks of all transactions.
-pub(crate) fn with_thunks(builder: Builder) -> Builder {
+pub fn with_thunks(builder: Builder) -> Builder {
     builder
         .thunk::<NewOrder>()
         .thunk::<Payment>()
@@ -39,7 +38,7 @@ pub(crate) fn with_thunks(builder: Builder) -> Builder {
 }
 
 /// Writes the data. *Gives* when all of them were there.
-pub(crate) async fn load(database: &Plimsoll, scale: &Scale, seed: u64) -> Result<Timestamp, SubmitError> {
+pub async fn load(database: &Plimsoll, scale: &Scale, seed: u64) -> Result<Timestamp, SubmitError> {
     let mut last = Timestamp::last_at(Hlc::ZERO);
     for put in load::puts(scale, seed)? {
         last = database.submit(&put).await?.timestamp;
@@ -48,7 +47,7 @@ pub(crate) async fn load(database: &Plimsoll, scale: &Scale, seed: u64) -> Resul
 }
 
 /// The conditions that do not hold in one snapshot of this mode.
-pub(crate) async fn broken(database: &Plimsoll, mode: ReadMode) -> Result<Vec<(&'static str, String)>, ReadError> {
+pub async fn broken(database: &Plimsoll, mode: ReadMode) -> Result<Vec<(&'static str, String)>, ReadError> {
     let query = Query {
         keys: Vec::new(),
         ranges: vec![Scan::forward(KeyRange::from(Key::default()), usize::MAX)],
@@ -61,28 +60,28 @@ pub(crate) async fn broken(database: &Plimsoll, mode: ReadMode) -> Result<Vec<(&
 
 /// How it went.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Tally {
-    pub(crate) kinds: BTreeMap<&'static str, Kind>,
+pub struct Tally {
+    pub kinds: BTreeMap<&'static str, Kind>,
     /// New orders that were rolled back because of an item that does not exist.
-    pub(crate) invalid_items: u64,
+    pub invalid_items: u64,
     /// What ended otherwise, by cause.
-    pub(crate) failed: BTreeMap<String, u64>,
+    pub failed: BTreeMap<String, u64>,
 }
 
 /// How it went with the transactions of one kind that committed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Kind {
+pub struct Kind {
     /// From the start to the end, in microseconds.
-    pub(crate) latencies_us: Vec<u64>,
+    pub latencies_us: Vec<u64>,
     /// Runs of stages beyond the first of each, and the most of one.
-    pub(crate) reruns: u64,
-    pub(crate) runs_max: u32,
+    pub reruns: u64,
+    pub runs_max: u32,
     /// Transactions that reserved what they read.
-    pub(crate) reserved: u64,
+    pub reserved: u64,
 }
 
 impl Tally {
-    pub(crate) fn add(&mut self, other: Self) {
+    pub fn add(&mut self, other: Self) {
         self.invalid_items += other.invalid_items;
         for (cause, times) in other.failed {
             *self.failed.entry(cause).or_default() += times;
@@ -96,11 +95,11 @@ impl Tally {
         }
     }
 
-    pub(crate) fn committed(&self) -> usize {
+    pub fn committed(&self) -> usize {
         self.kinds.values().map(|kind| kind.latencies_us.len()).sum()
     }
 
-    pub(crate) fn runs_max(&self) -> u32 {
+    pub fn runs_max(&self) -> u32 {
         self.kinds.values().map(|kind| kind.runs_max).max().unwrap_or_default()
     }
 
@@ -180,7 +179,7 @@ impl fmt::Display for Tally {
 
 /// How staged transactions go about it. *Given* when the data were there: before that there is
 /// nothing to find.
-pub(crate) fn staging(loaded: Timestamp) -> Staging {
+pub fn staging(loaded: Timestamp) -> Staging {
     Staging {
         runs_max: 10_000,
         first_read: ReadMode::After(loaded),
@@ -191,7 +190,7 @@ pub(crate) fn staging(loaded: Timestamp) -> Staging {
 /// Calls until it has done enough.
 ///
 /// *Given* what says whether it goes on after so many transactions.
-pub(crate) async fn client(
+pub async fn client(
     database: Plimsoll,
     scale: Scale,
     seed: u64,

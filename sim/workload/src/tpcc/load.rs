@@ -20,14 +20,14 @@ const PAID: i64 = 1_000;
 type Rows = Vec<(Key, Value)>;
 
 /// Transactions that write everything, in any order.
-pub(crate) fn puts(scale: &Scale, seed: u64) -> Result<Vec<Put>, EncodeError> {
+pub fn puts(scale: &Scale, seed: u64) -> Result<Vec<Put>, EncodeError> {
     let rows = rows(scale, seed)?;
     let puts = rows.chunks(ROWS).map(|rows| Put { entries: rows.to_vec() });
     Ok(puts.collect())
 }
 
 /// Every row.
-pub(crate) fn rows(scale: &Scale, seed: u64) -> Result<Rows, EncodeError> {
+pub fn rows(scale: &Scale, seed: u64) -> Result<Rows, EncodeError> {
     let mut dice = Seeded::new(seed);
     let mut rows = Rows::new();
     for number in 1..=scale.items {

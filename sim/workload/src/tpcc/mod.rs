@@ -1,5 +1,5 @@
 //! TPC-C over typed tables: its five transactions, its data, and its conditions of consistency. One
-//! implementation for the simulator (`sim/tests/tpcc.rs`), an embedded database (`tests/tpcc/`) and
+//! implementation for the simulator (`sim/tests/tpcc.rs`), an embedded database (`tests/`) and
 //! the example `tpcc`; `docs/workloads.md` says what is as in the standard and what is not.
 //!
 //! A transaction here declares the keys that it writes before it runs, and the number of an order
@@ -10,16 +10,17 @@
 //! a scan of the new orders, which begins with the oldest tokens; the last orders of a district and
 //! the last of a customer by rows that name their tokens.
 
-#![allow(dead_code, reason = "each of those who include it uses a part of it")]
-
-pub(crate) mod conditions;
-pub(crate) mod delivery;
-pub(crate) mod load;
-pub(crate) mod new_order;
-pub(crate) mod order_status;
-pub(crate) mod payment;
-pub(crate) mod schema;
-pub(crate) mod stock_level;
+pub mod conditions;
+pub mod delivery;
+pub mod drive;
+pub mod load;
+pub mod new_order;
+pub mod order_status;
+pub mod payment;
+pub mod schema;
+pub mod stock_level;
+#[cfg(test)]
+mod tests;
 
 use plimsoll::client::staged::Stage;
 use plimsoll::protocol::Scan;
@@ -28,30 +29,32 @@ use rand::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use serde::{Deserialize, Serialize};
 
+use crate::random::Stream;
+
 use schema::CUSTOMER_BY_NAME;
 
 /// The place of an order or of a payment in its district: the time and then randomness, as in a
 /// UUID of version 7. In the simulator, where the draws of a workload know no time, it is random,
 /// and who scans for the oldest meets those who write more often.
-pub(crate) type Token = u128;
+pub type Token = u128;
 
 /// How much there is. Numbers of warehouses, districts, customers and items begin at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Scale {
-    pub(crate) warehouses: u32,
+pub struct Scale {
+    pub warehouses: u32,
     /// Of each warehouse.
-    pub(crate) districts: u32,
+    pub districts: u32,
     /// Of each district: at least three.
-    pub(crate) customers: u32,
-    pub(crate) items: u32,
+    pub customers: u32,
+    pub items: u32,
     /// Orders of each district from the first, not more than customers; the last three of ten are
     /// not delivered.
-    pub(crate) orders: u32,
+    pub orders: u32,
 }
 
 impl Scale {
     /// What the standard has in each warehouse.
-    pub(crate) const STANDARD: Self = Self {
+    pub const STANDARD: Self = Self {
         warehouses: 1,
         districts: 10,
         customers: 3_000,
@@ -61,22 +64,28 @@ impl Scale {
 
     /// How many last names there are: three customers of a district have the same, as in the
     /// standard.
-    pub(crate) fn names(&self) -> u32 {
+    pub fn names(&self) -> u32 {
         (self.customers / 3).clamp(1, 1_000)
     }
 }
 
 /// Where draws come from.
-pub(crate) trait Dice {
+pub trait Dice {
     /// A number below `end`.
     fn below(&mut self, end: u64) -> u64;
 }
 
+impl Dice for Stream {
+    fn below(&mut self, end: u64) -> u64 {
+        Stream::below(self, end)
+    }
+}
+
 /// Draws of a seed.
-pub(crate) struct Seeded(Xoshiro256PlusPlus);
+pub struct Seeded(Xoshiro256PlusPlus);
 
 impl Seeded {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self(Xoshiro256PlusPlus::seed_from_u64(seed))
     }
 }
@@ -89,11 +98,11 @@ impl Dice for Seeded {
 }
 
 /// A number from `low` to `high`, both of them among it.
-pub(crate) fn between(low: u32, high: u32, dice: &mut dyn Dice) -> u32 {
+pub fn between(low: u32, high: u32, dice: &mut dyn Dice) -> u32 {
     low + dice.below(u64::from(high - low) + 1) as u32
 }
 
-pub(crate) fn percent(share: u64, dice: &mut dyn Dice) -> bool {
+pub fn percent(share: u64, dice: &mut dyn Dice) -> bool {
     dice.below(100) < share
 }
 
@@ -106,16 +115,16 @@ fn not_uniform(a: u32, low: u32, high: u32, dice: &mut dyn Dice) -> u32 {
     (drawn + C) % (high - low + 1) + low
 }
 
-pub(crate) fn any_customer(scale: &Scale, dice: &mut dyn Dice) -> u32 {
+pub fn any_customer(scale: &Scale, dice: &mut dyn Dice) -> u32 {
     not_uniform(1_023, 1, scale.customers, dice)
 }
 
-pub(crate) fn any_item(scale: &Scale, dice: &mut dyn Dice) -> u32 {
+pub fn any_item(scale: &Scale, dice: &mut dyn Dice) -> u32 {
     not_uniform(8_191, 1, scale.items, dice)
 }
 
 /// The last name of this number, of syllables as in the standard.
-pub(crate) fn last_name(number: u32) -> String {
+pub fn last_name(number: u32) -> String {
     const SYLLABLES: [&str; 10] = [
         "BAR", "OUGHT", "ABLE", "PRI", "PRES", "ESE", "ANTI", "CALLY", "ATION", "EING",
     ];
@@ -126,7 +135,7 @@ pub(crate) fn last_name(number: u32) -> String {
 
 /// How a customer of a district is meant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Who {
+pub enum Who {
     Number(u32),
     /// The middle one of all who have this last name, by their first names.
     Named(String),
@@ -134,19 +143,19 @@ pub(crate) enum Who {
 
 impl Who {
     /// By name in six cases of ten.
-    pub(crate) fn draw(scale: &Scale, dice: &mut dyn Dice) -> Self {
+    pub fn draw(scale: &Scale, dice: &mut dyn Dice) -> Self {
         match percent(60, dice) {
             true => Self::named(scale, dice),
             false => Self::Number(any_customer(scale, dice)),
         }
     }
 
-    pub(crate) fn named(scale: &Scale, dice: &mut dyn Dice) -> Self {
+    pub fn named(scale: &Scale, dice: &mut dyn Dice) -> Self {
         Self::Named(last_name(not_uniform(255, 0, scale.names() - 1, dice)))
     }
 
     /// The number of the customer.
-    pub(crate) async fn find(&self, stage: &Stage, warehouse: u32, district: u32) -> Result<u32, Abort> {
+    pub async fn find(&self, stage: &Stage, warehouse: u32, district: u32) -> Result<u32, Abort> {
         let name = match self {
             Self::Number(number) => return Ok(*number),
             Self::Named(name) => name,

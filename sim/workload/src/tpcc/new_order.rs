@@ -13,36 +13,36 @@ use super::schema::{
 use super::{Dice, Scale, Token, any_customer, any_item, between, percent};
 
 /// Why an order of an item that does not exist comes to nothing.
-pub(crate) const NO_SUCH_ITEM: &str = "item number is not valid";
+pub const NO_SUCH_ITEM: &str = "item number is not valid";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct NewOrder {
-    pub(crate) warehouse: u32,
-    pub(crate) district: u32,
-    pub(crate) customer: u32,
-    pub(crate) token: Token,
-    pub(crate) lines: Vec<Wanted>,
+pub struct NewOrder {
+    pub warehouse: u32,
+    pub district: u32,
+    pub customer: u32,
+    pub token: Token,
+    pub lines: Vec<Wanted>,
 }
 
 /// A line of an order before it is one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Wanted {
-    pub(crate) item: u32,
-    pub(crate) supplier: u32,
-    pub(crate) quantity: u32,
+pub struct Wanted {
+    pub item: u32,
+    pub supplier: u32,
+    pub quantity: u32,
 }
 
 /// What became of an order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Placed {
-    pub(crate) number: u32,
-    pub(crate) total: i64,
+pub struct Placed {
+    pub number: u32,
+    pub total: i64,
 }
 
 impl NewOrder {
     /// Five to fifteen lines of different items, one in a hundred from another warehouse; one order
     /// in a hundred names an item that does not exist, in its last line.
-    pub(crate) fn draw(scale: &Scale, token: Token, dice: &mut dyn Dice) -> Self {
+    pub fn draw(scale: &Scale, token: Token, dice: &mut dyn Dice) -> Self {
         let warehouse = between(1, scale.warehouses, dice);
         let lines = between(5, 15, dice).min(scale.items);
         let mut items = BTreeSet::new();
@@ -79,7 +79,7 @@ impl NewOrder {
 }
 
 /// Another warehouse than `home`, if there is one.
-pub(crate) fn other_warehouse(scale: &Scale, home: u32, dice: &mut dyn Dice) -> u32 {
+pub fn other_warehouse(scale: &Scale, home: u32, dice: &mut dyn Dice) -> u32 {
     match scale.warehouses {
         1 => home,
         all => (home + between(0, all - 2, dice)) % all + 1,

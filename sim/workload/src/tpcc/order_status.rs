@@ -10,7 +10,7 @@ use super::{Dice, Scale, Token, Who, between};
 
 /// What is asked for.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct OrderStatus {
+pub struct OrderStatus {
     warehouse: u32,
     district: u32,
     who: Who,
@@ -18,23 +18,23 @@ pub(crate) struct OrderStatus {
 
 /// The last stage.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ShowOrder {
-    pub(crate) warehouse: u32,
-    pub(crate) district: u32,
-    pub(crate) customer: u32,
+pub struct ShowOrder {
+    pub warehouse: u32,
+    pub district: u32,
+    pub customer: u32,
     /// Of its last order, if it has one.
-    pub(crate) token: Option<Token>,
+    pub token: Option<Token>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Status {
-    pub(crate) balance: i64,
+pub struct Status {
+    pub balance: i64,
     /// The number of the order, how many lines it has to have, and those that were found.
-    pub(crate) order: Option<(u32, u32, u32)>,
+    pub order: Option<(u32, u32, u32)>,
 }
 
 impl OrderStatus {
-    pub(crate) fn draw(scale: &Scale, dice: &mut dyn Dice) -> Self {
+    pub fn draw(scale: &Scale, dice: &mut dyn Dice) -> Self {
         Self {
             warehouse: between(1, scale.warehouses, dice),
             district: between(1, scale.districts, dice),
@@ -42,7 +42,7 @@ impl OrderStatus {
         }
     }
 
-    pub(crate) async fn stages(self, stage: Stage) -> Result<ShowOrder, Abort> {
+    pub async fn stages(self, stage: Stage) -> Result<ShowOrder, Abort> {
         let (warehouse, district) = (self.warehouse, self.district);
         let customer = self.who.find(&stage, warehouse, district).await?;
         let token = stage.row(LAST_ORDER, (warehouse, district, customer)).await?;

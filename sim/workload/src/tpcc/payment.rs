@@ -13,26 +13,26 @@ use super::{Dice, Scale, Token, Who, any_customer, between, percent};
 const DATA_BYTES_MAX: usize = 500;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Payment {
+pub struct Payment {
     /// Where it is made.
-    pub(crate) warehouse: u32,
-    pub(crate) district: u32,
+    pub warehouse: u32,
+    pub district: u32,
     /// Warehouse, district and number.
-    pub(crate) customer: (u32, u32, u32),
-    pub(crate) amount: i64,
-    pub(crate) token: Token,
+    pub customer: (u32, u32, u32),
+    pub amount: i64,
+    pub token: Token,
 }
 
 /// A payment of a customer whose number is not known yet.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct NamedPayment {
+pub struct NamedPayment {
     payment: Payment,
     who: Who,
 }
 
 impl Payment {
     /// Of a customer who is known by number; 15 in a hundred are of another warehouse.
-    pub(crate) fn draw(scale: &Scale, token: Token, dice: &mut dyn Dice) -> Self {
+    pub fn draw(scale: &Scale, token: Token, dice: &mut dyn Dice) -> Self {
         let warehouse = between(1, scale.warehouses, dice);
         let district = between(1, scale.districts, dice);
         let (of_warehouse, of_district) = match percent(15, dice) {
@@ -53,13 +53,13 @@ impl Payment {
 }
 
 impl NamedPayment {
-    pub(crate) fn draw(scale: &Scale, token: Token, dice: &mut dyn Dice) -> Self {
+    pub fn draw(scale: &Scale, token: Token, dice: &mut dyn Dice) -> Self {
         let payment = Payment::draw(scale, token, dice);
         let who = Who::named(scale, dice);
         Self { payment, who }
     }
 
-    pub(crate) async fn stages(self, stage: Stage) -> Result<Payment, Abort> {
+    pub async fn stages(self, stage: Stage) -> Result<Payment, Abort> {
         let (warehouse, district, _) = self.payment.customer;
         let customer = self.who.find(&stage, warehouse, district).await?;
         Ok(Payment {

@@ -14,7 +14,7 @@ use super::{Dice, Scale, between};
 
 /// What is asked for.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct StockLevel {
+pub struct StockLevel {
     warehouse: u32,
     district: u32,
     threshold: u32,
@@ -22,15 +22,15 @@ pub(crate) struct StockLevel {
 
 /// The last stage.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct CountLow {
-    pub(crate) warehouse: u32,
-    pub(crate) threshold: u32,
+pub struct CountLow {
+    pub warehouse: u32,
+    pub threshold: u32,
     /// The items of the last orders.
-    pub(crate) items: BTreeSet<u32>,
+    pub items: BTreeSet<u32>,
 }
 
 impl StockLevel {
-    pub(crate) fn draw(scale: &Scale, dice: &mut dyn Dice) -> Self {
+    pub fn draw(scale: &Scale, dice: &mut dyn Dice) -> Self {
         Self {
             warehouse: between(1, scale.warehouses, dice),
             district: between(1, scale.districts, dice),
@@ -38,7 +38,7 @@ impl StockLevel {
         }
     }
 
-    pub(crate) async fn stages(self, stage: Stage) -> Result<CountLow, Abort> {
+    pub async fn stages(self, stage: Stage) -> Result<CountLow, Abort> {
         let (w, d) = (self.warehouse, self.district);
         let mut items = BTreeSet::new();
         for token in stage.row(RECENT_ORDERS, (w, d)).await?.unwrap_or_default() {

@@ -8,9 +8,7 @@
     reason = "these are tests, and helpers of tests: a failed expectation is to stop them"
 )]
 
-mod drive;
 mod planted;
-mod workload;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,6 +18,8 @@ use drive::Tally;
 use plimsoll::Plimsoll;
 use plimsoll::protocol::ReadMode;
 use workload::Scale;
+
+use crate::tpcc::{self as workload, drive};
 
 const SCALE: Scale = Scale {
     warehouses: 2,

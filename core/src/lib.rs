@@ -1,0 +1,36 @@
+//! The core of Plimsoll: its protocol, executor and storage, as state machines without threads,
+//! clocks or network.
+//!
+//! Programs depend on the crate `plimsoll`, which runs these machines and re-exports every module
+//! of this crate under the same name. Depend on this crate alone to drive the protocol yourself, as
+//! a model checker does.
+
+// -- floor 0: words
+#[doc(hidden)]
+pub mod encoding;
+pub mod id;
+pub mod key;
+pub mod limits;
+pub mod query;
+pub mod role;
+pub mod time;
+// -- floor 1: arithmetic
+pub mod codec;
+pub mod lattice;
+pub mod quorum;
+// -- floor 2: transactions
+pub mod groups;
+pub mod handoff;
+pub mod table;
+pub mod thunk;
+pub mod transaction;
+// -- floor 3: memory
+pub mod store;
+// -- floor 4: protocol and evaluation
+pub mod executor;
+pub mod protocol;
+// -- floor 5: clients, and drivers without threads
+pub mod client;
+pub mod replica;
+// -- floor 6: one driver for every process
+pub mod driver;

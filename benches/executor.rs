@@ -2,7 +2,7 @@
 //! outcome and digest.
 //!
 //! `cargo bench --bench executor`. Each sample evaluates a batch over stored keys, all drawn at
-//! random; figures in `docs/performance.md`.
+//! random.
 
 use std::sync::Arc;
 

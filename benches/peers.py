@@ -3,7 +3,7 @@
 
 Each system answers when two of its three processes have synced. Only Redis does not wait for the
 second sync. The programs must be on the PATH, and PostgreSQL does not run as root.
-docs/performance.md says what can be compared. Linux only.
+docs/reference/performance.md says what can be compared. Linux only.
 """
 
 import argparse

@@ -4,7 +4,7 @@
 //! each time as a node (2), a client connects and counts (3), one of the processes is killed while
 //! it counts on, and started again with its folder (4), and the node that was dead tells what it
 //! has missed (5). On three machines the same steps are taken by hand, or by the command line: see
-//! `docs/command-line.md`.
+//! `docs/reference/command-line.md`.
 
 use std::error::Error;
 use std::fs;

@@ -72,12 +72,12 @@
 //!   conflict [intents](thunk::Intent), [`thunk::Operations`], merge [operators](thunk::Operator).
 //! - **Typed rows**: [`table::Table`], and [`guide::tables`].
 //! - **Limits** of everything, and what happens beyond each: [`limits`].
-//! - **Testing** under simulated faults: `plimsoll-sim` and `docs/testing.md`. **Upgrades** of
-//!   code: `docs/upgrading.md`, [`register`](Plimsoll::register).
+//! - **Testing** under simulated faults: `plimsoll-sim` and `docs/guide/testing.md`. **Upgrades**
+//!   of code: `docs/operate/upgrading.md`, [`register`](Plimsoll::register).
 //!
 //! [`machinery`] has the parts of which the library is made, such as the protocol core, which does
-//! no I/O. `docs/architecture.md` describes how they fit together, and `docs/protocol.md` argues
-//! why the protocol is safe.
+//! no I/O. `docs/internals/architecture.md` describes how they fit together, and
+//! `docs/internals/protocol.md` argues why the protocol is safe.
 
 use plimsoll_core::encoding;
 

@@ -1,7 +1,8 @@
 //! The house reads itself: floors, crates, purity, sizes, links and unfinished business.
 //!
-//! The rules are those of `docs/architecture.md`. Each is a function of one file's path and text,
-//! so that planted violations show that it can fail. What a file names is read by `tests/paths`.
+//! The rules are those of `docs/internals/architecture.md`. Each is a function of one file's path
+//! and text, so that planted violations show that it can fail. What a file names is read by
+//! `tests/paths`.
 
 mod circles;
 mod paths;
@@ -342,7 +343,7 @@ fn the_house_keeps_its_own_rules() {
     for expected in [
         "README.md",
         ".ci/run",
-        "docs/protocol.md",
+        "docs/internals/protocol.md",
         "src/lib.rs",
         "sim/src/lib.rs",
         "tests/house.rs",
@@ -521,14 +522,18 @@ fn every_rule_finds_a_planted_violation() {
         ("src/time.rs", &long, "split it by idea"),
         ("sim/src/world/mod.rs", &long, "split it by idea"),
         ("tests/cluster/mod.rs", &long, "split it by idea"),
-        ("docs/protocol.md", concat!("TO", "DO"), "stands in the docs"),
+        ("docs/internals/protocol.md", concat!("TO", "DO"), "stands in the docs"),
         (".ci/run", concat!("# FIX", "ME"), "stands in the docs"),
         ("README.md", "[a](docs/none.md)", "docs/none.md leads nowhere"),
-        ("docs/protocol.md", "[a](../src/none.rs#x)", "none.rs#x leads nowhere"),
+        (
+            "docs/internals/protocol.md",
+            "[a](../../src/none.rs#x)",
+            "none.rs#x leads nowhere",
+        ),
         ("README.md", "[a]: docs/none.md", "docs/none.md leads nowhere"),
         (
             "README.md",
-            "[a](docs/protocol.md#none)",
+            concat!("[a](docs/internals/protocol.md", "#none)"),
             "protocol.md#none leads nowhere",
         ),
         ("README.md", "```sh\n# a\n```\n[a](#a)", "#a leads nowhere"),
@@ -598,7 +603,7 @@ fn what_is_allowed_is_no_violation() {
         ),
         (
             "README.md",
-            "[a](docs/protocol.md#time) [b](https://x.y) [c](#the-tests-1)\n## The `tests` (1)",
+            "[a](docs/internals/protocol.md#time) [b](https://x.y) [c](#the-tests-1)\n## The `tests` (1)",
         ),
     ] {
         assert_eq!(violations(path, text), Vec::<String>::new(), "{path}: {text}");

@@ -1,9 +1,9 @@
 //! The laws of the gossip lattice, and what they buy: validity, stability and comparability of what
 //! nodes learn.
 //!
-//! Section 3.2 of the design calls the gossip generalized lattice agreement. The last tests here
-//! say what is meant by that, on histories of a whole epoch change of which every node has heard
-//! some part, in some order, some of it twice.
+//! The gossip is a form of generalized lattice agreement. The last tests here say what is meant by
+//! that, on histories of a whole epoch change of which every node has heard some part, in some
+//! order, some of it twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 

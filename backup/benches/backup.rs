@@ -1,7 +1,7 @@
 //! What a backup and a restore take, and what a backup costs those who write at the same time:
 //! `cargo bench -p plimsoll-backup -- MIB REPLICAS RATE FOLDER`, 1,024 MiB, 3 replicas and 10,000
 //! writes a second unless they are given. The backups go into the folder, which may lie on another
-//! disk. docs/performance.md has the results.
+//! disk.
 
 #![allow(
     clippy::unwrap_used,

@@ -3,8 +3,7 @@
 //! Every figure of ours stands beside the limit's of the same run: the two are measured by turns,
 //! and of each the median counts. All ends with one line for each comparison, `ratio NAME VALUE`:
 //! ours over the limit's where more is better, and the other way round where less is, so that 1 is
-//! as good as the limit and more is better. Figures of a run, and what they decided, stand in
-//! `docs/storage.md`.
+//! as good as the limit and more is better.
 //!
 //! With names of sections behind it, `-- log` or `-- versions`, only those are run. Without
 //! `--bench`, as `cargo test --benches` runs it, or with `--test` it does everything once and tiny.

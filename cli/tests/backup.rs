@@ -77,7 +77,7 @@ fn spawn(cluster: &Cluster, nodes: &[u32], arguments: &[&str]) -> Child {
         .unwrap()
 }
 
-/// How many moments are restored. `docs/testing.md` says how to try more of them.
+/// How many moments are restored. `docs/internals/verification.md` says how to try more of them.
 fn moments() -> u64 {
     std::env::var("BACKUP_MOMENTS").map_or(3, |count| count.parse().expect("a number"))
 }

@@ -1,5 +1,5 @@
 /**
- * A client of Plimsoll over HTTP (docs/http.md). It needs `fetch`, as in browsers, Node.js 18, Deno and Bun, and nothing else.
+ * A client of Plimsoll over HTTP (docs/reference/http.md). It needs `fetch`, as in browsers, Node.js 18, Deno and Bun, and nothing else.
  *
  *     import { Plimsoll } from "./plimsoll.js";
  *

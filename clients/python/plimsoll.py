@@ -1,4 +1,4 @@
-"""A client of Plimsoll over HTTP (docs/http.md). It needs Python 3.8 and nothing else.
+"""A client of Plimsoll over HTTP (docs/reference/http.md). It needs Python 3.8 and nothing else.
 
     from plimsoll import Plimsoll
 

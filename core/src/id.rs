@@ -1,7 +1,7 @@
 //! Names of things: nodes, epochs, clusters, transactions and client requests.
 //!
-//! The module implements sections 1 and 2 of the design. Nothing here creates an identity by
-//! itself: entropy and time come from the roof, so that a simulated run can be repeated.
+//! Nothing here creates an identity by itself: entropy and time come from the roof, so that a
+//! simulated run can be repeated.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,11 +1,11 @@
 //! What nodes gossip: a matrix of rows that only ever grows.
 //!
-//! The module implements section 3.2 of the design. [`Row`] and [`Matrix`] are join-semilattices
-//! (`crdts::CvRDT`): merging is associative, commutative and idempotent. So rows may be lost,
-//! repeated, reordered or carried by a third node. Every node computes from its own matrix, by an
-//! order statistic, what a majority holds ([`Matrix::stable`]). Lattices merge monotone facts and
-//! never choose between outcomes: a decree makes a choice. `tests/lattice.rs` tests the laws, and
-//! what they say about the knowledge of nodes.
+//! [`Row`] and [`Matrix`] are join-semilattices (`crdts::CvRDT`): merging is associative,
+//! commutative and idempotent. So rows may be lost, repeated, reordered or carried by a third node.
+//! Every node computes from its own matrix, by an order statistic, what a majority holds
+//! ([`Matrix::stable`]). Lattices merge monotone facts and never choose between outcomes: a decree
+//! makes a choice. `tests/lattice.rs` tests the laws, and what they say about the knowledge of
+//! nodes.
 
 mod differences;
 

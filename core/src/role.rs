@@ -1,7 +1,7 @@
 //! The roles that certificates give, and the names of clients.
 //!
 //! One place decides what each role may ask of a node: `runtime/elsewhere/allowed.rs`.
-//! `docs/security.md` shows it as a table.
+//! `docs/operate/security.md` shows it as a table.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,10 +1,10 @@
 //! Time: hybrid timestamps, the clock that issues them, and the two clocks that every step gets.
 //!
-//! The module implements section 2 of the design. A node never reads a clock by itself. Every step
-//! receives [`Now`], which holds two clocks: the wall clock for timestamps, which may be wrong,
-//! step and drift, and a monotonic clock for time-outs. [`HybridClock`] is `hlc-gen`'s generator on
-//! its manual source, with a *ceiling* on top. The ceiling is a durable bound above which the node
-//! neither issues, promises nor acknowledges. After a restart the node starts from it.
+//! A node never reads a clock by itself. Every step receives [`Now`], which holds two clocks: the
+//! wall clock for timestamps, which may be wrong, step and drift, and a monotonic clock for
+//! time-outs. [`HybridClock`] is `hlc-gen`'s generator on its manual source, with a *ceiling* on
+//! top. The ceiling is a durable bound above which the node neither issues, promises nor
+//! acknowledges. After a restart the node starts from it.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,7 +1,6 @@
 //! A transaction as it is stored and sent, and its outcome.
 //!
-//! The module implements section 4 of the design, without the code of thunks. That code is in
-//! [`thunk`](crate::thunk).
+//! The code of thunks is in [`thunk`](crate::thunk).
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,6 +1,6 @@
 //! Transfers over HTTP, from connections that each send the next request when the last one is
 //! answered: `cargo bench -p plimsoll-http --bench calls -- NODE CONNECTIONS SECONDS`, where a node
-//! is `127.0.0.1:7480`. docs/performance.md has what came of it.
+//! is `127.0.0.1:7480`.
 
 #![allow(
     clippy::unwrap_used,

@@ -3,7 +3,7 @@
 //!
 //! [`router`] makes a service of a database, wherever its replicas are. A program adds it to its
 //! own `axum` application or [serves](serve) it by itself; `plimsoll serve --http ADDRESS:PORT`
-//! does so for a node. `docs/http.md` describes every path, with examples.
+//! does so for a node. `docs/reference/http.md` describes every path, with examples.
 //!
 //! ```
 //! # #[tokio::main]

@@ -95,11 +95,17 @@ fn of_refusal(refusal: &Refusal) -> StatusCode {
 }
 
 pub(crate) async fn no_such_path(uri: Uri) -> Problem {
-    let reason = format!("there is nothing at {}: docs/http.md has all paths", uri.path());
+    let reason = format!(
+        "there is nothing at {}: docs/reference/http.md has all paths",
+        uri.path()
+    );
     Problem::new(StatusCode::NOT_FOUND, reason)
 }
 
 pub(crate) async fn no_such_method(uri: Uri) -> Problem {
-    let reason = format!("{} takes another method: docs/http.md has all paths", uri.path());
+    let reason = format!(
+        "{} takes another method: docs/reference/http.md has all paths",
+        uri.path()
+    );
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, reason)
 }

@@ -1,5 +1,5 @@
 ;; Draws a history of `plimsoll-sim run --history FILE.edn` with the viewers that Maelstrom has from
-;; Jepsen: a time line, latencies and rates. See docs/outside-checkers.md.
+;; Jepsen: a time line, latencies and rates. See docs/internals/verification.md#external-checkers.
 
 (require '[clj-time.core :as time]
          '[clojure.edn :as edn]

@@ -1,5 +1,5 @@
-//! The least commit latency that the delays allow: section 3.10 of the design, as a number for each
-//! node.
+//! The least commit latency that the delays allow, for each node. See
+//! `docs/internals/protocol.md#committing-a-transaction`.
 //!
 //! It includes only delays: no tick, disk, processor or clock error. A measured latency above it
 //! shows the cost of those.

@@ -1,6 +1,7 @@
 //! A calibration: what the threads, the scheduler and the disk of one kind of machine cost.
 //!
-//! `plimsoll-sim calibrate` writes it as TOML, and a scenario names it. See `docs/calibration.md`.
+//! `plimsoll-sim calibrate` writes it as TOML, and a scenario names it. See
+//! `docs/reference/scenarios.md#worldmachine`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -181,7 +182,7 @@ impl Calibration {
         let mut value = toml::Value::try_from(self).expect("names and numbers have a form in TOML");
         round(&mut value);
         let text = toml::to_string(&value).expect("it is a table");
-        format!("# Written by `plimsoll-sim calibrate`. docs/calibration.md explains the keys.\n\n{text}")
+        format!("# Written by `plimsoll-sim calibrate`. docs/reference/scenarios.md explains the keys.\n\n{text}")
     }
 }
 

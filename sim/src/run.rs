@@ -1,9 +1,8 @@
 //! One run from a scenario to its report: the clients, the world, the checkers.
 //!
-//! Realises the program of section 8 of the design, without swarms and shrinking. [`run`] takes a
-//! scenario and a seed, and returns the report with the history on which it is based. Only this
-//! module and the main program read the wall clock, to report the speed of the simulation. Nothing
-//! in the simulation depends on that.
+//! [`run`] takes a scenario and a seed, and returns the report with the history on which it is
+//! based. Only this module and the main program read the wall clock, to report the speed of the
+//! simulation. Nothing in the simulation depends on that.
 
 mod busy;
 pub(crate) mod judge;

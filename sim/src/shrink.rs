@@ -1,9 +1,9 @@
 //! Makes a failing scenario smaller: delta debugging over its faults, then over its load.
 //!
-//! Realises the shrinking of section 8 of the design. A change is kept if the run still fails by
-//! the same check. Every run uses the seed of the failure, so the result is replayed with the same
-//! seed. A scenario within the [budget] stays within it. Otherwise the result might only show that
-//! a cluster does not survive more than it must.
+//! A change is kept if the run still fails by the same check. Every run uses the seed of the
+//! failure, so the result is replayed with the same seed. A scenario within the [budget] stays
+//! within it. Otherwise the result might only show that a cluster does not survive more than it
+//! must.
 
 use plimsoll_workload::Arrivals;
 

@@ -1,7 +1,7 @@
 //! Runs many seeds of one scenario on several threads, and sums up the results.
 //!
-//! Realises the sweeps of section 8 of the design. Each run is as deterministic as it is alone.
-//! Only which thread makes it depends on the machine, and the summary does not.
+//! Each run is as deterministic as it is alone. Only which thread makes it depends on the machine,
+//! and the summary does not.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -1,5 +1,5 @@
 //! Clusters of groups: the bundled scenarios keep their promises, and every planted bug is caught.
-//! `docs/simulating-groups.md` has the longer runs.
+//! `docs/guide/simulator.md` describes how groups are simulated.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,5 +1,5 @@
 //! Clients that remember, and a subtle mistake: seats are held for 900 ms, and one that is taken
-//! over after that time is counted twice. `docs/testing.md` tells of it.
+//! over after that time is counted twice. `docs/guide/testing.md` tells of it.
 
 use plimsoll::prelude::*;
 use plimsoll_sim::Kit;

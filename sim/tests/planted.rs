@@ -82,13 +82,16 @@ fn a_watermark_from_a_minority_is_caught_by_the_disks() {
     );
 }
 
-/// `mutations/run.py` makes these changes, for hours: that each can still be made, and that the
-/// test of each fault is there, is seen here.
+/// `tests/mutations/run.py` makes these changes, for hours: that each can still be made, and that
+/// the test of each fault is there, is seen here.
 #[test]
 fn each_change_that_the_checks_must_notice_stands_once_in_its_file() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let read = |name: &str| std::fs::read_to_string(root.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
-    for (list, count) in [("mutations/changes.toml", 60), ("mutations/faults.toml", 50)] {
+    for (list, count) in [
+        ("tests/mutations/changes.toml", 60),
+        ("tests/mutations/faults.toml", 50),
+    ] {
         let listed: toml::Table = read(list).parse().unwrap();
         let changes = listed["change"].as_array().unwrap();
         assert!(changes.len() > count);

@@ -1,8 +1,8 @@
 //! The cluster's own certificate authority, and the certificates that it signs.
 //!
-//! Realises section 6 of the design. The cluster's id is in the authority's name and in the name of
-//! each certificate. So another cluster's certificate is refused by its name as well as by its
-//! signature. `docs/security.md` says how to renew and revoke certificates, and how to change the
+//! The cluster's id is in the authority's name and in the name of each certificate. So another
+//! cluster's certificate is refused by its name as well as by its signature.
+//! `docs/operate/security.md` says how to renew and revoke certificates, and how to change the
 //! authority.
 
 use std::time::{SystemTime, UNIX_EPOCH};

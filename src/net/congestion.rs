@@ -4,7 +4,7 @@
 //! takes every lost packet for congestion would hold them back on a link that only loses some
 //! packets. Over a distance, CUBIC (RFC 9438) needs seconds to make up for one such packet, and a
 //! replica falls behind for as long. So CUBIC is told of a loss only if there are other signs of
-//! congestion, and its window has a floor. See `docs/decisions/congestion.md`.
+//! congestion, and its window has a floor. See `docs/internals/decisions.md#congestion-control`.
 
 use std::any::Any;
 use std::sync::Arc;

@@ -1,10 +1,9 @@
 //! The network: one QUIC endpoint for each process, mutually authenticated.
 //!
-//! Realises section 6 of the design. An [`Endpoint`] is one UDP socket that speaks QUIC. Only the
-//! certificate at the other end of a connection says who that end is ([`Caller`]). The cluster's
-//! own [`Authority`] makes the certificates. [`Peers`] carries the protocol's frames to the other
-//! nodes. [`ClientConnection`] carries requests and their answers, whose bytes have no meaning
-//! here.
+//! An [`Endpoint`] is one UDP socket that speaks QUIC. Only the certificate at the other end of a
+//! connection says who that end is ([`Caller`]). The cluster's own [`Authority`] makes the
+//! certificates. [`Peers`] carries the protocol's frames to the other nodes. [`ClientConnection`]
+//! carries requests and their answers, whose bytes have no meaning here.
 //!
 //! | what | which end sends or opens it | what it carries |
 //! |---|---|---|

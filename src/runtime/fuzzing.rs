@@ -1,4 +1,4 @@
-//! Parsers of the runtime, for the fuzzer: `docs/fuzzing.md`.
+//! Parsers of the runtime, for the fuzzer: `docs/internals/verification.md#fuzzing`.
 //!
 //! This module exists only with the feature `fuzzing`, and is not part of the public interface.
 

@@ -1,12 +1,11 @@
 //! Real nodes: the machines of [`driver`](crate::driver) with threads, clocks, files and entropy
 //! around them.
 //!
-//! Realises section 7 of the design. Each replica has six threads. One steps the
-//! [`Driver`](crate::driver::Driver) and wakes it in time, one writes the log, one evaluates, one
-//! flushes, one reads and serves snapshots, and one makes dry runs. Further threads help to
-//! evaluate what takes long. The threads talk through channels and decide nothing: they carry out
-//! what the machines want. A thread that panics stops its replica: the other replicas get no more
-//! frames from it, and its callers get an error.
+//! Each replica has six threads. One steps the [`Driver`](crate::driver::Driver) and wakes it in
+//! time, one writes the log, one evaluates, one flushes, one reads and serves snapshots, and one
+//! makes dry runs. Further threads help to evaluate what takes long. The threads talk through
+//! channels and decide nothing: they carry out what the machines want. A thread that panics stops
+//! its replica: the other replicas get no more frames from it, and its callers get an error.
 //!
 //! A [`Plimsoll`] is a handle on a database. It is the same wherever the replicas are:
 //!

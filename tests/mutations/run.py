@@ -9,10 +9,10 @@ With `--faults` the changes are those of `faults.toml`: each brings back what a 
 that is named for it is run, which must pass without the change and fail with it; `target/mutations/fault-N.txt` keeps
 what it said.
 
-    mutations/run.py                 all of them
-    mutations/run.py --only 3,17     some, by their numbers
-    mutations/run.py --jobs 1        one at a time; two if not given
-    mutations/run.py --faults        the faults of old, one at a time
+    tests/mutations/run.py                 all of them
+    tests/mutations/run.py --only 3,17     some, by their numbers
+    tests/mutations/run.py --jobs 1        one at a time; two if not given
+    tests/mutations/run.py --faults        the faults of old, one at a time
 
 Exit status: 0 if every change was noticed that is not said to be equivalent, 1 if not, 2 if the copy cannot be built or
 fails without any change.

@@ -250,7 +250,7 @@ fn a_replica_that_is_careless_with_its_disk_is_found_out() {
 }
 
 #[test]
-#[ignore = "two minutes: the command is in docs/storage.md"]
+#[ignore = "two minutes: the command is in docs/internals/verification.md"]
 fn a_long_run_of_a_replica_crashed_in_every_operation_of_its_disk() {
     let counts = crash_everywhere(Plan {
         transactions: 3_000,

@@ -87,7 +87,7 @@ const KEYS: [(&str, &str, &str); 18] = [
     (
         "http",
         "none",
-        "The address and port (TCP) for HTTP: health, metrics, and data in JSON. See docs/http.md.",
+        "The address and port (TCP) for HTTP: health, metrics, and data in JSON. See docs/reference/http.md.",
     ),
     (
         "https",

@@ -1,7 +1,7 @@
 //! Converts a user's thunk into a transaction, and the outcome back into a typed output.
 //!
-//! Realises the admission of section 4 of the design. Whatever can be found wrong with a
-//! transaction is refused before it is submitted, with a message that says what to do.
+//! Whatever can be found wrong with a transaction is refused before it is submitted, with a message
+//! that says what to do.
 
 pub mod staged;
 

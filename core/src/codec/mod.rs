@@ -1,9 +1,8 @@
 //! The wire and disk format: bincode within bounds, and an envelope around it.
 //!
-//! The module implements sections 5 and 6 of the design as far as bytes go. It is the only module
-//! that calls bincode's functions, so that a codec of the same format can replace it. [`encode`]
-//! and [`decode`] are for what Plimsoll itself sends and stores. [`encode_value`] and
-//! [`decode_value`] are for users' types, and need no bincode.
+//! This is the only module that calls bincode's functions, so that a codec of the same format can
+//! replace it. [`encode`] and [`decode`] are for what Plimsoll itself sends and stores.
+//! [`encode_value`] and [`decode_value`] are for users' types, and need no bincode.
 //!
 //! Decoding accepts any bytes: it may refuse them, but it never panics. A length inside the bytes
 //! cannot make it allocate more than a small multiple of the bytes that came ([`claim_bytes_max`]).

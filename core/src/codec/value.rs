@@ -4,7 +4,8 @@
 //! values that a user's type consists of lie one after the other, in the same format as the rest of
 //! the codec. Behind them lies the hash of their [`shape`]. This module writes and reads the format
 //! without another crate: only so do both sides see its depth, its lists and its shape.
-//! `docs/decisions/codec.md` gives the reasons; tests: `tests/codec.rs`, `tests/values/`.
+//! `docs/internals/decisions.md#the-codec` gives the reasons; tests: `tests/codec.rs`,
+//! `tests/values/`.
 
 mod fault;
 mod read;

@@ -2,9 +2,9 @@
 //! the coordinators need this.
 //!
 //! Each node measures how long messages of the others take. From the measurements of all nodes
-//! follows the least time that a commit takes at each coordinator, as `docs/protocol.md` derives
-//! it. A commit waits until a majority has its record, and until the coordinator has seen that
-//! every other coordinator has passed it.
+//! follows the least time that a commit takes at each coordinator, as `docs/internals/protocol.md`
+//! derives it. A commit waits until a majority has its record, and until the coordinator has seen
+//! that every other coordinator has passed it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

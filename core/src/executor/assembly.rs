@@ -1,8 +1,8 @@
 //! Puts the pieces of a checkpoint together again.
 //!
-//! The module implements the receiving side of the transfer of snapshots of section 3.7 of the
-//! design. No part of an assembly is used before the hash of the whole equals that of the heading.
-//! Tests: `tests/checkpoint.rs`.
+//! This is the receiving side of a snapshot transfer (`docs/internals/protocol.md#catching-up`). No
+//! part of an assembly is used before the hash of the whole equals that of the heading. Tests:
+//! `tests/checkpoint.rs`.
 
 use super::checkpoint::{Checkpoint, Entry, EntryHasher, Heading};
 use super::chunk::{Chunk, ChunkCursor};

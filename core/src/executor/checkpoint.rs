@@ -1,7 +1,7 @@
 //! A replica's state at its evaluated bound: everything that it needs to continue from there.
 //!
-//! The module implements the snapshots of section 3.7 of the design, and the state from which a
-//! replica restarts. The content of a checkpoint, its *entries*, is a function of what was
+//! A checkpoint is the snapshot of `docs/internals/protocol.md#catching-up`, and the state from
+//! which a replica restarts. The content of a checkpoint, its *entries*, is a function of what was
 //! evaluated up to the bound. Two replicas at the same bound have equal entries, however their
 //! batches were cut and whatever they have collected. So either can continue a transfer that the
 //! other began. For the transfer a checkpoint is cut into pieces, see [`chunk`](super::chunk), and

@@ -1,8 +1,8 @@
 //! A piece of a checkpoint, as it is sent.
 //!
-//! The module implements the transfer of snapshots of section 3.7 of the design. A piece says to
-//! which checkpoint it belongs and which entries it holds. So a replica can ask for it again, also
-//! at another replica. Tests: `tests/checkpoint.rs`.
+//! A piece says to which checkpoint it belongs and which entries it holds. So a replica can ask for
+//! it again, also at another replica. See `docs/internals/protocol.md#catching-up`. Tests:
+//! `tests/checkpoint.rs`.
 
 use std::ops::ControlFlow;
 

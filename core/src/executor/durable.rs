@@ -1,7 +1,6 @@
 //! The executor over versions on disk: it is opened as the last flush left it, and it is flushed.
 //!
-//! The module implements the state from which a replica restarts, section 5 of the design. Tests:
-//! `tests/flush.rs`.
+//! See `docs/internals/storage.md#crash-recovery`. Tests: `tests/flush.rs`.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Snapshots from replica to replica: how a driver carries out the effects that send and receive a
 //! checkpoint.
 //!
-//! The module implements the driver's side of the snapshots of section 3.7 of the design. The core
-//! decides when a node asks for which piece. The contract stands at the head of
+//! This is the driver's side of a snapshot transfer (`docs/internals/protocol.md#catching-up`). The
+//! core decides when a node asks for which piece. The contract stands at the head of
 //! [`protocol`](crate::protocol). Tests: `tests/checkpoint.rs`.
 
 use std::sync::Arc;

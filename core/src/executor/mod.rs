@@ -1,8 +1,8 @@
 //! Evaluation behind the core. It takes ordered records, and produces outcomes and versions.
 //!
-//! The module implements section 3.3 of the design. Any executor must give the same results as
-//! [`SerialExecutor`]: it evaluates every record in timestamp order, each over all that came
-//! before. A [`Schedule`] says which records can still be evaluated before their turn.
+//! Any executor must give the same results as [`SerialExecutor`]: it evaluates every record in
+//! timestamp order, each over all that came before. A [`Schedule`] says which records can still be
+//! evaluated before their turn.
 
 mod assembly;
 mod changes;

@@ -1,8 +1,7 @@
 //! The outcomes of transaction ids. They make it harmless to submit an id twice.
 //!
-//! The module implements the exactly-once part of section 4 of the design. Everything here depends
-//! on ids and timestamps alone, so every replica decides alike (invariant I-10). An outcome may be
-//! forgotten once every id of that age is refused.
+//! Everything here depends on ids and timestamps alone, so every replica decides alike (invariant
+//! I-10). An outcome may be forgotten once every id of that age is refused.
 
 use std::ops::ControlFlow;
 

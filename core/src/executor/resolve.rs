@@ -1,7 +1,6 @@
 //! What is known of a transaction id, and how the doubt about one ends.
 //!
-//! The module implements `status` and `resolve` of section 4 of the design. Tests:
-//! `tests/resolve.rs`.
+//! See `docs/internals/protocol.md#unknown-outcomes`. Tests: `tests/resolve.rs`.
 
 use crate::encoding::{Decode, Encode};
 

@@ -2,7 +2,7 @@
 //!
 //! The key space is cut into ranges. A range belongs to one group, or is hashed: each key falls
 //! into a bucket, and rendezvous hashing gives each bucket a group. The keys themselves do not
-//! change. `docs/decisions/ranges.md` says why. Tests: `tests/groups/map.rs`.
+//! change. `docs/internals/decisions.md#range-placement` says why. Tests: `tests/groups/map.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

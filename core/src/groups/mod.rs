@@ -1,8 +1,8 @@
 //! Partitioned data: which group owns a key, which nodes hold a group, and what groups tell each
 //! other about a transaction.
 //!
-//! A program needs [`Rule`] at most, to place a table or a range. `docs/groups.md` says when groups
-//! are worth their cost, and `docs/protocol-groups.md` why they are correct.
+//! A program needs [`Rule`] at most, to place a table or a range. `docs/guide/groups.md` says when
+//! groups are worth their cost, and `docs/internals/protocol.md#groups` why they are correct.
 
 mod contribution;
 mod forget;

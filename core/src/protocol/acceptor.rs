@@ -1,9 +1,9 @@
 //! One member's vote on the decree that ends the epoch: the acceptor of single-decree Paxos.
 //!
-//! Realises steps 1 and 3 of section 3.5 of the design. The acceptor decides only what may be
-//! promised and accepted. Two things are left to the caller. The acceptor's state must be durable
-//! before any node is told of it. And a decree may be accepted only where the streams up to its cut
-//! are held.
+//! These are steps 1 and 3 of `docs/internals/protocol.md#epoch-changes`. The acceptor decides only
+//! what may be promised and accepted. Two things are left to the caller. The acceptor's state must
+//! be durable before any node is told of it. And a decree may be accepted only where the streams up
+//! to its cut are held.
 
 use super::decree::{Ballot, Decree};
 use crate::encoding::{Decode, Encode};

@@ -1,10 +1,10 @@
 //! Whether this replica computes the same results as the other replicas.
 //!
-//! Realises the digests of section 3.3 of the design. Every replica folds outcomes and writes into
-//! a digest at fixed boundaries, and gossips the last one. If a replica's digest differs from that
-//! of a majority, there are three possible causes: its state is damaged, it has another version of
-//! a thunk's code, or a thunk is not deterministic. Such a replica must stop before it answers
-//! anything.
+//! Every replica folds outcomes and writes into a digest at fixed boundaries, and gossips the last
+//! one. If a replica's digest differs from that of a majority, there are three possible causes: its
+//! state is damaged, it has another version of a thunk's code, or a thunk is not deterministic.
+//! Such a replica must stop before it answers anything. See
+//! `docs/internals/protocol.md#divergence`.
 //!
 //! If replicas differ and neither side is a majority, no replica can tell which side is right. Both
 //! sides then wait until one of them is a majority.

@@ -1,12 +1,12 @@
 //! Fetches the missing parts of other coordinators' streams, and relays streams to nodes that lack
 //! them.
 //!
-//! Realises section 3.7 of the design, without snapshots. A node may see that others hold more of a
-//! stream than itself. If the missing part does not come in time, the node asks one of the others
-//! with a `Fetch`. The answer is an ordinary append. The node that was asked then relays the
-//! stream, and the row of its coordinator, for a while. So two nodes that cannot reach each other,
-//! but both reach a third one, go on with about the delay of the detour. Without the relay, every
-//! tick would cost a time-out.
+//! This module implements `docs/internals/protocol.md#catching-up`, without snapshots. A node may
+//! see that others hold more of a stream than itself. If the missing part does not come in time,
+//! the node asks one of the others with a `Fetch`. The answer is an ordinary append. The node that
+//! was asked then relays the stream, and the row of its coordinator, for a while. So two nodes that
+//! cannot reach each other, but both reach a third one, go on with about the delay of the detour.
+//! Without the relay, every tick would cost a time-out.
 //!
 //! These machines do not decide which pieces exist, or how they are sent. `node` asks them what is
 //! due, and does it.

@@ -1,18 +1,18 @@
 //! The cluster's time: the median of the members' wall clocks. The machine's monotonic clock
 //! carries it on.
 //!
-//! Realises "What time it is" of the design. Every hello says what its sender's wall clock shows.
-//! It also answers the last hello that the sender received, so the round trip bounds the age of a
-//! reading. A node takes the median of all members' clocks, its own included. It believes the
-//! median if a majority of the members lies within
-//! [`clock_offset_max`](super::config::Profile::clock_offset_max) of it. So a minority of wrong
-//! clocks changes the time of no node. A node whose own clock is wrong follows the others.
+//! Every hello says what its sender's wall clock shows. It also answers the last hello that the
+//! sender received, so the round trip bounds the age of a reading. A node takes the median of all
+//! members' clocks, its own included. It believes the median if a majority of the members lies
+//! within [`clock_offset_max`](super::config::Profile::clock_offset_max) of it. So a minority of
+//! wrong clocks changes the time of no node. A node whose own clock is wrong follows the others.
+//! See `docs/internals/protocol.md#time`.
 //!
 //! The monotonic clock carries the time on between two comparisons, and while no majority agrees.
 //! If the median jumps, a node follows the jump only after it has lasted for a while. So clocks
 //! that are set wrong, and soon set right again, have no effect.
 //!
-//! Departure: the design intersects intervals (Marzullo), and clamps each node's clock into the
+//! The alternative is to intersect intervals (Marzullo) and clamp each node's clock into the
 //! intersection. That leaves the nodes' clocks as far apart as the tolerance, and every commit
 //! waits for the slowest one. The median is one value for all nodes, to within half a round trip.
 //!

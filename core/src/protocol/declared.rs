@@ -1,16 +1,16 @@
 //! Which node has which code: what nodes declare, how they exchange it, and what follows for a
 //! transaction.
 //!
-//! Realises the registry of section 4 of the design. Every node declares its thunks under a stamp
-//! of its clock. A later stamp replaces an earlier one, over restarts too. Nodes keep each other's
-//! declarations, and carry those of third nodes, as they carry rows. Every message also says which
-//! stamp its sender knows of each node. So a node sends a declaration to a peer until the peer says
-//! that it knows it. Then these messages end, and an idle cluster sends none. They travel on frames
-//! that leave anyway.
+//! Every node declares its thunks under a stamp of its clock. A later stamp replaces an earlier
+//! one, over restarts too. Nodes keep each other's declarations, and carry those of third nodes, as
+//! they carry rows. Every message also says which stamp its sender knows of each node. So a node
+//! sends a declaration to a peer until the peer says that it knows it. Then these messages end, and
+//! an idle cluster sends none. They travel on frames that leave anyway.
 //!
 //! The result is advice: a transaction is better not issued if some member cannot evaluate it. No
 //! invariant depends on it. A member that meets unknown code nevertheless stops before it, and
-//! harms no other node. `docs/protocol.md` says which members count, and why.
+//! harms no other node. `docs/internals/protocol.md#code-declarations` says which members count,
+//! and why.
 
 use std::collections::BTreeMap;
 

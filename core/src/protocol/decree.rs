@@ -1,6 +1,6 @@
 //! Decrees, which end one epoch and begin the next, and the ballots and answers that decide them.
 //!
-//! Realises the messages of section 3.5 of the design. Only a decree can make a record void.
+//! Only a decree can make a record void. See `docs/internals/protocol.md#epoch-changes`.
 
 use std::fmt;
 

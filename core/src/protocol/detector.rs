@@ -1,10 +1,10 @@
 //! Which nodes are alive, as far as one node can tell, and when to propose another epoch because of
 //! it.
 //!
-//! Realises suspicion and return of section 3.6 of the design. There are two signs of life. A node
-//! is *heard* when a message of it comes that belongs to the current epoch. A coordinator also
-//! *moves*: its stream grows. A coordinator that does not move holds back the watermark of every
-//! node. The others then propose an epoch without it, whatever else they hear of it.
+//! There are two signs of life. A node is *heard* when a message of it comes that belongs to the
+//! current epoch. A coordinator also *moves*: its stream grows. A coordinator that does not move
+//! holds back the watermark of every node. The others then propose an epoch without it, whatever
+//! else they hear of it. See `docs/internals/protocol.md#failure-detection`.
 //!
 //! While the cluster is active, every coordinator sends a frame in each quiet tick at least. So a
 //! silence of a few is a sign of failure. How many it takes depends on the recent pauses of all

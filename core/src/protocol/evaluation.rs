@@ -1,9 +1,9 @@
 //! What is handed to the executor, and how far the executor has come.
 //!
-//! Realises section 3.3 of the design. A replica evaluates up to the watermark, and up to what it
-//! holds of every stream itself, in timestamp order over all streams. Usually one batch is out, and
-//! what becomes final meanwhile is the next one. If a batch takes long, further ones are handed out
-//! behind it. Records that do not depend on the slow one can then be evaluated before their turn.
+//! A replica evaluates up to the watermark, and up to what it holds of every stream itself, in
+//! timestamp order over all streams. Usually one batch is out, and what becomes final meanwhile is
+//! the next one. If a batch takes long, further ones are handed out behind it. Records that do not
+//! depend on the slow one can then be evaluated before their turn.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

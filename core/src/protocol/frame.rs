@@ -1,10 +1,9 @@
 //! Frames: the messages of one node to another, as bytes.
 //!
-//! Realises the encoding of section 6 of the design. A frame is an envelope of the [`codec`] that
-//! holds the cluster, the sender and the messages. [`Frame::decode`] returns only frames that are
-//! well formed and that an honest sender can have made ([`validation`]). So the machines need not
-//! check this again. The driver checks that the cluster is its own, and that `from` is the node
-//! that the transport has authenticated.
+//! A frame is an envelope of the [`codec`] that holds the cluster, the sender and the messages.
+//! [`Frame::decode`] returns only frames that are well formed and that an honest sender can have
+//! made ([`validation`]). So the machines need not check this again. The driver checks that the
+//! cluster is its own, and that `from` is the node that the transport has authenticated.
 
 use crate::codec::{self, DecodeError, EncodeError, Kind};
 use crate::id::{ClusterId, NodeId};

@@ -1,10 +1,9 @@
 //! The hello, with which every frame begins: the sender's history, storage and run, and what its
 //! clocks show.
 //!
-//! Realises the messages of "Who a machine is" and "What time it is" of the design. A [`Hello`]
-//! says everything about its sender, so frames may be lost, repeated and reordered. `peers` decides
-//! whether the sender is the node that it claims to be. `cluster_time` derives the time. Tests:
-//! `tests/identity.rs`.
+//! A [`Hello`] says everything about its sender, so frames may be lost, repeated and reordered.
+//! `peers` decides whether the sender is the node that it claims to be. `cluster_time` derives the
+//! time. See `docs/internals/protocol.md#node-identity`. Tests: `tests/identity.rs`.
 
 use std::fmt;
 

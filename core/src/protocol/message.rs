@@ -1,8 +1,8 @@
 //! The messages between nodes. Every field says what its receiver may conclude from it.
 //!
-//! Realises sections 3.1, 3.2, 3.7 and 3.8 of the design. Messages may be lost, repeated, delayed,
-//! reordered and carried by a third node. So each message says everything about itself, and a
-//! receiver can understand an answer without knowing the question.
+//! Messages may be lost, repeated, delayed, reordered and carried by a third node. So each message
+//! says everything about itself, and a receiver can understand an answer without knowing the
+//! question.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! The protocol core: a plain state machine with one entrance and one exit.
 //!
-//! Realises section 3 of the design. [`Node::step`](node::Node::step) takes the time and one
-//! [`Input`]. It appends what the driver must do to a list of [`Effect`]s. The core does no I/O,
-//! reads no clock and draws no randomness. So the simulator and a real node are two thin drivers of
-//! the same code.
+//! `docs/internals/protocol.md` states its rules. [`Node::step`](node::Node::step) takes the time
+//! and one [`Input`]. It appends what the driver must do to a list of [`Effect`]s. The core does no
+//! I/O, reads no clock and draws no randomness. So the simulator and a real node are two thin
+//! drivers of the same code.
 //!
 //! **The driver's contract.**
 //! - [`Input::Receive`]: only from a peer of the same cluster that the transport has authenticated.

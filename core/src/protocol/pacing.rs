@@ -1,11 +1,11 @@
 //! When a frame may go to a peer: at most once in each tick under load, and seldom while no
 //! request waits.
 //!
-//! Realises the cadence of section 3.2 of the design. Time is cut into slots of one tick. Urgent
-//! are a record, and an acknowledgement or a promise that a request at the peer waits for. They go
-//! at once if the slot has a frame left, and otherwise at the beginning of the next slot. If many
-//! records share a slot, it has one frame. If there is hardly a record to share one, it has a few.
-//! Otherwise a lone client would wait for the next tick.
+//! Time is cut into slots of one tick. Urgent are a record, and an acknowledgement or a promise
+//! that a request at the peer waits for. They go at once if the slot has a frame left, and
+//! otherwise at the beginning of the next slot. If many records share a slot, it has one frame. If
+//! there is hardly a record to share one, it has a few. Otherwise a lone client would wait for the
+//! next tick. See `docs/internals/protocol.md#cadence`.
 //!
 //! What a request at another node waits for is news for the peer, which evaluates the same records.
 //! News goes when the next slot has ended. Promises and rows also travel when there is no news: in

@@ -1,10 +1,10 @@
 //! The identities of the other nodes: whether a peer is the one that was met before, and still has
 //! everything that it had acknowledged.
 //!
-//! Realises "Who a machine is" of the design. A member that has lost its disk, or runs on an older
-//! copy of it, has forgotten what it acknowledged and promised. If it still counted as the same
-//! member, it could help a majority to decide against the decisions of another majority (invariant
-//! I-15).
+//! A member that has lost its disk, or runs on an older copy of it, has forgotten what it
+//! acknowledged and promised. If it still counted as the same member, it could help a majority to
+//! decide against the decisions of another majority (invariant I-15). See
+//! `docs/internals/protocol.md#node-identity`.
 //!
 //! So a node durably remembers three things of every peer: the storage, the latest run, and the
 //! last write that the peer told of. It takes nothing from a peer that cannot be the same. Each

@@ -1,9 +1,9 @@
 //! One node's attempt to end the epoch: the proposer of single-decree Paxos.
 //!
-//! Realises step 2 of section 3.5 of the design. It collects the answers of a majority. Then it
-//! takes the decree that may have been decided already, or builds one from the answers, and
-//! collects the votes for it. It holds no durable state. A proposer that forgets its attempt uses a
-//! higher ballot next time.
+//! The proposer takes step 2 of `docs/internals/protocol.md#epoch-changes`. It collects the answers
+//! of a majority. Then it takes the decree that may have been decided already, or builds one from
+//! the answers, and collects the votes for it. It holds no durable state. A proposer that forgets
+//! its attempt uses a higher ballot next time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,9 +1,10 @@
 //! Reads that wait for their snapshot.
 //!
-//! Realises section 3.4 of the design. A strict read takes a new promise from this node's clock. It
-//! then waits until the watermark and the evaluated bound have passed the promise. The majority
-//! that acknowledged the promise did so after the read began, and everything that was answered
-//! before lies below it. The other modes wait for a bound that is already known, or do not wait.
+//! A strict read takes a new promise from this node's clock. It then waits until the watermark and
+//! the evaluated bound have passed the promise. The majority that acknowledged the promise did so
+//! after the read began, and everything that was answered before lies below it. The other modes
+//! wait for a bound that is already known, or do not wait. See I-11 in
+//! `docs/internals/protocol.md#invariants`.
 //!
 //! A strict read belongs to the epoch of its promise, because a watermark of a later epoch proves
 //! nothing about that promise.

@@ -1,11 +1,11 @@
 //! The changes that were requested at this node: of the members (join, leave, replace), of the
 //! coordinators, and the skip of a record.
 //!
-//! Realises the membership part of section 3.6 of the design. It knows the learners and how far
-//! they have come. It says which members the next decree should name, and when. It also says when
-//! the change is complete. That is the case once a majority of the new members acknowledges in an
-//! epoch of theirs, because these members then hold the whole history. It proposes nothing itself:
-//! `succession` does that.
+//! This module implements `docs/internals/protocol.md#membership-and-placement`. It knows the
+//! learners and how far they have come. It says which members the next decree should name, and
+//! when. It also says when the change is complete. That is the case once a majority of the new
+//! members acknowledges in an epoch of theirs, because these members then hold the whole history.
+//! It proposes nothing itself: `succession` does that.
 
 use crate::encoding::{Decode, Encode};
 use std::collections::BTreeMap;

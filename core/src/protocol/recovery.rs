@@ -1,8 +1,8 @@
 //! What a node finds in its log when it starts again.
 //!
-//! Realises the durable side of sections 3.5 and 3.6 of the design. It reads the entries of the log
-//! in the order of writing. From them it collects the small state (ceiling, decrees, the vote) and
-//! the records of every stream. `node` decides what follows from them.
+//! Recovery is the durable side of epoch changes and restarts. It reads the entries of the log in
+//! the order of writing. From them it collects the small state (ceiling, decrees, the vote) and the
+//! records of every stream. `node` decides what follows from them.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,9 +1,9 @@
 //! The sending of one coordinator's own stream to one peer.
 //!
-//! Realises the sending half of section 3.1 of the design: what was sent to the peer, what the peer
-//! has acknowledged, and when to send again from the acknowledged position. A record is sent once.
-//! It is sent again only after a time-out, or when the peer asks. Every frame carries a promise in
-//! any case. A promise joins on to the last *record*, so a lost promise costs nothing.
+//! This is the sending half of replication: what was sent to the peer, what the peer has
+//! acknowledged, and when to send again from the acknowledged position. A record is sent once. It
+//! is sent again only after a time-out, or when the peer asks. Every frame carries a promise in any
+//! case. A promise joins on to the last *record*, so a lost promise costs nothing.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! One coordinator's stream of one epoch, as one node holds it.
 //!
-//! Realises the receiving half of section 3.1 of the design. A stream is held up to a position.
-//! This means that the node has every record at or below it, and that there will never be others.
-//! Received and *durable* are two positions, because only the durable one counts in quorums. The
-//! sync marks between them are kept here.
+//! This is the receiving half of replication. A stream is held up to a position. This means that
+//! the node has every record at or below it, and that there will never be others. Received and
+//! *durable* are two positions, because only the durable one counts in quorums. The sync marks
+//! between them are kept here.
 //!
 //! `replication` decides which nodes to send to, and `catchup` what to do about a hole.
 

@@ -1,7 +1,6 @@
 //! This node's own transactions that wait for their evaluation.
 //!
-//! The coordinator answers a client once its own replica has evaluated the transaction (section 3.3
-//! of the design).
+//! The coordinator answers a client once its own replica has evaluated the transaction.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
 //! Fetches another replica's state, in place of records that were dropped there.
 //!
-//! Realises the receiving side of the snapshots in section 3.7 of the design: which node to ask,
-//! for which piece, how long to wait, and when to install the result. If the node that was asked
-//! falls silent, the transfer goes on at another member. If the records have come from elsewhere
-//! meanwhile, the transfer ends. The driver knows the content of the pieces, and says when they
-//! make a whole.
+//! This is the receiving side of a snapshot transfer (`docs/internals/protocol.md#catching-up`):
+//! which node to ask, for which piece, how long to wait, and when to install the result. If the
+//! node that was asked falls silent, the transfer goes on at another member. If the records have
+//! come from elsewhere meanwhile, the transfer ends. The driver knows the content of the pieces,
+//! and says when they make a whole.
 
 use std::time::Duration;
 

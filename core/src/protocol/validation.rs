@@ -1,9 +1,8 @@
 //! Rules that every message of an honest sender obeys, whatever the state of its receiver.
 //!
-//! Realises the shapes that sections 3.1, 3.2 and 4 of the design give to streams, rows and
-//! footprints, and the bounds in [`limits`]. The machines depend on them: for example, they search
-//! rows and footprints by their order. The machines themselves check what depends on the receiver:
-//! its epoch, its members and its clock.
+//! The checks cover the shapes of streams, rows and footprints, and the bounds in [`limits`]. The
+//! machines depend on them: for example, they search rows and footprints by their order. The
+//! machines themselves check what depends on the receiver: its epoch, its members and its clock.
 
 use crate::id::{Epoch, NodeId};
 use crate::key::{Key, KeyRange};

@@ -1,9 +1,9 @@
 //! The watermark of one epoch, as one node computes it from the rows that it has received.
 //!
-//! Realises section 3.2 of the design. The acknowledgements are gossiped: every node gets every
-//! row, and sees for itself when a majority forms. For each coordinator there is a position up to
-//! which a majority durably holds its stream. The watermark is the minimum of these positions.
-//! Below it, the set of transactions is final.
+//! The acknowledgements are gossiped: every node gets every row, and sees for itself when a
+//! majority forms. For each coordinator there is a position up to which a majority durably holds
+//! its stream. The watermark is the minimum of these positions. Below it, the set of transactions
+//! is final. See `docs/internals/protocol.md#committing-a-transaction`.
 //!
 //! Departure: the paper gossips a minimum per server and data centre, computed by coordinators.
 //! With positions, every node sees a quorum form one message delay earlier.

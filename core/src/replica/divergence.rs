@@ -1,12 +1,12 @@
 //! The dump of a replica whose state differs from that of a majority: the transactions among which
 //! the difference arose.
 //!
-//! The module implements the dump of section 3.3 of the design. Digests are compared at boundaries,
-//! so the place is known to one interval. It begins at the last boundary at which this replica
-//! agreed, and ends at the boundary at which it did not. For this purpose the replica keeps the
-//! last evaluated records, within bounds. If it learns late of the difference, some of them may be
-//! gone. Compare the dumps of two replicas to see the first difference. Tests: `tests/upgrade.rs`,
-//! and `world` in the simulator.
+//! Digests are compared at boundaries, so the place is known to one interval. It begins at the last
+//! boundary at which this replica agreed, and ends at the boundary at which it did not. For this
+//! purpose the replica keeps the last evaluated records, within bounds. If it learns late of the
+//! difference, some of them may be gone. Compare the dumps of two replicas to see the first
+//! difference. See `docs/internals/protocol.md#divergence`. Tests: `tests/upgrade.rs`, and `world`
+//! in the simulator.
 
 use std::collections::VecDeque;
 use std::fmt::Write;

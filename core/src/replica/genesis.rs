@@ -1,10 +1,10 @@
 //! The beginning of a cluster, as a folder keeps it: the first members, and a number that no other
 //! beginning has.
 //!
-//! The module implements the genesis of "Who a machine is" of the design. The number is drawn once
-//! and is the same in the folders of all nodes. It distinguishes two clusters that began
-//! separately, even if one authority signed the certificates of both. The file is written under
-//! another name and renamed, so it exists completely or not at all.
+//! The number is drawn once and is the same in the folders of all nodes. It distinguishes two
+//! clusters that began separately, even if one authority signed the certificates of both. The file
+//! is written under another name and renamed, so it exists completely or not at all. See
+//! `docs/internals/protocol.md#node-identity`.
 
 use super::identity::{load_sealed, save_sealed};
 use crate::id::{Epoch, GenesisId, NodeId};

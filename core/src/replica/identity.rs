@@ -1,7 +1,7 @@
 //! The identity of a storage. It is written once, when the storage is created.
 //!
-//! The module implements the identity part of section 3.6 of the design. The file is written under
-//! another name and renamed, so it exists completely or not at all.
+//! The file is written under another name and renamed, so it exists completely or not at all. See
+//! `docs/internals/storage.md#identity`.
 
 use xxhash_rust::xxh3::xxh3_64;
 

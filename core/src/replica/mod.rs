@@ -1,8 +1,8 @@
 //! What a driver does with a store: the identity of a storage, the protocol's log, and the
 //! evaluated state.
 //!
-//! The module implements the driver's half of section 5 of the design, both for real nodes and for
-//! the simulator. It knows entries and bounds, but no threads and no time.
+//! This module is the driver's side of storage, both for real nodes and for the simulator. It knows
+//! entries and bounds, but no threads and no time.
 
 mod divergence;
 mod genesis;

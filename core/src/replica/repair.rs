@@ -1,11 +1,10 @@
 //! What can be done for a replica whose stores are damaged.
 //!
-//! The module implements the repair of section 5 of the design. A node may only continue as the
-//! same member if it still has everything that it has acknowledged, promised and voted, because
-//! other nodes rely on it. Only versions can be restored, from a log that is whole. If anything
-//! else is damaged, the node has lost something that a majority may have been counted with. Such a
-//! node comes back as a new one, which its peers fill, and never speaks for the old one. Tests:
-//! `tests/store/repair.rs`.
+//! A node may only continue as the same member if it still has everything that it has acknowledged,
+//! promised and voted, because other nodes rely on it. Only versions can be restored, from a log
+//! that is whole. If anything else is damaged, the node has lost something that a majority may have
+//! been counted with. Such a node comes back as a new one, which its peers fill, and never speaks
+//! for the old one. See `docs/internals/storage.md#corruption`. Tests: `tests/store/repair.rs`.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! What a node stores: versions of data, and the log.
 //!
-//! The module implements the two traits of section 5 of the design, with the implementation in
-//! memory. [`Versions`] holds every value with the timestamp that wrote it, so that any kept
-//! snapshot can be read. [`versions`] has the implementation on disk. [`Log`] holds what must
-//! survive a crash, and distinguishes written entries from durable ones.
+//! There are two traits, each with an implementation in memory. [`Versions`] holds every value with
+//! the timestamp that wrote it, so that any kept snapshot can be read. [`versions`] has the
+//! implementation on disk. [`Log`] holds what must survive a crash, and distinguishes written
+//! entries from durable ones.
 
 mod chain;
 pub mod disk;

@@ -1,10 +1,9 @@
 //! Typed tables over raw keys.
 //!
-//! Realises "typed tables" of section 4 of the design. A [`Table`] is a constant: a name, a type of
-//! keys, a type of values. It converts typed keys into [keys](crate::key::Key) with the same order,
-//! so that a range of a table is a range of keys. It encodes typed values by
-//! [`codec::encode_value`]. A `Table` holds no data, and the database does not know of it: a
-//! program can use raw keys beside tables, and they stay as they are.
+//! A [`Table`] is a constant: a name, a type of keys, a type of values. It converts typed keys into
+//! [keys](crate::key::Key) with the same order, so that a range of a table is a range of keys. It
+//! encodes typed values by [`codec::encode_value`]. A `Table` holds no data, and the database does
+//! not know of it: a program can use raw keys beside tables, and they stay as they are.
 //!
 //! **Format**, of disk and wire: the key of a row is the table's name, the byte `00`, and the
 //! encoding of its key ([`key`] lists all encodings). A name holds no zero byte, so the rows of one

@@ -1,8 +1,7 @@
 //! The context in which a thunk is evaluated.
 //!
-//! Realises the evaluation context of section 4 of the design. A thunk can touch declared keys
-//! only, and sees its own writes. Time and randomness come from the transaction itself, and nested
-//! thunks have savepoints. Tests: `tests/thunks/`.
+//! A thunk can touch declared keys only, and sees its own writes. Time and randomness come from the
+//! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

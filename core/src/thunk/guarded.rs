@@ -1,6 +1,6 @@
 //! The last stage of a staged transaction: a thunk, with guards over what the earlier stages saw.
 //!
-//! Realises the staged transactions of section 4 of the design, on the replicas. The guards are
+//! This is the replicas' side of `docs/internals/protocol.md#staged-transactions`. The guards are
 //! checked at the transaction's timestamp. If nothing has changed of what the stages saw, all
 //! stages happened at that one timestamp. Otherwise the transaction is [stale](Abort::Stale) on
 //! every replica, and its caller runs the stages again. `client::staged` runs the stages. Tests:

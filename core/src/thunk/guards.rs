@@ -1,11 +1,11 @@
 //! Guards: they check, at the timestamp of a transaction, that nothing has changed of what its
 //! earlier stages saw.
 //!
-//! Realises the guards of section 4 of the design. All stages see one snapshot, so a guard need not
-//! name versions: a value that existed at the snapshot and has not been written since is the same
-//! value. A key is unchanged if its version is not above the snapshot, or if it was absent and
-//! still is. A range is unchanged if no version in it is above the snapshot and it has as many
-//! entries as before. Then they are the same entries. Tests: here, and `tests/staged/`.
+//! All stages see one snapshot, so a guard need not name versions: a value that existed at the
+//! snapshot and has not been written since is the same value. A key is unchanged if its version is
+//! not above the snapshot, or if it was absent and still is. A range is unchanged if no version in
+//! it is above the snapshot and it has as many entries as before. Then they are the same entries.
+//! See `docs/internals/protocol.md#staged-transactions`. Tests: here, and `tests/staged/`.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

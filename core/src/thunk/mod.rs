@@ -1,10 +1,9 @@
 //! Thunks: deterministic functions with a static footprint.
 //!
-//! Realises section 4 of the design. A program implements [`Thunk`] for its argument types,
-//! registers them in a [`Registry`], and submits values of them.
-//! [`guide::transactions`](crate::guide::transactions) teaches them. Every replica evaluates a
-//! thunk at the transaction's timestamp, through an [`Evaluation`]. The evaluation lets the thunk
-//! touch only what its footprint declares.
+//! A program implements [`Thunk`] for its argument types, registers them in a [`Registry`], and
+//! submits values of them. [`guide::transactions`](crate::guide::transactions) teaches them. Every
+//! replica evaluates a thunk at the transaction's timestamp, through an [`Evaluation`]. The
+//! evaluation lets the thunk touch only what its footprint declares.
 //!
 //! Evaluation must be deterministic. It may depend on the arguments, on what the thunk reads, and
 //! on what [`Evaluation`] offers ([`now`](Evaluation::now), [`rng`](Evaluation::rng)). It may

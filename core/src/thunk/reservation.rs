@@ -1,9 +1,9 @@
 //! Reservations: on data that many clients write, a staged transaction that was stale waits for its
 //! turn. The one that has waited longest goes first.
 //!
-//! Realises the reservations of section 4 of the design. All reservations are in one value under a
-//! key of the system. So one read finds all of them, and none is left behind, because each write of
-//! the value drops those that have expired.
+//! All reservations are in one value under a key of the system. So one read finds all of them, and
+//! none is left behind, because each write of the value drops those that have expired. See
+//! `docs/internals/protocol.md#staged-transactions`.
 //!
 //! Seniority decides the order. It is the timestamp of a transaction's first reservation, so it
 //! rests on what replicas have seen and not on what a client says. A guarded transaction yields to

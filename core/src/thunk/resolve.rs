@@ -1,9 +1,9 @@
 //! Ends the doubt about a transaction: a small transaction that cancels another one, unless the
 //! other one has an outcome.
 //!
-//! Realises the `resolve` of section 4 of the design. This file has its arguments and its output.
-//! The executor evaluates it, because the outcomes of ids lie beside the versions, where no
-//! footprint reaches them. Tests: `tests/resolve.rs`.
+//! `docs/internals/protocol.md#unknown-outcomes` describes `resolve`. This file has its arguments
+//! and its output. The executor evaluates it, because the outcomes of ids lie beside the versions,
+//! where no footprint reaches them. Tests: `tests/resolve.rs`.
 
 use crate::encoding::{Decode, Encode};
 use serde::de::Error;

@@ -1,10 +1,9 @@
 //! Evaluates a thunk twice, to find out whether it is deterministic.
 //!
-//! Realises a check of what section 4 of the design demands of thunks. Two evaluations in one
-//! process, over one snapshot and with the same arguments, can differ for the same reasons as two
-//! replicas: a clock, randomness, the order of a hash map, or something that is remembered from one
-//! evaluation to the next. They do not differ where only another process would, for example because
-//! of a setting or the platform. Tests: `tests/thunks/twice.rs`.
+//! Two evaluations in one process, over one snapshot and with the same arguments, can differ for
+//! the same reasons as two replicas: a clock, randomness, the order of a hash map, or something
+//! that is remembered from one evaluation to the next. They do not differ where only another
+//! process would, for example because of a setting or the platform. Tests: `tests/thunks/twice.rs`.
 
 use super::cost::Effects;
 use super::shown::shown;

@@ -1,7 +1,8 @@
 // Judges a history of `plimsoll-sim run --history-for porcupine`, and draws it.
 //
 // The whole database is one object, and a transaction is one operation on it. If that object is
-// linearizable, the transactions are strictly serializable. See docs/outside-checkers.md.
+// linearizable, the transactions are strictly serializable. See
+// docs/internals/verification.md#external-checkers.
 package main
 
 import (

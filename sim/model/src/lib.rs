@@ -3,9 +3,9 @@
 //! The node that is checked is the production one, [`plimsoll_core::protocol::node::Node`]: a state of
 //! the model is two or three of them, their logs, the frames in flight, and what must be remembered
 //! for the properties. `stateright` goes through every order of deliveries, syncs, crashes and
-//! submissions, up to the bounds of [`Settings`](settings::Settings). What is bounded, what is
-//! abstracted and what was found stands in `docs/model.md`. Clusters of several [`groups`] are too
-//! large for that, and get random walks.
+//! submissions, up to the bounds of [`Settings`](settings::Settings). What is bounded and what is
+//! abstracted stands in `docs/internals/verification.md#model-checking`. Clusters of several
+//! [`groups`] are too large for that, and get random walks.
 
 pub mod action;
 mod dice;

@@ -1,8 +1,8 @@
 //! The properties, and how they are judged.
 //!
-//! They are the invariants of section 3.9 of the design that a few nodes can break. Some are judged
-//! while a step is taken (what was said or issued), the others of every state. A state that breaks
-//! one is not searched further.
+//! They are the invariants of `docs/internals/protocol.md#invariants` that a few nodes can break.
+//! Some are judged while a step is taken (what was said or issued), the others of every state. A
+//! state that breaks one is not searched further.
 
 use std::fmt;
 

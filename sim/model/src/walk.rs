@@ -2,7 +2,7 @@
 //!
 //! A walk takes one of the possible actions after another until nothing can happen any more. Those
 //! that do not come to an end are counted: there the nodes answer frames with frames for ever, with
-//! no time passing (`docs/model.md` says when).
+//! no time passing (`docs/internals/verification.md#random-walks` says when).
 
 use std::fmt;
 

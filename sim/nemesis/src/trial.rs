@@ -1,7 +1,8 @@
 //! One trial on real processes: what its clients see, and what each kind of thread uses.
 //!
 //! The simulator takes its costs from these measurements, and compares its predictions with them:
-//! see `docs/calibration.md`. Packets pass through the proxies only if they are delayed or lost.
+//! see `docs/guide/simulator.md`. Packets pass through the proxies only if they are delayed or
+//! lost.
 
 use std::collections::BTreeMap;
 use std::path::Path;

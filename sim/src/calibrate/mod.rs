@@ -2,7 +2,7 @@
 //! and compares its predictions with other measurements.
 //!
 //! Nothing here measures: that takes real processes, which `plimsoll-nemesis` runs. So everything
-//! here is deterministic, and can be repeated from a file. See `docs/calibration.md`.
+//! here is deterministic, and can be repeated from a file. See `docs/guide/simulator.md`.
 
 mod fit;
 mod predict;

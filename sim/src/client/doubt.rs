@@ -1,11 +1,11 @@
 //! What a client does about a transaction with an unknown outcome, and about one that it submits
 //! twice.
 //!
-//! Realises the ends of doubt of section 4 of the design, seen from outside: the same id again,
-//! `status`, `resolve`. Each is tried at one node after the other until one answers. The answer
-//! becomes the end of the call in the history, so the checkers judge whether ids take effect once.
-//! A call may have several requests under way at once. Those that are answered when the call is
-//! over must say the same as the first answer.
+//! A client has three ways to learn an unknown outcome: the same id again, `status` and `resolve`.
+//! Each is tried at one node after the other until one answers. The answer becomes the end of the
+//! call in the history, so the checkers judge whether ids take effect once. A call may have several
+//! requests under way at once. Those that are answered when the call is over must say the same as
+//! the first answer.
 
 use plimsoll::client;
 use plimsoll::executor::{Known, Status};

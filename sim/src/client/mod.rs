@@ -1,10 +1,10 @@
 //! The simulated clients: closed and open loops over scripts, with deadlines, and the final reads.
 //!
-//! Realises the client side of section 8 of the design. [`Fleet`] is all clients of a run, as one
-//! state machine behind [`Clients`]. The world tells it of moments and answers. It returns
-//! requests, and moments at which it must be woken. It knows of the cluster only what the answers
-//! say, and everything that it learns goes through the [`Recorder`]. The [`Script`] decides what a
-//! call consists of; most calls are one request. Tests are in `tests`.
+//! [`Fleet`] is all clients of a run, as one state machine behind [`Clients`]. The world tells it
+//! of moments and answers. It returns requests, and moments at which it must be woken. It knows of
+//! the cluster only what the answers say, and everything that it learns goes through the
+//! [`Recorder`]. The [`Script`] decides what a call consists of; most calls are one request. Tests
+//! are in `tests`.
 //!
 //! A *process* in the history has at most one call open. If a call's outcome stays unknown (no
 //! answer before the deadline), its process is never used again. The client then goes on as a new

@@ -5,7 +5,7 @@
 //! clients, the faults and the checks are the same. The checks that know nothing of a workload are
 //! those of every run: invariants of the protocol, agreement of replicas, durability, liveness,
 //! real time, and so on. In addition the kit replays the thunks, which shows that every output is
-//! that of a serial execution. `docs/testing.md` describes the kit. Its tests are in
+//! that of a serial execution. `docs/guide/testing.md` describes the kit. Its tests are in
 //! `tests/kit.rs`.
 
 mod failure;

@@ -1,7 +1,8 @@
 //! A closer look at a finished run, for its page.
 //!
 //! A run records nothing for pictures, and only its end tells which moment deserves one. So the run
-//! is made a second time, with a tape around that moment. See `docs/decisions/replays.md`.
+//! is made a second time, with a tape around that moment. See
+//! `docs/internals/decisions.md#diagrams-replay-the-simulation`.
 
 mod focus;
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! The report of a run: what was measured, what happened, and the verdicts of the checkers.
 //!
-//! Realises the output of section 8 of the design, without its page of diagrams. [`Report`] has the
-//! keys of the JSON file, and its [`table`](Report::table) shows the same as text. Nothing is
-//! measured here.
+//! [`Report`] has the keys of the JSON file, and its [`table`](Report::table) shows the same as
+//! text. Nothing is measured here.
 
 mod table;
 #[cfg(test)]

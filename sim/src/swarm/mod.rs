@@ -1,10 +1,9 @@
 //! Swarms: each seed draws which classes of faults there are, how severe they are, and when they
 //! happen.
 //!
-//! Realises the swarm of section 8 of the design. The result is an ordinary scenario with every
-//! fault listed. So it can be read, checked against the [budget], and shrunk. Faults end with the
-//! load. In the drain that follows, everything must be answered, and every replica must reach one
-//! bound.
+//! The result is an ordinary scenario with every fault listed. So it can be read, checked against
+//! the [budget], and shrunk. Faults end with the load. In the drain that follows, everything must
+//! be answered, and every replica must reach one bound.
 
 pub mod budget;
 mod groups;

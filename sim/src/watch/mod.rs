@@ -3,7 +3,7 @@
 //! The browser keeps the pace: it asks for some virtual time, and gets a picture of the world. A
 //! click never reaches into the world. It adds a fault to the scenario, and the world is run again
 //! from its start up to the present. So the scenario always replays exactly what was seen. See
-//! `docs/decisions/replays.md`.
+//! `docs/internals/decisions.md#diagrams-replay-the-simulation`.
 
 mod click;
 mod http;

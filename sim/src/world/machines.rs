@@ -2,7 +2,7 @@
 //!
 //! Work becomes a [`Job`] of a thread, and takes effect when the scheduler has let that thread work
 //! off its cost. This module knows threads, timers and disks. `host/threads.rs` carries the jobs
-//! out. See `docs/calibration.md`; tests are in `tests/calibrated.rs`.
+//! out. See `docs/reference/scenarios.md#worldmachine`; tests are in `tests/calibrated.rs`.
 
 use std::sync::Arc;
 

@@ -2,9 +2,9 @@
 //! `cargo run --release --example tpcc -- --seconds 20`.
 //!
 //! The transactions, the data and the conditions of consistency are those of
-//! `plimsoll_workload::tpcc`; `docs/workloads.md` says what they are, and has figures of a run. They
-//! are not comparable with published ones: there are no terminals that wait, no think times, and
-//! the scale is what one likes.
+//! `plimsoll_workload::tpcc`; `docs/reference/scenarios.md` says what they are. A run's figures are
+//! not comparable with published ones: there are no terminals that wait, no think times, and the
+//! scale is what one likes.
 
 #![expect(clippy::disallowed_methods, reason = "an example lives in real time")]
 

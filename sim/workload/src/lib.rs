@@ -4,11 +4,12 @@
 //! other on real ones. This crate has no clients, clocks, nodes or faults.
 //!
 //! A [`Workload`] draws [`Call`]s: their steps as in the [`history`], and the thunk that carries
-//! them out. [`WorkloadConfig`] describes a workload, and `docs/workloads.md` defines them all.
-//! Nothing is loaded before a run. Data that was never written is an empty list, an unwritten
-//! register, or a counter with the start value of its workload. [`check`] judges from the history
-//! alone whether the system kept its promises. [`judged_as`] selects the checkers. Clients on real
-//! clusters note what they see in a [`record`]. All draws come from one seed, by [`random`].
+//! them out. [`WorkloadConfig`] describes a workload, and `docs/reference/scenarios.md` defines
+//! them all. Nothing is loaded before a run. Data that was never written is an empty list, an
+//! unwritten register, or a counter with the start value of its workload. [`check`] judges from the
+//! history alone whether the system kept its promises. [`judged_as`] selects the checkers. Clients
+//! on real clusters note what they see in a [`record`]. All draws come from one seed, by
+//! [`random`].
 
 mod call;
 pub mod check;

@@ -2,7 +2,7 @@
 //!
 //! `plimsoll-nemesis` measures and `plimsoll-sim` predicts. Neither links the other, so they
 //! exchange these types as JSON. Both compute their [`Figures`] by the one function here. See
-//! `docs/calibration.md`.
+//! `docs/guide/simulator.md`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

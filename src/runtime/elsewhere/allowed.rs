@@ -2,7 +2,8 @@
 //!
 //! Every request that comes over the network passes [`check`] before anything else is done for it.
 //! Handles for [one client](crate::Plimsoll::limited_to) use the same checks of what is touched.
-//! `docs/security.md` has the same rules as a table, and `tests/roles.rs` checks that table.
+//! `docs/operate/security.md` has the same rules as a table, and `tests/roles.rs` checks that
+//! table.
 
 use super::wire::Request;
 use crate::codec::decode_value;

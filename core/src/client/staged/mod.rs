@@ -1,9 +1,9 @@
 //! Staged transactions: what a transaction reads decides what it reads next, and what it writes.
 //!
-//! Realises the staged transactions of section 4 of the design, on the side of the client. The
-//! stages are an async closure. It reads through a [`Stage`], always from one snapshot, and ends in
-//! a thunk or in a refusal. That end is submitted with [guards](crate::thunk::Guards) over
-//! everything that the closure read.
+//! This is the client's side of `docs/internals/protocol.md#staged-transactions`. The stages are an
+//! async closure. It reads through a [`Stage`], always from one snapshot, and ends in a thunk or in
+//! a refusal. That end is submitted with [guards](crate::thunk::Guards) over everything that the
+//! closure read.
 //!
 //! If any of it has changed by the transaction's own timestamp, the closure is run again on a newer
 //! snapshot. After a few such runs the client first [reserves](crate::thunk::Reserve) what was

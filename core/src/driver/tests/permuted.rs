@@ -1,7 +1,7 @@
 //! Tests of what threads share without waiting for each other, under every order of their steps
 //! that makes a difference. Loom runs each test once for each order.
 //!
-//! Run `RUSTFLAGS="--cfg plimsoll_loom" cargo test --lib permuted`; docs/testing.md says more.
+//! `docs/internals/verification.md#thread-interleavings` has the command that runs them.
 
 use loom::model::Builder;
 use loom::sync::atomic::{AtomicBool, AtomicU64, Ordering};

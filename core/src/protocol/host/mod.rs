@@ -1,8 +1,9 @@
 //! A process in a cluster of groups: it steps the nodes of all its groups as one.
 //!
 //! Each group runs the protocol of a cluster without groups. The host adds the rules between them,
-//! which `docs/protocol-groups.md` states and argues. Like a node it is a plain state machine. To
-//! its driver it shows one log, one frame for each peer, and one answer for each request.
+//! which `docs/internals/protocol.md#groups` states and argues. Like a node it is a plain state
+//! machine. To its driver it shows one log, one frame for each peer, and one answer for each
+//! request.
 //!
 //! A step lets the nodes take all inputs up to the next wake, which the host asks for at once. So
 //! a busy process makes fewer and larger steps, and its peers cannot flood it.

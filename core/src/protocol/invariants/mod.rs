@@ -1,12 +1,11 @@
 //! The invariants I-1 to I-14 and I-20 to I-30, as an observer outside all nodes checks them.
 //!
-//! Realises section 3.9 of the design. A [`Watcher`] is told of every step of every node, of what
-//! the disks have really synced, and of crashes and restarts. It believes no node. It keeps its own
-//! account of three things: what was issued, what is durable on which disk, and which decrees a
-//! majority has voted for. From these facts alone it derives the one final order of transactions.
-//! It compares everything that a node shows with this account: what the node takes in, says,
-//! evaluates and answers. So it names the first step that breaks an invariant, long before a client
-//! could see anything wrong.
+//! A [`Watcher`] is told of every step of every node, of what the disks have really synced, and of
+//! crashes and restarts. It believes no node. It keeps its own account of three things: what was
+//! issued, what is durable on which disk, and which decrees a majority has voted for. From these
+//! facts alone it derives the one final order of transactions. It compares everything that a node
+//! shows with this account: what the node takes in, says, evaluates and answers. So it names the
+//! first step that breaks an invariant, long before a client could see anything wrong.
 //!
 //! The work of a step is proportional to what changed in it, not to the history: a pointer follows
 //! every bound, and only goes up. Checks that cost more are made with [`Thoroughness::Full`] only.
@@ -15,7 +14,7 @@
 //!
 //! The observer does not look at clients. The simulator's checkers judge what clients saw, and know
 //! nothing of the inside. The tests are in `tests/invariants/`, with a planted violation of each
-//! invariant. The argument behind each one is in `docs/protocol.md`.
+//! invariant. The argument behind each one is in `docs/internals/protocol.md`.
 
 mod decrees;
 mod groups;

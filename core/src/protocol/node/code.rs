@@ -1,9 +1,9 @@
 //! The code of thunks, as a node deals with it: what it declares and hears, which transactions it
 //! refuses for lack of code, and what a missing thunk stops.
 //!
-//! Realises the registry of section 4 of the design, at the point where a coordinator accepts
-//! transactions. Every way of submitting comes through here. In a process with groups, the root
-//! group's node declares and judges for all of them.
+//! Coordinators apply the rules of `docs/internals/protocol.md#code-declarations` here. Every way
+//! of submitting comes through here. In a process with groups, the root group's node declares and
+//! judges for all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! The entrance of a node: which frames it takes in, what a sender may say, and how the node
 //! identifies itself.
 //!
-//! Realises "Who a machine is" of the design. It routes between `peers`, which knows the other
-//! nodes, and `cluster_time`, which compares clocks. The code behind it does not check senders
-//! again. A node that has just started says nothing before its run is durable. It takes part in
-//! nothing before a majority of the members has answered this run. Only then does it know the time,
-//! and that the others still accept it.
+//! This module applies the rules of `docs/internals/protocol.md#node-identity`. It routes between
+//! `peers`, which knows the other nodes, and `cluster_time`, which compares clocks. The code behind
+//! it does not check senders again. A node that has just started says nothing before its run is
+//! durable. It takes part in nothing before a majority of the members has answered this run. Only
+//! then does it know the time, and that the others still accept it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

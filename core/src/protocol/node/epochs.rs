@@ -1,9 +1,9 @@
 //! How a node goes from one epoch to the next: it takes part in the decision, and installs the
 //! decree.
 //!
-//! Realises step 4 of section 3.5 of the design. An epoch that has ended stays until its streams
-//! are held up to the cut, evaluated here, and flushed by every member. Until then the node serves
-//! it to nodes that lack a part.
+//! This is step 4 of `docs/internals/protocol.md#epoch-changes`. An epoch that has ended stays
+//! until its streams are held up to the cut, evaluated here, and flushed by every member. Until
+//! then the node serves it to nodes that lack a part.
 
 use super::super::decree::Decree;
 use super::super::evaluation::Limit;

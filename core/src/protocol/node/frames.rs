@@ -1,9 +1,9 @@
 //! What leaves this node: which nodes it talks to, when, and what a frame contains.
 //!
-//! Realises the cadence of section 3.2 of the design. It routes between `pacing`, which says when a
-//! frame may go, and the machines that have something to send. This node sends to peers of the
-//! epoch all the time. It sends to guests only for a while after it last heard them. Guests are
-//! learners, former members, and nodes that are refused.
+//! This module applies the rules of `docs/internals/protocol.md#cadence`. It routes between
+//! `pacing`, which says when a frame may go, and the machines that have something to send. This
+//! node sends to peers of the epoch all the time. It sends to guests only for a while after it last
+//! heard them. Guests are learners, former members, and nodes that are refused.
 
 use std::time::Duration;
 

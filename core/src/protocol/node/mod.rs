@@ -1,11 +1,10 @@
 //! One node of the protocol: it takes an input, routes it between the machines, and says what the
 //! driver must do.
 //!
-//! Realises the entrance of section 3 of the design. A step handles its input, and then does what
-//! is due, always in one order: the ceiling, time-outs, the promise, the log, the watermark,
-//! evaluation, reads, and last the frames. So a frame includes everything that the step has
-//! learned. Some content must be durable before a frame says it. The positions ensure this: they
-//! rise only after their sync mark has come back.
+//! A step handles its input, and then does what is due, always in one order: the ceiling,
+//! time-outs, the promise, the log, the watermark, evaluation, reads, and last the frames. So a
+//! frame includes everything that the step has learned. Some content must be durable before a frame
+//! says it. The positions ensure this: they rise only after their sync mark has come back.
 //!
 //! The tests of whole nodes are in `tests/protocol.rs` and in the simulator.
 

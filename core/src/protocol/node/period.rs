@@ -1,8 +1,8 @@
 //! One epoch at one node: its streams, which node has acknowledged what, and the content of frames.
 //!
-//! Realises sections 3.1, 3.2 and 3.7 of the design. It routes between machines that have one task
-//! each: the streams, replication to each peer, the watermark, and catching up. All of them belong
-//! to one epoch, and are replaced together when the epoch changes.
+//! This module implements `docs/internals/protocol.md#committing-a-transaction`. It routes between
+//! machines that have one task each: the streams, replication to each peer, the watermark, and
+//! catching up. All of them belong to one epoch, and are replaced together when the epoch changes.
 
 use std::sync::Arc;
 use std::time::Duration;

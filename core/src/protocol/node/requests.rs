@@ -1,7 +1,6 @@
 //! What clients ask of a node: transactions and reads, and the reasons for refusing them.
 //!
-//! Realises the parts of sections 3.3 and 3.4 of the design that face clients. Changes of the
-//! members are in `epochs`.
+//! Changes of the members are in `epochs`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Which part of the log may be dropped, and what must first be written again.
 //!
-//! Realises the pruning of the log in sections 3.7 and 5 of the design. When no node needs the
-//! oldest records any more, they are dropped from the front of the log. The small state stands
-//! between these records, so it is first written again behind them. Tests: `tests/pruning.rs`.
+//! When no node needs the oldest records any more, they are dropped from the front of the log. The
+//! small state stands between these records, so it is first written again behind them. See
+//! `docs/internals/storage.md#the-log`. Tests: `tests/pruning.rs`.
 
 use super::super::config::Start;
 use super::super::{Acceptor, LogEntry, SyncMark};

@@ -1,8 +1,8 @@
 //! Snapshots, as one node takes part in them: what it keeps for others, when it tells a node that
 //! records are gone, and what follows here when another replica's state was installed.
 //!
-//! Realises the snapshots in section 3.7 of the design, and the limit on what a node keeps.
 //! `transfer` decides which node to ask, and when. The driver decides what a checkpoint contains.
+//! See `docs/internals/protocol.md#catching-up`, and I-14 for the limit on what a node keeps.
 
 use super::super::message::{Fetch, Gone, Message, SnapshotChunk, SnapshotRequest};
 use super::super::transfer::Step;

@@ -1,7 +1,7 @@
 //! The state that a node reports of itself, with the reason and what to do.
 //!
-//! Realises "Saying how it stands" of the design, as far as the node itself can know. The driver
-//! adds what the disk and the process have to report.
+//! This is the node's health, as far as the node itself can know it. The driver adds what the disk
+//! and the process have to report.
 
 use std::collections::BTreeMap;
 use std::fmt;

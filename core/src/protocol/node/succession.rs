@@ -1,9 +1,10 @@
 //! The end of the epoch, as one node takes part in it: it suspects, proposes, fences, answers and
 //! votes.
 //!
-//! Realises sections 3.5 and 3.6 of the design. It routes between the acceptor, the proposer and
-//! the detector. Answers and votes wait here for their sync marks, so the node says nothing before
-//! it is durable. `Node` installs the decree, and decides what that does to the streams.
+//! This module implements `docs/internals/protocol.md#epoch-changes`. It routes between the
+//! acceptor, the proposer and the detector. Answers and votes wait here for their sync marks, so
+//! the node says nothing before it is durable. `Node` installs the decree, and decides what that
+//! does to the streams.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};

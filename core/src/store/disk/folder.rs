@@ -1,8 +1,8 @@
 //! A folder of the file system as a [`Disk`].
 //!
 //! It uses positional reads and writes, `fdatasync` for the bytes of a file, and `fsync` of the
-//! folder for its names. `docs/storage.md` says what is assumed of the file system. Tests:
-//! `tests/store/disk.rs`, the suite for every disk, and `tests/store/folder.rs`.
+//! folder for its names. `docs/internals/storage.md` says what is assumed of the file system.
+//! Tests: `tests/store/disk.rs`, the suite for every disk, and `tests/store/folder.rs`.
 
 use std::fs::{self, TryLockError};
 use std::io;

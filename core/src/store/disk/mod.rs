@@ -1,10 +1,10 @@
 //! What a store needs of a medium: files in a folder, and the moment at which written bytes are
 //! durable.
 //!
-//! The module implements the seam of section 5 of the design at which tests crash the production
-//! store. The log and the versions see a [`Disk`] and nothing else. Written bytes can be read back
-//! at once. They survive a crash of the machine only after the file was [synced](File::sync). Until
-//! then any part of them may survive. `docs/storage.md` says what is assumed.
+//! This is the seam at which tests crash the production store. The log and the versions see a
+//! [`Disk`] and nothing else. Written bytes can be read back at once. They survive a crash of the
+//! machine only after the file was [synced](File::sync). Until then any part of them may survive.
+//! `docs/internals/storage.md` says what is assumed.
 
 mod folder;
 mod simulated;

@@ -2,9 +2,9 @@
 //! faults that a disk can have.
 //!
 //! It is one medium with any number of handles. It is deterministic: the same seed and the same
-//! calls give the same bytes and the same faults. `docs/storage.md` says which behaviour of a disk
-//! it assumes. Tests: `tests/store/disk.rs`, the suite for every disk, and
-//! `tests/store/simulated.rs`.
+//! calls give the same bytes and the same faults. `docs/internals/verification.md#crash-tests` says
+//! which behaviour of a disk it assumes. Tests: `tests/store/disk.rs`, the suite for every disk,
+//! and `tests/store/simulated.rs`.
 //!
 //! - `content`: the bytes of one file, seen and durable
 //! - `medium`: files and names, operations, their faults, and what a crash leaves

@@ -1,4 +1,4 @@
-//! The parsers of runs, for the fuzzer: `docs/fuzzing.md`.
+//! The parsers of runs, for the fuzzer: `docs/internals/verification.md#fuzzing`.
 //!
 //! This module exists only with the feature `fuzzing`, and is no part of the interface.
 

@@ -5,7 +5,7 @@
 //! where each block begins, its checksum, and a filter of the keys. The owner of a run notes its
 //! number and the checksum of that part. So the notes determine every byte of the run.
 //!
-//! Bytes: `docs/storage.md`. Tests: in the parts, and in `tests/store/`.
+//! Bytes: `docs/internals/storage.md`. Tests: in the parts, and in `tests/store/`.
 
 mod block;
 mod cache;

@@ -1,9 +1,9 @@
 //! A log in segments: files of one size, written from front to back. A file is written again when
 //! its entries are no longer needed.
 //!
-//! The module implements the log of section 5 of the design. A sync is one write and one
-//! `fdatasync`, because a segment has its length and its blocks before it is used.
-//! `docs/storage.md` describes the bytes on the disk, and what each crash leaves. In short:
+//! A sync is one write and one `fdatasync`, because a segment has its length and its blocks before
+//! it is used. `docs/internals/storage.md` describes the bytes on the disk, and what each crash
+//! leaves. In short:
 //!
 //! - A segment's header says to which log it belongs, its number, and how many entries were written
 //!   before it. Everything before a header was durable when the header was written. So an entry

@@ -1,11 +1,11 @@
 //! Versions on disk: the last writes are in memory, and everything older is in sorted runs.
 //!
-//! The module implements the versions of section 5 of the design. New versions first lie in a layer
-//! in memory. A *flush* writes a layer in one commit, with the evaluated bound and everything else
-//! from which an executor continues. A crash loses what comes after the last flush, and the node
-//! evaluates it again from the log. The driver decides when to flush, not the store.
+//! New versions first lie in a layer in memory. A *flush* writes a layer in one commit, with the
+//! evaluated bound and everything else from which an executor continues. A crash loses what comes
+//! after the last flush, and the node evaluates it again from the log. The driver decides when to
+//! flush, not the store.
 //!
-//! Bytes, invariants and crash cases: `docs/storage.md`. Tests: in the parts, and in
+//! Bytes, invariants and crash cases: `docs/internals/storage.md`. Tests: in the parts, and in
 //! `tests/store/`.
 
 mod arena;

@@ -1,6 +1,6 @@
 //! Built-in thunks, for programs without thunks of their own.
 //!
-//! Realises the built-in thunks of section 4 of the design:
+//! They are in these modules:
 //!
 //! - `plain`: they take effect whatever the keys hold.
 //! - `merge`: they combine an operand with the stored value.

@@ -1,8 +1,8 @@
 //! Random walks through a cluster of groups, over the production driver and worker.
 //!
 //! A seed draws a layout, clocks, calls and faults. At the end everything heals, and the history is
-//! compared with a serial execution over one store. `docs/model.md` says what is left out. Tests:
-//! `tests/groups.rs`.
+//! compared with a serial execution over one store. `docs/internals/verification.md#random-walks`
+//! says what is left out. Tests: `tests/groups.rs`.
 
 mod calls;
 mod cast;

@@ -1,9 +1,9 @@
 //! Judges from outside: compares what clients and replicas saw with what was promised.
 //!
-//! Realises the checkers of section 8 of the design. Nothing here knows the protocol. A checker
-//! gets a [`History`] of operations, or plain samples of replica state, and returns a [`Verdict`].
-//! Every checker is *sound*: it fails only where no explanation is left, and returns "unknown"
-//! where it cannot decide. Planted faults that each one must catch are in `tests`.
+//! Nothing here knows the protocol. A checker gets a [`History`] of operations, or plain samples of
+//! replica state, and returns a [`Verdict`]. Every checker is *sound*: it fails only where no
+//! explanation is left, and returns "unknown" where it cannot decide. Planted faults that each one
+//! must catch are in `tests`. See `docs/internals/verification.md#checkers`.
 //!
 //! | checker | input | finds |
 //! |---|---|---|

@@ -1,6 +1,7 @@
 //! TPC-C over typed tables: its five transactions, its data, and its conditions of consistency. One
 //! implementation for the simulator (`sim/tests/tpcc.rs`), an embedded database (`tests/`) and
-//! the example `tpcc`; `docs/workloads.md` says what is as in the standard and what is not.
+//! the example `tpcc`; `docs/reference/scenarios.md` says what is as in the standard and what is
+//! not.
 //!
 //! A transaction here declares the keys that it writes before it runs, and the number of an order
 //! is known only when it is evaluated: it is the next of its district. So orders lie under a

@@ -24,7 +24,7 @@ pub struct Membership {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// A set is empty or too large.
-    #[error("{count} {what}: an epoch has 1 to {limit}")]
+    #[error("an epoch needs 1 to {limit} {what}, but has {count}")]
     Count {
         /// `members` or `coordinators`.
         what: &'static str,
@@ -34,7 +34,7 @@ pub enum MembershipError {
         limit: usize,
     },
     /// A node is named twice.
-    #[error("{node} is named twice among the {what}")]
+    #[error("{node} is listed twice among the {what}")]
     Twice {
         /// `members` or `coordinators`.
         what: &'static str,
@@ -180,7 +180,7 @@ pub struct Profile {
 
 /// Time constants that contradict each other.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the time constants are unusable: {0}")]
+#[error("invalid timing settings: {0}")]
 pub struct InvalidProfile(String);
 
 impl Profile {
@@ -226,29 +226,33 @@ impl Profile {
         let rules = [
             (
                 tick >= TICK_MIN,
-                format!("a tick has {TICK_MIN:?} at least, and this one {tick:?}"),
+                format!("the tick is {tick:?}, but must be at least {TICK_MIN:?}"),
             ),
             (
                 idle >= tick,
-                format!("the tick of an idle node, {idle:?}, is no shorter than that of one at work, {tick:?}"),
+                format!("the idle tick ({idle:?}) must not be shorter than the tick ({tick:?})"),
             ),
             (
                 suspect >= tick.saturating_mul(TICKS),
-                format!("a node is suspected after {TICKS} ticks of {tick:?} at least, and not after {suspect:?}"),
+                format!("the failure detection timeout is {suspect:?}, but must be at least {TICKS} ticks of {tick:?}"),
             ),
             (
                 suspect >= idle.saturating_mul(IDLE_TICKS),
                 format!(
-                    "a node is suspected after {IDLE_TICKS} idle ticks of {idle:?} at least, and not after {suspect:?}"
+                    "the failure detection timeout is {suspect:?}, but must be at least {IDLE_TICKS} idle ticks of \
+                     {idle:?}"
                 ),
             ),
             (
                 self.clock_offset_max >= Duration::from_millis(1),
-                format!("clocks are 1ms apart or more, and not {:?}", self.clock_offset_max),
+                format!(
+                    "the maximum clock offset is {:?}, but must be at least 1ms",
+                    self.clock_offset_max
+                ),
             ),
             (
                 suspect.max(self.clock_offset_max) <= HOUR,
-                "an hour is the longest time for suspicion, and between clocks".to_owned(),
+                "the failure detection timeout and the maximum clock offset must not exceed one hour".to_owned(),
             ),
         ];
         match rules.into_iter().find(|(is_kept, _)| !is_kept) {

@@ -46,10 +46,10 @@ impl Decree {
     /// The decree is not possible. The error says why.
     pub fn judge(&self, ending: &Membership) -> Result<(), &'static str> {
         if self.epoch != ending.epoch.next() {
-            return Err("it does not begin the next epoch");
+            return Err("it does not start the next epoch");
         }
         if !self.cut.iter().map(|(node, _)| node).eq(&ending.coordinators) {
-            return Err("its cut does not name the coordinators of the epoch that it ends");
+            return Err("its cut does not list the coordinators of the epoch that it closes");
         }
         // If a coordinator had resigned, its cut lies above every clock.
         if self.cut.iter().any(|(_, cut)| *cut >= self.start && *cut < Hlc::MAX) {
@@ -62,7 +62,7 @@ impl Decree {
             .filter(|member| !self.members.contains(member))
             .count();
         match joins > 1 || leaves > 1 {
-            true => Err("it changes more members at once than can be asked for"),
+            true => Err("it changes more members than one reconfiguration can"),
             false => Ok(()),
         }
     }

@@ -111,17 +111,17 @@ pub struct Rest {
 impl fmt::Display for Rest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let why = if self.was_limping {
-            "the others had to wait for it"
+            "it kept the other nodes waiting"
         } else {
-            "it was silent"
+            "it stopped responding"
         };
-        write!(f, "issues no timestamps, as {why}")?;
+        write!(f, "suspended as a coordinator because {why}")?;
         if self.outings > 1 {
             write!(f, ", {} times in ten minutes", self.outings)?;
         }
         match self.left_ms {
             0 => Ok(()),
-            left_ms => write!(f, "; may again after {left_ms} ms without a pause"),
+            left_ms => write!(f, "; eligible again after {left_ms} ms without a stall"),
         }
     }
 }

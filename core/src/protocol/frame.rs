@@ -27,7 +27,7 @@ pub struct Frame {
 #[non_exhaustive]
 pub enum FrameError {
     /// The bytes are no frame. They are damaged, of another release, or forged.
-    #[error("not a frame: {0}")]
+    #[error("cannot decode the frame: {0}")]
     Undecodable(#[from] DecodeError),
     /// The bytes are a frame, but a message holds something that no honest sender sends.
     #[error("message {place} of the frame from {from} is refused: {reason}")]

@@ -65,7 +65,7 @@ impl fmt::Display for Placement {
 
 /// The text is no placement.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is `auto`, a number of nodes from 1 on, or nodes like n1,n3, each once")]
+#[error("expected `auto`, a number of nodes (at least 1), or a list of distinct nodes such as n1,n3")]
 pub struct NoPlacement;
 
 impl FromStr for Placement {

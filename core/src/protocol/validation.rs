@@ -20,7 +20,7 @@ use super::message::{Append, Declaration, Declared, HostMessage, Message};
 #[non_exhaustive]
 pub enum InvalidMessage {
     /// An `Append` ends before it begins.
-    #[error("an append from {prev} ends at {upto}, which is lower")]
+    #[error("an append starts at {prev} but ends earlier, at {upto}")]
     Backwards {
         /// Where it begins.
         prev: Hlc,
@@ -28,7 +28,7 @@ pub enum InvalidMessage {
         upto: Hlc,
     },
     /// A record lies outside the bounds of its `Append`, or not above the record before it.
-    #[error("the record at {hlc} does not lie above {above} and at most at {upto}")]
+    #[error("the record at {hlc} is outside its append: it must be above {above} and at most {upto}")]
     RecordOutOfPlace {
         /// The record's place.
         hlc: Hlc,
@@ -39,7 +39,7 @@ pub enum InvalidMessage {
     },
     /// The decree's members or coordinators are missing, too many or not ascending, or its epoch,
     /// start, placement or skipped record is not possible.
-    #[error("the decree that begins {epoch} describes no epoch")]
+    #[error("the decree for {epoch} does not describe a valid epoch")]
     Decree {
         /// The epoch that it would begin.
         epoch: Epoch,
@@ -51,7 +51,7 @@ pub enum InvalidMessage {
         coordinator: NodeId,
     },
     /// A list of a footprint holds an element twice, or is in the wrong order.
-    #[error("the {list} of the footprint at {hlc} are not ascending at place {place}")]
+    #[error("the {list} of the footprint at {hlc} are not ascending at index {place}")]
     FootprintNotAscending {
         /// The record's place.
         hlc: Hlc,
@@ -62,7 +62,7 @@ pub enum InvalidMessage {
     },
     /// A list of declarations, or a list in one of them, holds an element twice, or is in the wrong
     /// order.
-    #[error("the {list} of a declaration are not ascending at place {place}")]
+    #[error("the {list} of a declaration are not ascending at index {place}")]
     DeclarationNotAscending {
         /// Which list: `nodes`, `stamps` or `thunks`.
         list: &'static str,
@@ -108,12 +108,12 @@ pub fn validate(message: &Message) -> Result<(), InvalidMessage> {
         // part is gone.
         Message::Fetch(_) | Message::Gone(_) => Ok(()),
         Message::SnapshotRequest(request) => at_most(
-            "bytes of a place in a snapshot",
+            "bytes of a snapshot cursor",
             request.cursor.len(),
             limits::SNAPSHOT_CURSOR_BYTES_MAX,
         ),
         Message::SnapshotChunk(chunk) => at_most(
-            "bytes of a piece of a snapshot",
+            "bytes of a snapshot chunk",
             chunk.bytes.len(),
             limits::SNAPSHOT_CHUNK_BYTES_MAX,
         ),
@@ -127,15 +127,13 @@ pub fn validate(message: &Message) -> Result<(), InvalidMessage> {
         }
         // These are checked against what is known of their sender.
         Message::Hello(_) | Message::Host(_) | Message::Ask(_) | Message::Promised(_) => Ok(()),
-        Message::Acquainted(acquainted) => {
-            at_most("nodes that were met", acquainted.met.len(), limits::ACQUAINTANCES_MAX)
-        }
+        Message::Acquainted(acquainted) => at_most("known peers", acquainted.met.len(), limits::ACQUAINTANCES_MAX),
     }
 }
 
 fn validate_ballot(ballot: Ballot) -> Result<(), InvalidMessage> {
     let found = usize::try_from(ballot.round).unwrap_or(usize::MAX);
-    at_most("rounds of ballots", found, limits::BALLOT_ROUND_MAX as usize)
+    at_most("ballot rounds", found, limits::BALLOT_ROUND_MAX as usize)
 }
 
 fn validate_decree(decree: &Decree) -> Result<(), InvalidMessage> {

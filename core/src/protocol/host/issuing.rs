@@ -159,7 +159,7 @@ impl Step<'_> {
 
     fn issue(&mut self, submission: Submission, record: Arc<Record>) {
         let (node, hlc, now, groups) = (self.root.id(), record.hlc, self.now, submission.route.participants);
-        tracing::trace!(target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, ?groups, "is issued");
+        tracing::trace!(target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, ?groups, "transaction issued");
         for group in groups.iter() {
             self.with(group, |node, _| node.place(&record, now));
         }

@@ -200,9 +200,10 @@ impl Node {
         match &blocked {
             Some(thunk) => {
                 self.counters.blocked += 1;
-                tracing::error!(%node, %thunk, "evaluation has stopped before a thunk that is not registered here, or that ends the process: the status says what to do");
+                tracing::error!(%node, %thunk, "evaluation is blocked by a thunk that is not registered on this node or that crashes the \
+                     process; `plimsoll status` says what to do");
             }
-            None => tracing::info!(%node, "evaluation goes on"),
+            None => tracing::info!(%node, "evaluation resumed"),
         }
         if self.hosted.is_none() {
             self.declare_blocked(blocked.as_ref());

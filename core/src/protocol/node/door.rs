@@ -206,7 +206,7 @@ impl Node {
         } else {
             self.counters.strangers += 1;
             let (node, epoch) = (self.config.id, self.membership().epoch);
-            tracing::debug!(%node, %from, %epoch, "a message is dropped: its sender has no part in what it speaks of");
+            tracing::debug!(%node, %from, %epoch, "dropped a message: its sender is not a member or coordinator for it");
         }
     }
 
@@ -313,7 +313,7 @@ impl Node {
             Err(why) => {
                 self.counters.refused += 1;
                 let node = self.config.id;
-                tracing::debug!(%node, %from, %why, "takes nothing from a node");
+                tracing::debug!(%node, %from, %why, "ignoring messages from a rejected peer");
                 self.pacing.hurry(from);
                 false
             }
@@ -378,10 +378,10 @@ impl Node {
             Reception::Refused { run, why } if run == self.door.run => {
                 if self.door.refused_by.insert(from, why) != Some(why) {
                     let node = self.config.id;
-                    tracing::error!(%node, by = %from, %why, "is refused");
+                    tracing::error!(%node, by = %from, %why, "a peer rejects this node");
                     if why.is_of_two_processes() {
                         effects.push(Effect::Halt {
-                            why: format!("{from} refuses {node}: {why}"),
+                            why: format!("{from} rejects {node}: {why}"),
                         });
                     }
                 }
@@ -452,13 +452,13 @@ impl Node {
         if follows != self.door.chain() && !self.planted.is(Bug::EpochByNumber) {
             self.counters.decrees_refused += 1;
             let (node, epoch) = (self.config.id, decree.epoch);
-            tracing::error!(%node, %from, %epoch, "a decree is refused: it follows another history than the one here");
+            tracing::error!(%node, %from, %epoch, "rejected an epoch change: the sender has a different epoch history than this node");
             return None;
         }
         if let Err(why) = self.judge_decree(&decree) {
             self.counters.decrees_refused += 1;
             let (node, epoch) = (self.config.id, decree.epoch);
-            tracing::error!(%node, %from, %epoch, why, "a decree is refused");
+            tracing::error!(%node, %from, %epoch, why, "rejected an invalid epoch change");
             return None;
         }
         let membership = self.membership();
@@ -492,11 +492,11 @@ impl Node {
         // Its cut may lie below what is final here. A member that has restarted has forgotten
         // promises that it acknowledged, but no records.
         if decree.start <= self.watermark() {
-            return Err("I-6: it starts below what is final here");
+            return Err("I-6: it starts below this node's watermark");
         }
         let returns = |member: &NodeId| !self.membership().is_member(*member) && self.door.former.contains(member);
         match decree.members.iter().any(returns) {
-            true => Err("it names a member that has left, and whose number is used up"),
+            true => Err("it lists a removed member, whose node id cannot be reused"),
             false => Ok(()),
         }
     }

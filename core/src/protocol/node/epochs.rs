@@ -72,7 +72,8 @@ impl Node {
         if is_beyond {
             self.counters.ahead_of_clock += 1;
             let node = self.config.id;
-            tracing::warn!(%node, %from, ahead_ms, "no part is taken in the end of the epoch as its clock has it: check the clocks of both");
+            tracing::warn!(%node, %from, ahead_ms, "ignoring an epoch change: its timestamp is too far ahead of this node's clock; check the clocks of \
+                 both nodes");
         }
         is_beyond
     }
@@ -208,7 +209,7 @@ impl Node {
             Some(why) => {
                 self.counters.decrees_refused += 1;
                 let (node, epoch) = (self.config.id, decree.epoch);
-                tracing::error!(%node, %from, %epoch, why, "no vote for a decree");
+                tracing::error!(%node, %from, %epoch, why, "not voting for an invalid epoch change");
                 false
             }
             None => true,
@@ -479,7 +480,7 @@ impl Node {
             decree.start,
             self.watermark()
         );
-        tracing::info!(node = %own, epoch = %decree.epoch, start = %decree.start, "begins an epoch");
+        tracing::info!(node = %own, epoch = %decree.epoch, start = %decree.start, "started a new epoch");
         self.door.on_installed(self.period.membership(), &decree);
         self.log_held();
         self.log.push(LogEntry::Decree(decree.clone()));

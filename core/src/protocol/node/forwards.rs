@@ -22,7 +22,7 @@ impl Node {
     /// Passes the transaction on, so that a coordinator issues it.
     pub(super) fn forward(&mut self, now: Now, request: RequestId, transaction: Transaction) -> Result<(), Refusal> {
         self.forwarding.check_capacity(self.config.profile.submissions_max)?;
-        tracing::trace!(target: LOG_TARGET, node = %self.config.id, id = %transaction.id, "is passed on to a coordinator");
+        tracing::trace!(target: LOG_TARGET, node = %self.config.id, id = %transaction.id, "transaction forwarded to a coordinator");
         self.forwarding.submit(request, transaction, now.monotonic);
         self.pacing.stay_active(now.monotonic, &self.config.profile);
         Ok(())

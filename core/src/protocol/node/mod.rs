@@ -309,7 +309,7 @@ impl Node {
             self.counters.ahead_of_clock += 1;
             if self.counters.ahead_of_clock.is_power_of_two() {
                 let (node, count) = (self.config.id, self.counters.ahead_of_clock);
-                tracing::warn!(%node, %coordinator, %ahead, count, "refused an append: check the clocks of both");
+                tracing::warn!(%node, %coordinator, %ahead, count, "rejected an append that is too far ahead of this node's clock; check the clocks of both nodes");
             }
             return;
         }
@@ -328,7 +328,7 @@ impl Node {
                     for record in &new {
                         let (node, id, hlc) = (self.config.id, record.transaction.id, record.hlc);
                         let issued = |node| Timestamp { hlc, node };
-                        tracing::trace!(target: LOG_TARGET, %node, %id, at = %issued(coordinator), "is held");
+                        tracing::trace!(target: LOG_TARGET, %node, %id, at = %issued(coordinator), "transaction stored");
                         self.forwarding.on_record(coordinator, record);
                     }
                     self.pacing.on_records(new.len(), now.monotonic, &self.config.profile);
@@ -425,7 +425,7 @@ impl Node {
         self.note_blocked(before.as_ref());
         self.counters.evaluated += evaluated.settlements.len() as u64;
         for Settlement { id, record: at, .. } in &evaluated.settlements {
-            tracing::trace!(target: LOG_TARGET, node = %self.config.id, %id, %at, "is evaluated");
+            tracing::trace!(target: LOG_TARGET, node = %self.config.id, %id, %at, "transaction evaluated");
         }
         let row = self.period.own_row();
         row.flushed = row.flushed.max(evaluated.flushed);
@@ -584,7 +584,8 @@ impl Node {
             return;
         }
         let node = self.config.id;
-        tracing::error!(%node, ?divergence, "quarantined: this replica's state differs from a majority's");
+        tracing::error!(%node, ?divergence, "quarantined: this replica diverged from the majority and has stopped serving; replace it (`plimsoll \
+             member replace`)");
         self.abandon(&Doubt::Quarantined { node }, &Refusal::Quarantined { node }, effects);
         effects.push(Effect::Quarantine(divergence.clone()));
         self.quarantine = Some(divergence);

@@ -98,7 +98,7 @@ impl Node {
         let node = self.config.id;
         tracing::trace!(
             target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, thunk = %record.transaction.thunk,
-            "is issued"
+            "transaction issued"
         );
         if let Some(request) = request {
             self.submissions.wait(hlc, request);

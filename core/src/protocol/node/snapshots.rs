@@ -56,7 +56,7 @@ impl Node {
         });
         if lacks {
             if !self.transfer.is_pending() {
-                tracing::info!(node = %self.config.id, %from, through = %gone.through, "needs a snapshot: records are gone");
+                tracing::info!(node = %self.config.id, %from, through = %gone.through, "requesting a snapshot: peers no longer have the log records that this node needs");
             }
             self.transfer.begin(from, gone.through);
         }
@@ -148,7 +148,7 @@ impl Node {
     /// counts as evaluated and held.
     pub(super) fn on_restored(&mut self, bound: Hlc, effects: &mut Vec<Effect>) {
         let node = self.config.id;
-        tracing::info!(%node, %bound, "goes on from a snapshot");
+        tracing::info!(%node, %bound, "resuming from a snapshot");
         self.transfer.on_restored(bound);
         self.evaluation.on_restored(bound);
         self.declarations.on_blocked(None);

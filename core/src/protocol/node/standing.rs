@@ -100,13 +100,14 @@ impl fmt::Display for Stop {
         match self.is_registered {
             false => write!(
                 f,
-                "transaction {id} needs thunk {thunk}, which is not registered there; start the node with its code, or, if no node has it, have the \
-                 transaction skipped: `plimsoll skip {at}`"
+                "transaction {id} needs thunk {thunk}, which is not registered on this node; restart the node with \
+                 that thunk or, if no node has it, skip the transaction: `plimsoll skip {at}`"
             ),
             true => write!(
                 f,
-                "transaction {id}, thunk {thunk}, ended the process each time that it was evaluated; have it skipped: `plimsoll skip {at}`, or mend the \
-                 thunk, remove the file `evaluating` from the folder of each node, and start them again"
+                "transaction {id} (thunk {thunk}) crashed the process each time it was evaluated; skip it with \
+                 `plimsoll skip {at}`, or fix the thunk, delete the file `evaluating` from each node's data \
+                 directory and restart the nodes"
             ),
         }
     }
@@ -125,34 +126,37 @@ impl fmt::Display for Standing {
             Self::Serving => f.write_str("sound"),
             Self::Starting { missing } => write!(
                 f,
-                "starting: no majority has answered yet, {} missing; start them, or look why they cannot be reached",
+                "starting: no majority has answered yet, {} missing; start those nodes or check the network",
                 listed(missing)
             ),
             Self::NoMajority { missing } => write!(
                 f,
-                "no majority: {} missing; start them, or look why they cannot be reached",
+                "no majority: {} missing; start those nodes or check the network",
                 listed(missing)
             ),
-            Self::Outcast { by, why } => write!(f, "refused by {by}: {why}"),
-            Self::Learning => f.write_str("learning: no member yet"),
-            Self::HasLeft => f.write_str("has left the members, and may be switched off"),
+            Self::Outcast { by, why } => write!(f, "rejected by {by}: {why}"),
+            Self::Learning => f.write_str("learning: not a member yet"),
+            Self::HasLeft => f.write_str("removed from the cluster; it can be shut down"),
             Self::Blocked(stop) => write!(f, "blocked: {stop}"),
             Self::Evaluating { at, id, thunk, seconds } => write!(
                 f,
-                "has been evaluating transaction {id}, thunk {thunk}, for {seconds} s, and all others wait; if it never ends, stop each node and start it \
-                 again, and have the transaction skipped: `plimsoll skip {at}`"
+                "has been evaluating transaction {id} (thunk {thunk}) for {seconds} s, which blocks later \
+                 transactions; if it never finishes, restart each node and skip the transaction: `plimsoll skip \
+                 {at}`"
             ),
             Self::Quarantined => f.write_str(
-                "quarantined: its state differs from that of a majority; replace it by a node with a new number",
+                "quarantined: its state diverged from the majority; replace it with a node that has a new id \
+                 (`plimsoll member replace`)",
             ),
             Self::Disputed { with } => write!(
                 f,
-                "its state differs from that of {}, and no majority tells which is right: start the members that are missing",
+                "its state differs from that of {}, and there is no majority to decide which is right; start the \
+                 missing members",
                 listed(with)
             ),
             Self::Behind { ms } => write!(f, "behind: evaluation is {ms} ms late"),
-            Self::Full => f.write_str("full: there is no room on its disk; make some"),
-            Self::Resigning => f.write_str("is being shut down"),
+            Self::Full => f.write_str("full: its disk is full; free some disk space"),
+            Self::Resigning => f.write_str("shutting down"),
         }
     }
 }

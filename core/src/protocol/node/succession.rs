@@ -491,7 +491,7 @@ impl Succession {
             let again = self.back_off(&goal.coordinators, profile);
             let (node, epoch, coordinators) = (self.own, self.ending.epoch, &goal.coordinators);
             let silence_max = self.detector.patience(now, profile);
-            tracing::info!(%node, %epoch, ?coordinators, ?silence_max, "asks for the end of the epoch");
+            tracing::info!(%node, %epoch, ?coordinators, ?silence_max, "proposing an epoch change");
             self.proposer.begin(goal, now, patience);
             self.try_at = now.plus(patience + again);
             self.say_at = now;

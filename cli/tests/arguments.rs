@@ -102,7 +102,7 @@ fn a_cluster_does_not_begin_with_a_node_that_is_named_twice() {
     ]);
     let told = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{told}");
-    assert!(told.contains("n4 is named twice"), "{told}");
+    assert!(told.contains("n4 is listed twice"), "{told}");
     assert!(!out.exists(), "nothing was done");
 }
 

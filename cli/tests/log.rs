@@ -47,8 +47,8 @@ async fn a_transaction_is_followed_over_all_nodes_by_its_id() {
     let all_say_so = async {
         for node in 1..=3 {
             let expected = match node == issuer {
-                true => ["is issued", "is evaluated", "is answered"].as_slice(),
-                false => &["is held", "is evaluated"],
+                true => ["transaction issued", "transaction evaluated", "is answered"].as_slice(),
+                false => &["transaction stored", "transaction evaluated"],
             };
             while said(&cluster, node, &id) != expected {
                 sleep(std::time::Duration::from_millis(20)).await;

@@ -586,7 +586,7 @@ mod tests {
             changed
         );
         let told = complete("tick = '0ms'").unwrap_err().to_string();
-        assert!(told.contains("a tick has") && told.contains("see `tick`"), "{told}");
+        assert!(told.contains("the tick is") && told.contains("see `tick`"), "{told}");
     }
 
     #[test]

@@ -319,17 +319,21 @@ mod tests {
             (
                 (|profile, to| profile.active_tick = to) as fn(&mut Profile, Duration),
                 ms(0),
-                "100µs at least",
+                "at least 100µs",
             ),
-            (|profile, to| profile.active_tick = to, ms(101), "no shorter than"),
+            (
+                |profile, to| profile.active_tick = to,
+                ms(101),
+                "must not be shorter than",
+            ),
             (|profile, to| profile.active_tick = to, ms(13), "40 ticks of 13ms"),
             (|profile, to| profile.idle_tick = to, ms(170), "3 idle ticks"),
-            (|profile, to| profile.suspect_after = to, ms(20), "not after 20ms"),
-            (|profile, to| profile.suspect_after = to, ms(3_600_001), "an hour"),
+            (|profile, to| profile.suspect_after = to, ms(20), "timeout is 20ms"),
+            (|profile, to| profile.suspect_after = to, ms(3_600_001), "one hour"),
             (
                 |profile, to| profile.clock_offset_max = to,
                 ms(0),
-                "clocks are 1ms apart",
+                "must be at least 1ms",
             ),
         ] {
             let told = changed(change, to).expect_err(rule).to_string();

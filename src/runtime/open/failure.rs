@@ -24,7 +24,7 @@ pub enum OpenError {
         limit: usize,
     },
     /// A node is named twice among the first members.
-    #[error("{0} is named twice: name each of the first members once")]
+    #[error("{0} is listed twice; list each initial member once")]
     Twice(NodeId),
     /// The folder holds another number of replicas.
     #[error("{} holds a database of {found} replicas, not of {asked}: open it with as many", folder.display())]

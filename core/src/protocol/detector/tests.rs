@@ -220,7 +220,9 @@ fn who_holds_the_others_back_for_a_fifth_of_the_time_is_out() {
     let told = resting.iter().map(|(node, rest)| format!("{node} {rest}"));
     assert_eq!(
         told.collect::<Vec<_>>(),
-        ["n5 issues no timestamps, as the others had to wait for it; may again after 7999 ms without a pause"]
+        [
+            "n5 suspended as a coordinator because it kept the other nodes waiting; eligible again after 7999 ms without a stall"
+        ]
     );
 }
 

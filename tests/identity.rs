@@ -143,7 +143,7 @@ fn a_second_process_from_the_same_folder_is_found_out_and_one_start_later_all_is
     cluster.restart(node(3));
     cluster.run_until_ms(3_000);
     assert_eq!(cluster.halted.len(), 1, "{:?}", cluster.halted);
-    assert!(cluster.halted[0].1.contains("runs twice"), "{:?}", cluster.halted);
+    assert!(cluster.halted[0].1.contains("running twice"), "{:?}", cluster.halted);
     let request = cluster.submit(node(1), 9);
     cluster.run_until_ms(6_000);
     cluster.settlement(request);
@@ -276,7 +276,10 @@ fn who_belongs_to_a_cluster_that_was_begun_apart_is_refused_on_both_sides_and_ne
         let why = refused(cluster, 1, 3);
         assert!(matches!(why, Some(Unwelcome::Genesis { .. })), "{why:?}");
         let why = why.expect("just seen").to_string();
-        assert!(why.contains("another cluster") && why.contains("begun apart"), "{why}");
+        assert!(
+            why.contains("another cluster") && why.contains("`plimsoll init`"),
+            "{why}"
+        );
         assert_eq!(cluster.node(node(1)).membership().epoch, Epoch::FIRST);
     }
 }

@@ -316,7 +316,7 @@ fn a_commit_over_groups_is_not_skipped_if_its_thunk_is_missing_or_deadly_at_the_
     let mut starts = (0..=STARTS_MAX * 2).map(|_| run(&folder, "skip"));
     let said = starts.find(|output| output.status.code() != Some(7)).unwrap();
     assert!(
-        String::from_utf8_lossy(&said.stdout).contains("is not skipped"),
+        String::from_utf8_lossy(&said.stdout).contains("was not skipped"),
         "{said:?}"
     );
     std::fs::remove_dir_all(folder).unwrap();

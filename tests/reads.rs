@@ -304,7 +304,7 @@ async fn a_query_of_too_many_keys_is_refused_at_once_with_the_limit() {
     ));
     assert_eq!(
         refused.to_string(),
-        "not read: the query has 10001 keys and ranges, and 10000 is the limit: ask for less at a time"
+        "not read: the query has 10001 keys and ranges, but the limit is 10000; request less at a time"
     );
     let keys = Query::keys(vec![Key::from("a"); QUERY_PARTS_MAX]);
     let rows = database.read(ReadMode::Strict, keys).await.expect("it is not too much");

@@ -167,7 +167,7 @@ async fn a_refusal_names_the_role_that_is_held_and_the_one_that_is_needed() {
     assert!(!error.may_have_happened() && !error.is_worth_retrying());
     let told = error.to_string();
     assert!(
-        told.contains("ann has the role reader, and this needs writer: use the credentials of one"),
+        told.contains("ann has the role reader, but this request needs writer; create credentials with"),
         "{told}"
     );
     let error = reader
@@ -210,7 +210,7 @@ async fn a_client_for_certain_keys_and_thunks_touches_no_others() {
     });
     staged.await.expect("what it reads and writes is its own");
 
-    let beyond = "ann may not touch key \"other\": its certificate or its token is for other keys or thunks";
+    let beyond = "ann may not access key \"other\": its certificate or token is limited to other keys or thunks";
     let told = [
         ann.submit(&put("other")).await.unwrap_err().to_string(),
         ann.dry_run(&put("other")).await.unwrap_err().to_string(),
@@ -219,7 +219,7 @@ async fn a_client_for_certain_keys_and_thunks_touches_no_others() {
     assert!(told.iter().all(|told| told.contains(beyond)), "{told:?}");
     let all = KeyRange::from("".into());
     let told = ann.scan(all.clone(), 9).await.unwrap_err().to_string();
-    assert!(told.contains("may not touch all keys of a range"), "{told}");
+    assert!(told.contains("may not access all keys of a range"), "{told}");
     let mut watch = ann.watch(all.clone());
     assert!(
         watch
@@ -227,7 +227,7 @@ async fn a_client_for_certain_keys_and_thunks_touches_no_others() {
             .await
             .unwrap_err()
             .to_string()
-            .contains("may not touch all keys of a range")
+            .contains("may not access all keys of a range")
     );
     let reserve = Reserve {
         holder: Plimsoll::new_id(),
@@ -236,7 +236,7 @@ async fn a_client_for_certain_keys_and_thunks_touches_no_others() {
         lasts_ms: 5_000,
     };
     let told = ann.submit(&reserve).await.unwrap_err().to_string();
-    assert!(told.contains("may not touch all keys of a range"), "{told}");
+    assert!(told.contains("may not access all keys of a range"), "{told}");
     // Which keys it needs is known only once it was run: that tells nothing of keys beyond the
     // scope.
     for database in nodes.iter().chain([&ann]) {
@@ -253,14 +253,14 @@ async fn a_client_for_certain_keys_and_thunks_touches_no_others() {
         keys: vec!["orders/1".into()],
     };
     let told = ann.submit(&delete).await.unwrap_err().to_string();
-    assert!(told.contains("may not touch thunk plimsoll.delete"), "{told}");
+    assert!(told.contains("may not access thunk plimsoll.delete"), "{told}");
     let staged = ann.staged(async |_: Stage| {
         Ok(Delete {
             keys: vec!["orders/1".into()],
         })
     });
     let told = staged.await.unwrap_err().to_string();
-    assert!(told.contains("may not touch thunk plimsoll.delete"), "{told}");
+    assert!(told.contains("may not access thunk plimsoll.delete"), "{told}");
     for database in nodes.into_iter().chain([ann]) {
         database.shutdown().await;
     }

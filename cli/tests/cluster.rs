@@ -276,7 +276,7 @@ async fn a_fourth_node_joins_and_a_fifth_takes_the_place_of_a_dead_one() {
     let load = Load::start(&cluster).await;
     load.goes_on("at the beginning").await;
     let told = refused(&cluster.ask(&FIRST, &["member", "remove", "9"]).await, 1);
-    assert!(told.contains("n9 is no member"), "{told}");
+    assert!(told.contains("n9 is not a member"), "{told}");
 
     cluster.start(4, &FIRST).await;
     let text = cluster.asked(&FIRST, &["member", "add", "4"]).await;

@@ -342,19 +342,19 @@ async fn how_the_node_stands_and_who_the_members_are() {
     );
     assert_eq!(cluster.asked(&[1], &["member", "list"]).await, "n1\n");
     for (arguments, expected) in [
-        (&["member", "remove", "7"][..], "n7 is no member"),
+        (&["member", "remove", "7"][..], "n7 is not a member"),
         (&["member", "remove", "1", "--at", "1"], "n1 is the last member"),
         (&["member", "remove", "1"], "n1 is the last member"),
         (
             &["member", "coordinators", "n1,n7"],
-            "n7 is no member, so it cannot coordinate",
+            "n7 is not a member, so it cannot coordinate",
         ),
     ] {
         let told = refused(&cluster.ask(&[1], arguments).await, 1);
         assert!(told.contains(expected), "{arguments:?}: {told}");
     }
     let told = refused(&cluster.ask(&[1], &["member", "coordinators", "0"]).await, 2);
-    assert!(told.contains("a number of nodes from 1 on"), "{told}");
+    assert!(told.contains("a number of nodes (at least 1)"), "{told}");
     cluster.asked(&[1], &["member", "coordinators", "n1"]).await;
     assert_eq!(json(&cluster, &["member", "list"]).await["placement"], "n1");
 }
@@ -584,7 +584,10 @@ async fn a_node_that_nobody_hears_cannot_join_and_that_is_told_at_once() {
     let cluster = one_node().await;
     let (told, why) = failed(&cluster, &["member", "add", "9"]).await;
     assert_eq!(told["outcome"], "refused");
-    assert!(why.contains("n9 is not heard: start it with an empty folder"), "{why}");
+    assert!(
+        why.contains("n9 is not reachable; start it with an empty data directory"),
+        "{why}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -45,7 +45,7 @@ async fn fill(database: &Plimsoll) -> u32 {
             .await
         {
             let told = error.to_string();
-            assert!(told.contains("is full: make room there"), "{told}");
+            assert!(told.contains("is full; free some disk space there"), "{told}");
             return number;
         }
     }

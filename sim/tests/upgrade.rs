@@ -211,7 +211,7 @@ fn a_new_version_is_refused_with_the_nodes_that_lack_it_until_the_last_one_has_i
         let named = "thunk workload.lists v2 is not registered on n2 and n3: start those nodes with its code first";
         assert!(early.iter().any(|why| why.contains(named)), "seed {seed}: {early:?}");
         let late = outcome.refusals("txn-2", 5.8, 8.0);
-        let named = "thunk workload.lists v2 is not registered on n3: start that node with its code first";
+        let named = "thunk workload.lists v2 is not registered on n3; deploy it to that node first";
         assert!(late.iter().any(|why| why.contains(named)), "seed {seed}: {late:?}");
         assert_eq!(
             outcome.refusals("txn-2", 11.0, LOAD_S),

@@ -76,7 +76,7 @@ impl Forwarding {
         match self.transactions.len() + self.reads.len() < limit {
             true => Ok(()),
             false => Err(Refusal::Overloaded {
-                what: "requests were passed on to coordinators, and wait".into(),
+                what: "forwarded requests wait for a coordinator".into(),
                 limit,
             }),
         }

@@ -124,8 +124,8 @@ pub enum Reception {
 pub enum Unwelcome {
     /// The two nodes belong to two clusters under one certificate authority.
     #[error(
-        "it belongs to another cluster: genesis {found}, and here {own}; the folder is that of a cluster that was begun apart, so start the \
-         node with the folder that `plimsoll init` made for this one, or with an empty one"
+        "it belongs to another cluster (genesis {found}, expected {own}); start it with the data directory that \
+         `plimsoll init` created for this cluster, or with an empty one"
     )]
     Genesis {
         /// The history of the first epoch here.
@@ -135,8 +135,8 @@ pub enum Unwelcome {
     },
     /// The two nodes belong to one cluster, whose parts have decided different decrees.
     #[error(
-        "it has another history since {epoch}: two parts of one cluster have decided apart; stop the part that is not to be kept, and replace \
-         its nodes by new ones"
+        "its history diverged at {epoch} (split brain: two parts of the cluster decided separately); stop the part \
+         that you do not want to keep, and replace its nodes with new ones"
     )]
     History {
         /// The first epoch that is known to differ.
@@ -144,8 +144,8 @@ pub enum Unwelcome {
     },
     /// The node's disk was lost or replaced.
     #[error(
-        "it has another disk than the one that the cluster knows, so what it had acknowledged is gone: replace it by a node with a new number \
-         (`plimsoll member replace`)"
+        "its data directory is not the one that the cluster knows, so writes that it acknowledged are lost; replace \
+         it with a node that has a new id (`plimsoll member replace`)"
     )]
     Storage {
         /// The storage with which it was first met.
@@ -155,8 +155,8 @@ pub enum Unwelcome {
     },
     /// An older copy of the node's folder was restored, or the last write to its log was damaged.
     #[error(
-        "its folder is an older copy: it ends with write {}, and the node had told of write {}; bring the newest folder back, or replace the node by \
-         one with a new number (`plimsoll member replace`)",
+        "its data directory is an older copy: it ends at write {}, but the node had reported write {}; put the \
+         latest data directory back, or replace the node with one that has a new id (`plimsoll member replace`)",
         began.0,
         written.0
     )]
@@ -168,8 +168,8 @@ pub enum Unwelcome {
     },
     /// Another process has started later from the same storage.
     #[error(
-        "its folder was started again since: this is run {run}, and run {latest} was met; a copy of the folder runs elsewhere, or an older copy \
-         was brought back: keep one, the newest"
+        "its data directory is out of date: this is incarnation {run}, but incarnation {latest} has been seen, so a \
+         copy is running elsewhere or an older copy was restored; keep only the newest copy"
     )]
     Superseded {
         /// The run that is refused, by its number.
@@ -179,7 +179,7 @@ pub enum Unwelcome {
     },
     /// Two processes have started from copies of one folder.
     #[error(
-        "it runs twice, from copies of one folder: stop one of the two processes for good, and start the other again"
+        "it is running twice, from copies of one data directory; stop one process permanently and restart the other"
     )]
     Twice,
 }

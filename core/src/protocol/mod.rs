@@ -375,7 +375,7 @@ pub enum Reply {
 #[non_exhaustive]
 pub enum Doubt {
     /// This replica was quarantined after it had accepted the transaction.
-    #[error("{node} was quarantined before the transaction was evaluated: ask another node for its outcome")]
+    #[error("{node} was quarantined before it evaluated the transaction; ask another node for the outcome")]
     Quarantined {
         /// This node.
         node: NodeId,
@@ -383,7 +383,8 @@ pub enum Doubt {
     /// This replica was too far behind, and went on from the state of another one. That state may
     /// or may not contain the transaction.
     #[error(
-        "{node} was behind and went on from a snapshot at {bound}, above the transaction: ask for its outcome by its id"
+        "{node} fell behind and caught up from a snapshot at {bound}, which is past the transaction; look up the \
+         outcome by the transaction id"
     )]
     CoveredBySnapshot {
         /// This node.
@@ -394,8 +395,8 @@ pub enum Doubt {
     /// This replica has stopped before a thunk that it cannot run, and has not come to the
     /// transaction.
     #[error(
-        "{node} was stopped by thunk {thunk}, which is not registered there or ends the process, before the transaction was evaluated: ask another node \
-         for its outcome, and see the status of {node} for what to do"
+        "{node} was blocked before it evaluated the transaction, by thunk {thunk}, which is not registered there or \
+         crashes the process; ask another node for the outcome, and check the status of {node}"
     )]
     Blocked {
         /// This node.
@@ -404,13 +405,13 @@ pub enum Doubt {
         thunk: ThunkId,
     },
     /// This node has left the cluster after it had passed the transaction on to a coordinator.
-    #[error("{node} left the cluster before the transaction was evaluated: ask another node for its outcome")]
+    #[error("{node} left the cluster before it evaluated the transaction; ask another node for the outcome")]
     HasLeft {
         /// This node.
         node: NodeId,
     },
     /// The outcome has not come from the group that keeps it, and this node cannot ask again now.
-    #[error("{node} has not heard the outcome from group {group}: submit the transaction again under its id")]
+    #[error("{node} has not received the outcome from group {group}; resubmit the transaction with the same id")]
     Unheard {
         /// This node.
         node: NodeId,
@@ -427,7 +428,7 @@ pub enum Doubt {
 #[non_exhaustive]
 pub enum Refusal {
     /// This node issues no timestamps in the current epoch.
-    #[error("{node} does not coordinate in epoch {epoch}: submit to a coordinator")]
+    #[error("{node} is not a coordinator in epoch {epoch}; submit to a coordinator")]
     NotCoordinator {
         /// This node.
         node: NodeId,
@@ -435,7 +436,7 @@ pub enum Refusal {
         epoch: Epoch,
     },
     /// A limit on the work in progress is reached.
-    #[error("overloaded: {what} ({limit} at most); wait and submit again")]
+    #[error("overloaded: too many {what} (the limit is {limit}); back off and retry")]
     Overloaded {
         /// What there is too much of.
         what: String,
@@ -443,7 +444,7 @@ pub enum Refusal {
         limit: usize,
     },
     /// This node stores no data, so it cannot evaluate the transaction or answer the read.
-    #[error("{node} stores no data in epoch {epoch}: submit to a member")]
+    #[error("{node} is not a member in epoch {epoch} and stores no data; submit to a member")]
     NotMember {
         /// This node.
         node: NodeId,
@@ -451,7 +452,10 @@ pub enum Refusal {
         epoch: Epoch,
     },
     /// The snapshot lies so far in the future that no client can have been told of it.
-    #[error("the snapshot {at} lies {ahead_ms} ms ahead of this node's clock: read at a timestamp that was returned")]
+    #[error(
+        "the snapshot {at} is {ahead_ms} ms ahead of this node's clock; read at a timestamp that the database \
+         returned"
+    )]
     InFuture {
         /// The snapshot.
         at: Hlc,
@@ -459,13 +463,13 @@ pub enum Refusal {
         ahead_ms: u64,
     },
     /// There is no room on this node's disk for its log.
-    #[error("the disk of {node} is full: make room there, or submit to another node")]
+    #[error("the disk of {node} is full; free some disk space there, or submit to another node")]
     StorageFull {
         /// This node.
         node: NodeId,
     },
     /// This node is being shut down.
-    #[error("{node} is being shut down: submit to another node")]
+    #[error("{node} is shutting down; submit to another node")]
     Resigned {
         /// This node.
         node: NodeId,
@@ -480,7 +484,7 @@ pub enum Refusal {
     },
     /// The request asks for more than any node returns at once. Another node would refuse it as
     /// well.
-    #[error("{what}, and {limit} is the limit: ask for less at a time")]
+    #[error("{what}, but the limit is {limit}; request less at a time")]
     TooLarge {
         /// What is too large, and how large it is.
         what: String,
@@ -488,14 +492,14 @@ pub enum Refusal {
         limit: usize,
     },
     /// Too many answers wait here for their callers, so there is no room for another one.
-    #[error("answers of up to {limit} bytes wait for callers who do not take them: ask again in a moment")]
+    #[error("response buffer full ({limit} bytes): clients are not reading their responses; retry shortly")]
     AnswersWait {
         /// The bound on what they hold.
         limit: usize,
     },
     /// The node cannot accept the transaction as it is: it does not know the thunk, or the
     /// arguments do not fit the thunk.
-    #[error("{node} does not take it: {reason}")]
+    #[error("{node} rejected the transaction: {reason}")]
     NotAdmitted {
         /// The node that refuses.
         node: NodeId,
@@ -506,10 +510,10 @@ pub enum Refusal {
     #[error(transparent)]
     Change(#[from] ChangeError),
     /// The clock cannot issue a timestamp now, because its ceiling is not durable yet.
-    #[error("the clock cannot issue a timestamp now: submit again in a moment")]
+    #[error("the node cannot issue a timestamp until its clock bound is persisted; retry shortly")]
     ClockExhausted,
     /// Other members accept nothing from this node, because it is not the node that they know.
-    #[error("{node} has no part in the cluster: {by} refuses it, as {why}")]
+    #[error("{node} is excluded from the cluster: {by} rejects it because {why}")]
     Outcast {
         /// This node.
         node: NodeId,
@@ -520,14 +524,14 @@ pub enum Refusal {
     },
     /// The state of this replica differs from that of a majority, so it has stopped serving
     /// clients.
-    #[error("{node} is quarantined: its state differs from that of a majority; use another node")]
+    #[error("{node} is quarantined because its state diverged from the majority; use another node")]
     Quarantined {
         /// This node.
         node: NodeId,
     },
     /// A member does not have the code. The transaction would stop its evaluation.
     #[error(
-        "thunk {thunk} is not registered on {}: start {} with its code first, then submit again",
+        "thunk {thunk} is not registered on {}; deploy it to {} first, then submit again",
         listed(nodes),
         if nodes.len() == 1 { "that node" } else { "those nodes" }
     )]
@@ -540,8 +544,8 @@ pub enum Refusal {
     /// This replica lacks the thunk of its next transaction, or that thunk has ended the process.
     /// Its status says which.
     #[error(
-        "{node} has stopped before a transaction of thunk {thunk}, which is not registered there or ends the process: use \
-         another node, and see the status of {node} for what to do"
+        "{node} is blocked by a transaction of thunk {thunk}, which is not registered there or crashes the process; \
+         use another node, and check the status of {node}"
     )]
     Blocked {
         /// This node.
@@ -551,7 +555,8 @@ pub enum Refusal {
     },
     /// The states of replicas differ, and no majority shows which of them is right.
     #[error(
-        "the states of {node} and {} differ, and no majority tells which is right: start the members that are missing",
+        "the states of {node} and {} differ, and there is no majority to decide which is right; start the missing \
+         members",
         listed(with)
     )]
     Disputed {
@@ -571,7 +576,8 @@ pub enum Refusal {
     },
     /// The caller's certificate is for a part of the database, and the request touches more.
     #[error(
-        "{name} may not touch {what}: its certificate or its token is for other keys or thunks; `plimsoll certs show` tells those of a certificate"
+        "{name} may not access {what}: its certificate or token is limited to other keys or thunks; `plimsoll certs \
+         show` prints a certificate's scope"
     )]
     OutOfScope {
         /// The caller's name in its certificate.
@@ -582,13 +588,14 @@ pub enum Refusal {
     /// The client has not paid off the cost of its last transactions, or does not take its answers.
     /// Its next transaction would delay other clients. Nothing has happened.
     #[error(
-        "this client's last transactions were so costly that others would wait too long for the next one: submit fewer at a time, or smaller ones \
-         (a dry run tells what one costs), and try again in a moment"
+        "throttled: this client's recent transactions used up its share of evaluation time; retry shortly, with \
+         fewer or smaller transactions (a dry run reports the cost of one)"
     )]
     ShareSpent,
     /// The caller's certificate does not give the role that this request needs.
     #[error(
-        "{name} has the role {held}, and this needs {needed}: use the credentials of one, which `plimsoll certs client NAME --role {needed}` makes"
+        "{name} has the role {held}, but this request needs {needed}; create credentials with `plimsoll certs \
+         client NAME --role {needed}`"
     )]
     NotAllowed {
         /// The caller's name in its certificate.
@@ -599,13 +606,13 @@ pub enum Refusal {
         needed: Role,
     },
     /// A group that the request touches makes no progress.
-    #[error("group {group} makes no progress: try again when a majority of its members is up and reachable")]
+    #[error("group {group} is unavailable; retry when a majority of its members is up and reachable")]
     Unavailable {
         /// The group.
         group: GroupId,
     },
     /// The request is possible only in a database without groups.
-    #[error("{what} is not possible in a database with groups")]
+    #[error("{what} is not supported in a database with groups")]
     NotWithGroups {
         /// What was asked for.
         what: String,

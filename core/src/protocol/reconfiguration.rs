@@ -90,31 +90,35 @@ impl fmt::Display for Change {
 #[non_exhaustive]
 pub enum ChangeError {
     /// The node to leave is no member.
-    #[error("{0} is no member, so it cannot leave")]
+    #[error("{0} is not a member, so it cannot be removed")]
     NotMember(NodeId),
     /// The node that should join is already a member, though not through this change.
-    #[error("{0} is a member already: choose another node to take the place")]
+    #[error("{0} is already a member; choose another node as the replacement")]
     IsMember(NodeId),
     /// The node that should join was a member before, and has left. What it had acknowledged then
     /// would count again.
     #[error(
-        "{0} was a member and has left, so its number is used up: start the node in an empty folder under a new number, and add that one"
+        "{0} was removed from the cluster, and node ids cannot be reused; start the node with a new id and an empty \
+         data directory, and add that id"
     )]
     UsedUp(NodeId),
     /// A node that should coordinate is no member.
-    #[error("{0} is no member, so it cannot coordinate: name members, or let it join first")]
+    #[error("{0} is not a member, so it cannot coordinate; list only members, or add it first")]
     CannotCoordinate(NodeId),
     /// The choice names no coordinators, or its nodes are not ascending.
-    #[error("a choice of coordinators is at least one, or nodes in ascending order, each once")]
+    #[error("invalid coordinators: give a count of at least 1, or distinct nodes in ascending order")]
     NoPlacement,
     /// No member that holds the data would be left.
-    #[error("{0} is the last member that holds the data: let another one join first")]
+    #[error("{0} is the last member that holds the data; add another member first")]
     LastMember(NodeId),
     /// There are as many members as possible.
-    #[error("there are {0} members, which is the most: let one leave first")]
+    #[error("the cluster already has the maximum of {0} members; remove one first")]
     TooMany(usize),
     /// The new members could not decide anything, because no majority of them is heard.
-    #[error("only {live} of the {members} new members are heard, which is no majority: bring more of them up first")]
+    #[error(
+        "no majority: only {live} of the {members} members after the change are reachable; start more \
+         of them first"
+    )]
     NoMajority {
         /// How many of the new members were heard recently.
         live: usize,
@@ -123,7 +127,8 @@ pub enum ChangeError {
     },
     /// The learner was heard, but is too far behind, or is not heard any more.
     #[error(
-        "{node} has not caught up within {seconds} s: start it as a learner, see that it reaches the members, and try again"
+        "{node} did not catch up within {seconds} s; check that it runs as a learner and can reach the members, \
+         then retry"
     )]
     NotCaughtUp {
         /// The learner.
@@ -133,17 +138,18 @@ pub enum ChangeError {
     },
     /// The node that was asked has itself left the members, through a change that was requested
     /// elsewhere.
-    #[error("{0} has left the members in the meantime, so it cannot see to the change: ask a member")]
+    #[error("{0} was removed from the cluster before it could complete the change; send the request to a member")]
     HasLeft(NodeId),
     /// Evaluation at the node that was asked has not stopped before this record.
     #[error(
-        "evaluation does not stand still before a transaction at {0}: `plimsoll status` names the one before which it does"
+        "evaluation is not blocked by a transaction at {0}; `plimsoll status` shows the one that blocks it, if any"
     )]
     NotStandingBefore(Timestamp),
     /// Not every member has confirmed in time that it has not evaluated the record.
     #[error(
-        "the transaction at {record} is not skipped: within {seconds} s not every member has said that it never evaluated it; start all members, \
-         remove those that are gone for good, and try again; if one has evaluated it, give the others the code with which it did"
+        "the transaction at {record} was not skipped: not every member confirmed within {seconds} s that it never \
+         evaluated it; start all members, remove those that are permanently lost, and retry; if a member has \
+         evaluated it, deploy that member's code to the others"
     )]
     NotSkipped {
         /// The record.
@@ -152,11 +158,12 @@ pub enum ChangeError {
         seconds: u64,
     },
     /// Another change is under way at this node.
-    #[error("the {0} is under way: wait for it")]
+    #[error("the {0} is still in progress; wait for it to finish")]
     Busy(Change),
     /// The learner was not heard since the change was requested.
     #[error(
-        "{0} is not heard: start it with an empty folder and the address of a member (`plimsoll serve`), see that its log has no errors, and try again"
+        "{0} is not reachable; start it with an empty data directory and a member's address (`plimsoll serve`), \
+         check its log for errors, and retry"
     )]
     NotHeard(NodeId),
 }

@@ -28,8 +28,8 @@ impl Step<'_> {
             } if self.host.layout.is_uniform() => self.take_at_root(input),
             Input::Change { request, change } => {
                 let what = match change {
-                    Change::Skip(_) => "a skip over groups on different nodes",
-                    _ => "a change of the members or coordinators",
+                    Change::Skip(_) => "skipping a transaction across groups on different nodes",
+                    _ => "changing the members or coordinators",
                 };
                 self.refuse(request, Refusal::NotWithGroups { what: what.into() });
             }

@@ -4,8 +4,8 @@ WORKDIR /source
 COPY . .
 # Static, with the allocator of glibc: with musl's a commit takes 1.4 times the processor time.
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
-    && RUSTFLAGS="-C target-feature=+crt-static" cargo build --release --locked --target "$target" -p plimsoll-cli \
-    && strip --strip-debug "target/$target/release/plimsoll" -o /plimsoll \
+    && RUSTFLAGS="-C target-feature=+crt-static" cargo build --profile dist --locked --target "$target" -p plimsoll-cli \
+    && strip --strip-debug "target/$target/dist/plimsoll" -o /plimsoll \
     && mkdir -m 0700 /cluster
 
 FROM scratch

@@ -121,3 +121,10 @@ pub mod macros {
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+/// Runs those examples of the core's documentation that need the prelude or a database.
+#[cfg(doctest)]
+#[doc = include_str!("../core/src/table/examples/index.md")]
+#[doc = include_str!("../core/src/table/examples/key.md")]
+#[doc = include_str!("../core/src/table/examples/row.md")]
+struct CoreExamples;

@@ -1,8 +1,8 @@
 //! The tests of the library in one program, which is built in a fraction of the time that a program
 //! for each file takes. `cargo test --test all clocks` runs those of `clocks.rs`.
 //!
-//! Programs of their own are `house`, which needs nothing of the library, `poison`, which starts
-//! itself again, and `codec_allocation`, which counts allocations.
+//! Programs of their own are `house`, which needs nothing of the library, `arrow`, which needs its
+//! feature, and `codec_allocation`, which counts allocations.
 
 mod arbitrary;
 mod cluster;
@@ -31,6 +31,7 @@ mod nodes;
 mod parking;
 mod pipeline;
 mod placement;
+mod poison;
 mod protocol;
 mod pruning;
 mod reads;

@@ -205,7 +205,7 @@ fn id_in(folder: &Path) -> TransactionId {
 
 fn run(folder: &Path, task: &str) -> Output {
     let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", "process", "--nocapture"]);
+    command.args(["--exact", "poison::process", "--nocapture"]);
     command.env(FOLDER, folder).env(TASK, task);
     command.output().unwrap()
 }

@@ -3,19 +3,17 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::process::Stdio;
 use std::time::Duration;
 
+use crate::support::{Cluster, PATIENCE, PROGRAM, refused};
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::thunk::{Delete, Put};
 use plimsoll::time::{Hlc, Timestamp};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value as Json;
-use support::{Cluster, PATIENCE, PROGRAM, refused};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 

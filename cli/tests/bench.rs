@@ -7,19 +7,17 @@
     reason = "a helper of tests fails the test that calls it, and waits for real processes"
 )]
 
-mod support;
-
 use std::fs;
 use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use crate::support::{PATIENCE, PROGRAM, history_of, plimsoll, refused, verdicts};
 use plimsoll_workload::WorkloadKind;
 use plimsoll_workload::check::Verdict;
 use plimsoll_workload::history::Phase;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use support::{PATIENCE, PROGRAM, history_of, plimsoll, refused, verdicts};
 
 const WORKLOADS: [(&str, WorkloadKind, &str); 5] = [
     ("transfer", WorkloadKind::Transfer, "holds"),

@@ -3,16 +3,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::fs;
 use std::path::Path;
 
+use crate::support::{plimsoll, refused, succeeded};
 use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::net::{Caller, Credentials, CredentialsFiles};
 use plimsoll::role::Client;
 use serde_json::Value;
-use support::{plimsoll, refused, succeeded};
 
 const FILES: [&str; 3] = ["authority.pem", "certificate.pem", "key.pem"];
 

@@ -7,18 +7,16 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::support::{Cluster, PATIENCE, refused};
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::thunk::{Increment, Operator, Put};
 use rustix::process::Signal;
-use support::{Cluster, PATIENCE, refused};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -320,7 +318,7 @@ async fn a_node_whose_address_has_changed_is_asked_where_the_others_know_it() {
             sleep(Duration::from_millis(100)).await;
         }
     };
-    let found = tokio::time::timeout(support::PATIENCE, found).await;
+    let found = tokio::time::timeout(PATIENCE, found).await;
     let status = found.expect("the nodes tell where n3 is");
     let nodes = status["nodes"].as_array().unwrap();
     assert!(nodes.iter().all(|node| node["state"] == "sound"), "{status}");

@@ -3,15 +3,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
+use crate::support::{Cluster, PROGRAM, plimsoll, refused};
 use plimsoll::key::{Key, KeyRange, Value as PlimsollValue};
 use plimsoll::thunk::Put;
 use serde_json::{Value, json};
-use support::{Cluster, PROGRAM, plimsoll, refused};
 
 async fn one_node() -> Cluster {
     let mut cluster = Cluster::new(1);

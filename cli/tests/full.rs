@@ -4,16 +4,14 @@
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::support::{Cluster, PATIENCE, succeeded};
 use plimsoll::Plimsoll;
 use plimsoll::key::Value;
 use plimsoll::thunk::Put;
-use support::{Cluster, PATIENCE, succeeded};
 use tokio::time::{Instant, sleep};
 
 const NODES: [u32; 3] = [1, 2, 3];

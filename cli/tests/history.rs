@@ -4,14 +4,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::process::Stdio;
 use std::time::Duration;
 
+use crate::support::{Cluster, PATIENCE, PROGRAM, history_of, verdicts};
 use plimsoll_workload::WorkloadKind;
 use plimsoll_workload::history::Phase;
-use support::{Cluster, PATIENCE, PROGRAM, history_of, verdicts};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 

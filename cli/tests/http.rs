@@ -3,17 +3,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use crate::support::{Cluster, PATIENCE, plimsoll, refused, succeeded};
 use reqwest::{Certificate, Client};
 use rustix::process::Signal;
-use support::{Cluster, PATIENCE, plimsoll, refused, succeeded};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};

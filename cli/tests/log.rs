@@ -2,14 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::sync::{Arc, Mutex};
 
+use crate::support::{Cluster, PATIENCE};
 use plimsoll::Plimsoll;
 use plimsoll::thunk::Put;
 use serde_json::Value;
-use support::{Cluster, PATIENCE};
 use tokio::time::{sleep, timeout};
 use tracing::Instrument;
 use tracing::span::{Attributes, Id};

@@ -2,16 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::time::Duration;
 
+use crate::support::{Cluster, PATIENCE, refused};
 use plimsoll::Plimsoll;
 use plimsoll::net::{Credentials, CredentialsFiles};
 use plimsoll::thunk::{Evaluation, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
 use serde::{Deserialize, Serialize};
-use support::{Cluster, PATIENCE, refused};
 use tokio::time::{sleep, timeout};
 
 /// A thunk that the program does not have: a node that runs the program stands still before it.

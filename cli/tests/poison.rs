@@ -6,19 +6,17 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::env;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use crate::support::{Cluster, PATIENCE};
 use plimsoll::Plimsoll;
 use plimsoll::net::{Credentials, CredentialsFiles};
 use plimsoll::thunk::{Evaluation, Put, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
 use serde::{Deserialize, Serialize};
-use support::{Cluster, PATIENCE};
 use tokio::time::{Instant, sleep, timeout};
 
 /// Which node a process is, and where the others are: `1=127.0.0.1:7401,2=...`.
@@ -97,7 +95,7 @@ impl Supervised {
 
     fn spawn(&self, node: u32) -> Child {
         let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["--exact", "a_node"]).stdin(Stdio::null());
+        command.args(["--exact", "poison::a_node"]).stdin(Stdio::null());
         command.stdout(Stdio::null()).stderr(Stdio::null());
         command.env(NODE, node.to_string()).env(PEERS, &self.peers);
         command.env(FOLDER, &self.folder).spawn().unwrap()

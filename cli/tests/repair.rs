@@ -2,13 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::support::{Cluster, plimsoll, refused, succeeded};
 use rustix::process::Signal;
-use support::{Cluster, plimsoll, refused, succeeded};
 
 /// Turns a bit around here and there in each file whose name begins so, but not in its first KiB,
 /// which says what it is.

@@ -2,17 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
+use crate::support::{Cluster, PROGRAM, plimsoll, refused, succeeded};
 use plimsoll::key::Value;
 use plimsoll::net::Authority;
 use plimsoll::thunk::Put;
 use rustix::process::Signal;
-use support::{Cluster, PROGRAM, plimsoll, refused, succeeded};
 
 #[test]
 fn a_folder_that_is_a_file_and_what_is_no_address_are_named_with_what_is_needed() {
@@ -233,7 +231,7 @@ async fn a_node_that_was_begun_alone_and_is_given_peers_says_that_they_store_not
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(support::PATIENCE, warned)
+    tokio::time::timeout(crate::support::PATIENCE, warned)
         .await
         .expect("it says so");
     let log = cluster.log(1);
@@ -291,14 +289,14 @@ async fn a_node_reads_its_credentials_again_when_they_change_and_when_it_is_told
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(support::PATIENCE, is_warned)
+    tokio::time::timeout(crate::support::PATIENCE, is_warned)
         .await
         .expect("the log names it from 30 days before");
 
     // Nobody tells it of the next change.
     fs::remove_file(cluster.credentials("node-1").join("revoked.txt")).unwrap();
     let is_taken = async { while !cluster.ask(&[1], &["get", "a"]).await.status.success() {} };
-    tokio::time::timeout(support::PATIENCE, is_taken)
+    tokio::time::timeout(crate::support::PATIENCE, is_taken)
         .await
         .expect("it looks every few seconds");
     fs::write(cluster.credentials("node-1").join("certificate.pem"), "nothing").unwrap();
@@ -311,7 +309,9 @@ async fn a_node_reads_its_credentials_again_when_they_change_and_when_it_is_told
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(support::PATIENCE, says).await.expect("it says so");
+    tokio::time::timeout(crate::support::PATIENCE, says)
+        .await
+        .expect("it says so");
     cluster.asked(&[1], &["get", "a"]).await;
 }
 

@@ -4,16 +4,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-mod support;
-
 use std::net::UdpSocket;
 use std::time::Duration;
 
+use crate::support::{Cluster, PATIENCE};
 use plimsoll::Plimsoll;
 use plimsoll::protocol::ReadMode;
 use plimsoll::thunk::Get;
 use rustix::process::Signal;
-use support::{Cluster, PATIENCE};
 use tokio::time::{Instant, timeout};
 
 /// Less than the idle time-out of a connection, and much more than it takes on a machine that has

@@ -307,14 +307,15 @@ fn named(keys: &[Key]) -> String {
 
 impl Abort {
     /// The refusal of a thunk for a reason of its own type. The caller gets the reason back through
-    /// [`reason`](Abort::reason) and [`SubmitError::reason`](crate::runtime::SubmitError::reason).
+    /// [`reason`](Abort::reason) and `SubmitError::reason`.
     /// No part of the transaction takes effect.
     ///
     /// If the reason has more than [`ABORT_TEXT_BYTES_MAX`] bytes or no encoding, only its text is
     /// kept.
     ///
     /// ```
-    /// use plimsoll::prelude::*;
+    /// # use plimsoll_core as plimsoll;
+    /// use plimsoll::transaction::Abort;
     /// use serde::{Deserialize, Serialize};
     ///
     /// #[derive(Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
@@ -344,7 +345,7 @@ impl Abort {
         }
     }
 
-    /// Whether this ends only one attempt of a [staged](crate::Plimsoll::staged) transaction, or of
+    /// Whether this ends only one attempt of a staged transaction, or of
     /// one whose keys are [found](crate::thunk::Thunk::FINDS_KEYS). The next one has the
     /// [next](TransactionId::attempt) id.
     pub fn ends_attempt(&self) -> bool {

@@ -1,7 +1,5 @@
 //! The real program: run once, or as the nodes of a cluster on loopback.
 
-#![allow(dead_code, reason = "each test binary uses a part of it")]
-
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::BufReader;

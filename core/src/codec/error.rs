@@ -129,7 +129,7 @@ impl DecodeError {
             other => format!("{other:?}"),
         };
         Self::Malformed {
-            expected: std::any::type_name::<T>(),
+            expected: crate::names::type_name::<T>(),
             reason,
         }
     }

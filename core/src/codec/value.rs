@@ -109,7 +109,7 @@ pub fn decode_value<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, Decod
     match reader.is_of_shape() {
         true => Ok(decoded),
         false => Err(DecodeError::OtherType {
-            expected: std::any::type_name::<T>(),
+            expected: crate::names::type_name::<T>(),
         }),
     }
 }

@@ -30,6 +30,7 @@ use super::work::{Prices, Question, Report, Work};
 use super::worker::Worker;
 use crate::executor::{self, Search};
 use crate::id::{GroupId, NodeId, RequestId};
+use crate::names::tracing;
 use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{Host, HostInput, Restart};
 use crate::protocol::message::Message;

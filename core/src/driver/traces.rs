@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::latencies::Latencies;
 use crate::encoding::{Decode, Encode};
 use crate::id::TransactionId;
+use crate::names::tracing;
 use crate::protocol::Trace;
 use crate::time::Monotonic;
 use crate::transaction::LOG_TARGET;

@@ -22,6 +22,7 @@ use super::work::{Done, Dump, Prices, Question, Report, Work};
 use crate::executor::{BatchRun, Computed, Turn};
 use crate::handoff::{Batch, Evaluated};
 use crate::id::{GroupId, NodeId};
+use crate::names::tracing;
 use crate::protocol::{Divergence, SyncMark};
 use crate::replica::{Notes, Recent, ReplicaState};
 use crate::store::versions::Flushed;

@@ -11,6 +11,7 @@ use super::assembly::{Assembly, ChunkError};
 use super::checkpoint::Checkpoint;
 use super::chunk::{Chunk, ChunkCursor};
 use crate::handoff::{ChunkTaken, SnapshotRequest};
+use crate::names::tracing;
 use crate::store::{DiskVersions, History, MemoryVersions, StoreError, Versions};
 use crate::time::Hlc;
 

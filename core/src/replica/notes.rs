@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use crate::handoff::Reach;
 use crate::id::GroupId;
+use crate::names::tracing;
 use crate::protocol::Recovered;
 use crate::store::disk::{Disk, File};
 use crate::time::{Hlc, Timestamp};

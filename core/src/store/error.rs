@@ -40,7 +40,7 @@ pub enum StoreError {
         file: String,
     },
     /// The bytes that were read are not those that were written. No part of them was used.
-    /// [`Plimsoll::repair`](crate::Plimsoll::repair) repairs the store or says why the node has to
+    /// `Plimsoll::repair` repairs the store or says why the node has to
     /// be replaced.
     #[error(
         "{file}: {place} is damaged: {reason}; stop the node and run `plimsoll repair {}`, which mends it or says how to replace the node",

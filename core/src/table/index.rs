@@ -7,49 +7,7 @@
 //! row. The entries of a row that [has ended](IndexEntries::ends) stay until the row is removed.
 //! Tests: `tests/table/index.rs`, and under faults `sim/tests/found.rs`.
 //!
-//! ```
-//! use plimsoll::prelude::*;
-//! use plimsoll::table::{IndexedTable, Taken};
-//! use serde::{Deserialize, Serialize};
-//!
-//! #[derive(Serialize, Deserialize)]
-//! struct User {
-//!     email: String,
-//!     city: String,
-//! }
-//!
-//! /// The users of a city.
-//! const BY_CITY: Table<(String, u64), ()> = Table::new("users.by-city");
-//! /// The one user of an address.
-//! const BY_EMAIL: Table<String, u64> = Table::new("users.by-email");
-//!
-//! const USERS: IndexedTable<u64, User> = Table::new("users").indexed(|id, user: &User, entries| {
-//!     entries.add(BY_CITY, (&user.city, id));
-//!     entries.unique(BY_EMAIL, &user.email, &id);
-//! });
-//!
-//! /// Its keys are found: the entries of the row that was there before are known only when that is read.
-//! #[thunk]
-//! fn save(tx: &mut Evaluation<'_>, id: u64, email: &str, city: &str) -> Result<(), Abort> {
-//!     let user = User { email: email.to_owned(), city: city.to_owned() };
-//!     USERS.put(tx, id, &user)
-//! }
-//!
-//! # #[tokio::main(flavor = "multi_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let database = Plimsoll::builder().thunk::<Save>().open().await?;
-//! database.submit(&save(1, "ann@x", "Rome")).await?;
-//! database.submit(&save(1, "ann@x", "Oslo")).await?;
-//! let taken = database.submit(&save(2, "ann@x", "Oslo")).await.expect_err("Ann has it");
-//! assert_eq!(taken.reason::<Taken>().expect("a typed reason").table, "users.by-email");
-//!
-//! let of_oslo = Scan::forward(BY_CITY.prefix(("Oslo",)), 10);
-//! assert_eq!(database.rows(ReadMode::Strict, BY_CITY, of_oslo).await?, [(("Oslo".to_owned(), 1), ())]);
-//! assert_eq!(database.row(ReadMode::Strict, BY_EMAIL, "ann@x").await?, Some(1));
-//! # database.shutdown().await;
-//! # Ok(())
-//! # }
-//! ```
+#![cfg_attr(not(doctest), doc = include_str!("examples/index.md"))]
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -114,7 +72,7 @@ struct Entry {
 
 /// Another row already has an entry that only one row may have. A transaction that writes such a
 /// row is refused with this reason, see
-/// [`SubmitError::reason`](crate::runtime::SubmitError::reason).
+/// `SubmitError::reason`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("another row has the key {key}, which only one may have")]
 pub struct Taken {

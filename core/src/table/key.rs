@@ -38,31 +38,13 @@ use crate::time::Hlc;
 /// and functions take it by reference. Its leading fields are a [prefix](super::Table::prefix),
 /// like those of a tuple.
 ///
-/// ```
-/// use plimsoll::prelude::*;
-///
-/// /// A day, as a number of days.
-/// #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, TableKey)]
-/// struct Day(i32);
-///
-/// #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, TableKey)]
-/// struct Seat {
-///     day: Day,
-///     flight: String,
-///     row: u8,
-/// }
-///
-/// const SEATS: Table<Seat, String> = Table::new("seats");
-///
-/// let seat = Seat { day: Day(20_000), flight: "PL 7".into(), row: 3 };
-/// assert_eq!(SEATS.decode_key(&SEATS.key(&seat)), Ok(seat.clone()));
-/// assert!(SEATS.prefix((&Day(20_000), "PL 7")).contains(&SEATS.key(&seat)));
-/// ```
+#[cfg_attr(not(doctest), doc = include_str!("examples/key.md"))]
 ///
 /// The following does the same without the macro. If such a type has an `Ord`, it should be the
 /// order of the tuple: derive it over the same fields in the same order.
 ///
 /// ```
+/// # use plimsoll_core as plimsoll;
 /// use plimsoll::table::{KeyError, Table, TableKey};
 ///
 /// /// The orders of a warehouse by number.
@@ -101,6 +83,7 @@ use crate::time::Hlc;
 /// the tuple of them:
 ///
 /// ```
+/// # use plimsoll_core as plimsoll;
 /// # use plimsoll::table::{KeyError, PrefixOf, Table, TableKey};
 /// # #[derive(Clone, Copy)]
 /// # struct OrderId { warehouse: u16, number: u64 }

@@ -13,11 +13,12 @@
 //! [`key`] has the encodings, and [`mod@tuple`] their composition. [`rows`] has the methods for
 //! thunks, and [`index`] the entries that are kept with the rows. [`number`] has numbers that a
 //! thunk can add to without reading them. Reads from outside a thunk are
-//! [`row`](crate::Plimsoll::row) and [`rows`](crate::Plimsoll::rows) of a database, and
-//! [`row`](crate::client::staged::Stage::row) of a stage. [`guide::tables`](crate::guide::tables)
+//! `row` and `rows` of a database, and
+//! [`row`](crate::client::staged::Stage::row) of a stage. `guide::tables`
 //! teaches them. Tests: `tests/table/`.
 //!
 //! ```
+//! # use plimsoll_core as plimsoll;
 //! use plimsoll::table::Table;
 //! use plimsoll::thunk::{Direction, Evaluation, Thunk};
 //! use plimsoll::transaction::{Abort, Footprint};

@@ -10,29 +10,7 @@ use crate::transaction::Abort;
 /// A type whose values are the rows of one table and hold their own keys. `#[derive(Row)]`
 /// implements it:
 ///
-/// ```
-/// use plimsoll::prelude::*;
-/// use serde::{Deserialize, Serialize};
-///
-/// #[derive(Debug, PartialEq, Serialize, Deserialize, Row)]
-/// #[row(table = "orders", key = (customer, number))]
-/// struct Order {
-///     customer: String,
-///     number: u64,
-///     cents: i64,
-/// }
-///
-/// /// Lowers what an order costs.
-/// #[thunk(writes(Order::TABLE.key((customer, number))))]
-/// fn discount(tx: &mut Evaluation<'_>, customer: &str, number: u64, cents: i64) -> Result<i64, Abort> {
-///     let mut order = Order::load(tx, (customer, number))?.ok_or_else(|| Abort::Refused("no such order".into()))?;
-///     order.cents -= cents;
-///     order.save(tx)?;
-///     Ok(order.cents)
-/// }
-///
-/// assert_eq!(Order::TABLE.key(("ann", 7)).as_bytes(), b"orders\0ann\0\0\0\0\0\0\0\0\0\x07");
-/// ```
+#[cfg_attr(not(doctest), doc = include_str!("examples/row.md"))]
 pub trait Row: Serialize + DeserializeOwned {
     /// The type of the keys.
     type Key: TableKey;

@@ -34,11 +34,12 @@ pub enum FormatError {
 
 impl Registry {
     /// Encodes the arguments of a thunk, in the form that
-    /// [`submit_encoded`](crate::Plimsoll::submit_encoded) takes. `from` holds them in any format,
+    /// `submit_encoded` takes. `from` holds them in any format,
     /// such as JSON. In formats that people read, keys and values are texts, or bytes as in
     /// `{"hex": "00ff"}`.
     ///
     /// ```
+    /// # use plimsoll_core as plimsoll;
     /// use plimsoll::thunk::{Put, Registry};
     /// use plimsoll::transaction::ThunkId;
     ///

@@ -1,7 +1,7 @@
 //! Thunks: deterministic functions with a static footprint.
 //!
 //! A program implements [`Thunk`] for its argument types, registers them in a [`Registry`], and
-//! submits values of them. [`guide::transactions`](crate::guide::transactions) teaches them. Every
+//! submits values of them. `guide::transactions` teaches them. Every
 //! replica evaluates a thunk at the transaction's timestamp, through an [`Evaluation`]. The
 //! evaluation lets the thunk touch only what its footprint declares.
 //!
@@ -63,6 +63,7 @@ use crate::transaction::{Abort, Footprint};
 /// A deterministic function over declared keys. A value of the type holds the arguments.
 ///
 /// ```
+/// # use plimsoll_core as plimsoll;
 /// use plimsoll::key::{Key, Value};
 /// use plimsoll::thunk::{Evaluation, Thunk};
 /// use plimsoll::transaction::{Abort, Footprint};

@@ -50,7 +50,7 @@ impl Fault {
                 limit: VALUE_NESTING_MAX,
             },
             cause => DecodeError::Malformed {
-                expected: std::any::type_name::<T>(),
+                expected: crate::names::type_name::<T>(),
                 reason: cause.to_string(),
             },
         }

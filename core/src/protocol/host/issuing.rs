@@ -12,6 +12,7 @@ use super::Step;
 use super::group::Group;
 use crate::groups::{Forget, GroupBug, Route};
 use crate::id::{GroupId, NodeId, RequestId};
+use crate::names::tracing;
 use crate::time::{Hlc, Monotonic, Timestamp};
 use crate::transaction::{LOG_TARGET, Record, Settlement, Transaction};
 

@@ -14,6 +14,7 @@ use super::super::message::{Declared, Message};
 use super::super::{Batch, Change, ChangeError, Doubt, Effect, Refusal};
 use super::{Hosted, Node, Stop};
 use crate::id::NodeId;
+use crate::names::tracing;
 use crate::thunk::{Skipped, required};
 use crate::time::{Monotonic, Now, Timestamp};
 use crate::transaction::{Record, ThunkId, Transaction};

@@ -16,6 +16,7 @@ use super::super::peers::{Met, Peers};
 use super::super::{Bug, Change, ChangeError, Effect, LogEntry, Recovered, Refusal, SyncMark};
 use super::Node;
 use crate::id::{Epoch, NodeId};
+use crate::names::tracing;
 use crate::protocol::config::{Membership, NodeConfig, Start};
 use crate::quorum::majority;
 use crate::time::{Hlc, Monotonic, Now, WallTime};

@@ -15,6 +15,7 @@ use super::succession::{Aim, Reached};
 use super::{Agreement, Evaluation, Hosted, Node, Now, Pacing};
 use crate::id::{NodeId, RequestId};
 use crate::limits::CEILING_AHEAD_MAX;
+use crate::names::tracing;
 use crate::time::{Hlc, HybridClock, Monotonic, Timestamp, WallTime};
 use crate::transaction::{Record, Transaction};
 

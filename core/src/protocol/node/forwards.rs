@@ -10,6 +10,7 @@ use super::super::{Bug, Doubt, Effect, Query, Refusal, Reply};
 use super::Node;
 use super::epochs::HeldBack;
 use crate::id::{NodeId, RequestId};
+use crate::names::tracing;
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{LOG_TARGET, Settlement, Transaction};
 

@@ -61,6 +61,7 @@ use super::{
 use crate::id::{GroupId, NodeId, RequestId};
 use crate::lattice::Row;
 use crate::limits::{CEILING_AHEAD_MAX, UNSTABLE_BYTES_MAX};
+use crate::names::tracing;
 use crate::time::{Hlc, HybridClock, Monotonic, Now, Timestamp};
 use crate::transaction::{LOG_TARGET, Settlement};
 

@@ -11,6 +11,7 @@ use super::Node;
 use super::epochs::HeldBack;
 use crate::id::{NodeId, RequestId, TransactionId};
 use crate::limits::QUERY_PARTS_MAX;
+use crate::names::tracing;
 use crate::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
 use crate::transaction::{LOG_TARGET, Record, Transaction};
 

@@ -9,6 +9,7 @@ use super::super::transfer::Step;
 use super::super::{ChunkTaken, Doubt, Effect, LogEntry, Reply};
 use super::{Node, Period};
 use crate::id::{Epoch, NodeId};
+use crate::names::tracing;
 use crate::time::{Hlc, Now};
 
 impl Node {

@@ -22,6 +22,7 @@ use super::super::placement::Placement;
 use super::super::proposer::{Goal, Proposal, Proposer};
 use super::super::{Planted, SyncMark};
 use crate::id::NodeId;
+use crate::names::tracing;
 use crate::quorum::majority;
 use crate::time::{Hlc, Monotonic, Timestamp};
 

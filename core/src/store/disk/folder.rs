@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, Weak};
 
 use super::{Disk, File, LOCK, check_name};
+use crate::names::tracing;
 use crate::store::StoreError;
 
 /// A folder that only this process has open, as long as this handle or one of its files exists.

@@ -10,6 +10,7 @@ use super::super::runs::{BlockCache, RowName, Run, RunWriter, order_of_names, sp
 use super::manifest::{Contents, Manifest};
 use super::state::outcome_key;
 use crate::id::TransactionId;
+use crate::names::tracing;
 
 const VERSIONS: TableDefinition<'_, VersionKey, &[u8]> = TableDefinition::new("versions");
 const OUTCOMES: TableDefinition<'_, &[u8; 16], &[u8]> = TableDefinition::new("outcomes");

@@ -24,6 +24,7 @@
 //! version is pinned, because another version might lay out the bytes differently.
 //!
 //! ```
+//! # use plimsoll_core as plimsoll;
 //! use std::sync::Arc;
 //!
 //! use arrow_array::{ArrayRef, Int64Array, RecordBatch, StringArray};

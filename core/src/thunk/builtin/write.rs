@@ -22,6 +22,7 @@ use crate::transaction::{Abort, Footprint};
 /// [`OUTPUT_BYTES_MAX`](crate::limits::OUTPUT_BYTES_MAX).
 ///
 /// ```
+/// # use plimsoll_core as plimsoll;
 /// use plimsoll::thunk::{Expected, Operator, Write};
 ///
 /// let write = Write::new()

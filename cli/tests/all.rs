@@ -1,0 +1,20 @@
+//! The tests of the command line, in one program so that they are linked once.
+//! `cargo test -p plimsoll-cli --test all backup::` runs those of `backup.rs`.
+
+mod support;
+
+mod arguments;
+mod backup;
+mod bench;
+mod certs;
+mod cluster;
+mod data;
+mod full;
+mod history;
+mod http;
+mod log;
+mod members;
+mod poison;
+mod repair;
+mod serve;
+mod silence;

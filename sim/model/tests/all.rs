@@ -1,0 +1,9 @@
+//! The tests of the model, in one program so that they are linked once.
+
+mod bugs;
+mod groups;
+mod machines;
+mod scenes;
+mod search;
+mod states;
+mod walks;

@@ -16,7 +16,7 @@ use paths::{Named, named_paths};
 
 /// The floors, lowest first; a module may name those of its own floor and below.
 const FLOORS: &[&[&str]] = &[
-    &["encoding", "id", "key", "time", "limits", "query", "role"],
+    &["encoding", "id", "key", "time", "limits", "names", "query", "role"],
     &["quorum", "lattice", "codec"],
     &["transaction", "thunk", "table", "groups", "handoff"],
     &["store"],
@@ -113,7 +113,9 @@ const CIRCLES_LEFT: &[(&str, &[&str])] = &[
 /// The crates that may not be named in a manifest, by the path of the manifest: the simulator lies
 /// above the workloads, and the command line links nothing of it.
 const NOT_BELOW: &[(&str, &[&str])] = &[
-    ("workload/Cargo.toml", &["plimsoll-sim", "plimsoll-cli"]),
+    ("core/Cargo.toml", &["plimsoll", "tokio", "quinn", "rustls"]),
+    ("sim/model/Cargo.toml", &["plimsoll", "tokio"]),
+    ("sim/workload/Cargo.toml", &["plimsoll-sim", "plimsoll-cli"]),
     (
         "backup/Cargo.toml",
         &["plimsoll-sim", "plimsoll-cli", "plimsoll-workload"],
@@ -124,7 +126,7 @@ const NOT_BELOW: &[(&str, &[&str])] = &[
     ),
     ("cli/Cargo.toml", &["plimsoll-sim"]),
     ("sim/Cargo.toml", &["plimsoll-cli"]),
-    ("nemesis/Cargo.toml", &["plimsoll-sim", "plimsoll-cli"]),
+    ("sim/nemesis/Cargo.toml", &["plimsoll-sim", "plimsoll-cli"]),
 ];
 
 const LINES_MAX: usize = 700;
@@ -135,15 +137,30 @@ fn floor_of(module: &str) -> Option<usize> {
     floor.or_else(|| ROOF.contains(&module).then_some(FLOORS.len()))
 }
 
+/// The path of a source file inside the library, whose core and runtime share one tree of modules.
+fn in_library(path: &str) -> Option<&str> {
+    let inside = path.strip_prefix("core/").unwrap_or(path).strip_prefix("src/");
+    inside.filter(|inside| inside.ends_with(".rs"))
+}
+
+/// A file of the core that logs under `plimsoll_core::...`, which no filter of a user names.
+fn private_log_target(path: &str, text: &str) -> Option<String> {
+    let is_private = text.contains("tracing::") && !text.contains("use crate::names::tracing;");
+    is_private.then(|| format!("{path}: logs without `use crate::names::tracing;`"))
+}
+
 /// What is wrong with a file, one line each.
 fn violations(path: &str, text: &str) -> Vec<String> {
     let mut found = Vec::new();
-    if let Some(inside) = path.strip_prefix("src/").filter(|_| path.ends_with(".rs")) {
+    if let Some(inside) = in_library(path) {
         let named = named_paths(inside, text);
         let module = inside.split(['/', '.']).next().unwrap_or_default();
         found.extend(climbs(path, module, &named));
-        if !ROOF.contains(&module) {
+        if path.starts_with("core/") || !ROOF.contains(&module) {
             found.extend(impurities(path, &named));
+        }
+        if path.starts_with("core/") && module != "names" {
+            found.extend(private_log_target(path, text));
         }
         if let Some(inside) = inside.strip_prefix("protocol/") {
             let machine = inside.split(['/', '.']).next().unwrap_or_default();
@@ -335,7 +352,7 @@ fn the_house_keeps_its_own_rules() {
         let relative = path.strip_prefix(root()).expect("below the root");
         let relative = relative.to_string_lossy().replace('\\', "/");
         found.extend(violations(&relative, &text));
-        if let Some(inside) = relative.strip_prefix("src/").filter(|inside| inside.ends_with(".rs")) {
+        if let Some(inside) = in_library(&relative) {
             rooms.push((inside.to_owned(), text));
         }
         read.push(relative);
@@ -345,6 +362,7 @@ fn the_house_keeps_its_own_rules() {
         ".ci/run",
         "docs/internals/protocol.md",
         "src/lib.rs",
+        "core/src/lib.rs",
         "sim/src/lib.rs",
         "tests/house.rs",
     ]
@@ -392,100 +410,118 @@ fn a_circle_inside_a_room_is_found_however_it_is_closed() {
 fn every_rule_finds_a_planted_violation() {
     let long = "x\n".repeat(LINES_MAX + 1);
     for (path, text, what) in [
-        ("src/time.rs", "use crate::protocol::node::Node;", "names `protocol`"),
         (
-            "src/time.rs",
+            "core/src/time.rs",
+            "use crate::protocol::node::Node;",
+            "names `protocol`",
+        ),
+        (
+            "core/src/time.rs",
             "use crate::{id::NodeId, client::Client};",
             "names `client`",
         ),
-        ("src/time.rs", "use crate::store as memory;", "names `store`"),
-        ("src/quorum.rs", "fn f() -> crate::thunk::Thunk {}", "names `thunk`"),
+        ("core/src/time.rs", "use crate::store as memory;", "names `store`"),
         (
-            "src/store/memory.rs",
+            "core/src/quorum.rs",
+            "fn f() -> crate::thunk::Thunk {}",
+            "names `thunk`",
+        ),
+        (
+            "core/src/store/memory.rs",
             "fn f() { crate::client::admit(); }",
             "names `client`",
         ),
         (
-            "src/store/memory.rs",
+            "core/src/store/memory.rs",
             "use super::super::client::Client;",
             "names `client`",
         ),
         (
-            "src/store/mod.rs",
+            "core/src/store/mod.rs",
             "mod tests { use super::super::client::Client; }",
             "names `client`",
         ),
-        ("src/client/mod.rs", "use crate::net::Peer;", "names `net`"),
+        ("core/src/client/mod.rs", "use crate::net::Peer;", "names `net`"),
         ("src/misc.rs", "", "stands on no floor"),
+        ("core/src/time.rs", "tracing::warn!(\"late\");", "logs without"),
+        ("core/Cargo.toml", "[dependencies]\ntokio = \"1\"", "the crate `tokio`"),
         (
             "src/lib.rs",
             "use tokio::net::TcpStream;",
             "`tokio::net::TcpStream` below the roof",
         ),
-        ("src/client/mod.rs", "quinn::Endpoint::client()", "below the roof"),
-        ("src/protocol/node/mod.rs", "use std::time::Instant;", "below the roof"),
+        ("core/src/client/mod.rs", "quinn::Endpoint::client()", "below the roof"),
         (
-            "src/time.rs",
+            "core/src/protocol/node/mod.rs",
+            "use std::time::Instant;",
+            "below the roof",
+        ),
+        (
+            "core/src/time.rs",
             "use std::time::{Duration, SystemTime};",
             "`std::time::SystemTime` below",
         ),
         (
-            "src/time.rs",
+            "core/src/time.rs",
             "use std::time; fn f() { time::Instant::now(); }",
             "`time::Instant::now` below",
         ),
         (
-            "src/executor/serial.rs",
+            "core/src/executor/serial.rs",
             "let x = std::thread::current();",
             "below the roof",
         ),
         (
-            "src/executor/serial.rs",
+            "core/src/executor/serial.rs",
             "use std::{fmt, thread::{self, JoinHandle}};",
             "`std::thread` below",
         ),
-        ("src/time.rs", "use rand::{Rng, rng};", "`rand::rng` below"),
-        ("src/time.rs", "let x = rand::rng();", "`rand::rng` below"),
-        ("src/time.rs", "let x = rand::thread_rng();", "below the roof"),
+        ("core/src/time.rs", "use rand::{Rng, rng};", "`rand::rng` below"),
+        ("core/src/time.rs", "let x = rand::rng();", "`rand::rng` below"),
+        ("core/src/time.rs", "let x = rand::thread_rng();", "below the roof"),
         (
-            "src/time.rs",
+            "core/src/time.rs",
             "let s = \"//\"; let x = rand::rng();",
             "`rand::rng` below",
         ),
         (
-            "src/protocol/read.rs",
+            "core/src/protocol/read.rs",
             "use super::watermark::Watermark;",
             "the machine `watermark`",
         ),
         (
-            "src/protocol/read.rs",
+            "core/src/protocol/read.rs",
             "use super::{Effect, config::Config, watermark::Watermark};",
             "the machine `watermark`",
         ),
         (
-            "src/protocol/read.rs",
+            "core/src/protocol/read.rs",
             "use crate::protocol::watermark::Watermark;",
             "the machine `watermark`",
         ),
         (
-            "src/protocol/read.rs",
+            "core/src/protocol/read.rs",
             "fn f() { super::watermark::g(); }",
             "the machine `watermark`",
         ),
         (
-            "src/protocol/read.rs",
+            "core/src/protocol/read.rs",
             "mod tests { use super::super::catchup::Catchup; }",
             "the machine `catchup`",
         ),
-        ("src/protocol/read.rs", "use super::node::Node;", "the machine `node`"),
-        ("src/protocol/read.rs", "use super::*;", "the machine `*`"),
         (
-            "src/protocol/stream.rs",
+            "core/src/protocol/read.rs",
+            "use super::node::Node;",
+            "the machine `node`",
+        ),
+        ("core/src/protocol/read.rs", "use super::*;", "the machine `*`"),
+        (
+            "core/src/protocol/stream.rs",
             "use super::watermark::Watermark;",
             "the machine `watermark`",
         ),
         (
-            "src/protocol/epoch/fence.rs",
+            "core/src/protocol/epoch/fence.rs",
             "use super::super::read::Reads;",
             "the machine `read`",
         ),
@@ -510,7 +546,7 @@ fn every_rule_finds_a_planted_violation() {
             "the crate `plimsoll-sim`",
         ),
         (
-            "workload/Cargo.toml",
+            "sim/workload/Cargo.toml",
             "[dependencies]\nworld = { path = \"../sim\", package = \"plimsoll-sim\" }",
             "the crate `plimsoll-sim`",
         ),
@@ -519,7 +555,7 @@ fn every_rule_finds_a_planted_violation() {
             "[dependencies.plimsoll-cli]\npath = \"../cli\"",
             "the crate `plimsoll-cli`",
         ),
-        ("src/time.rs", &long, "split it by idea"),
+        ("core/src/time.rs", &long, "split it by idea"),
         ("sim/src/world/mod.rs", &long, "split it by idea"),
         ("tests/cluster/mod.rs", &long, "split it by idea"),
         ("docs/internals/protocol.md", concat!("TO", "DO"), "stands in the docs"),
@@ -558,37 +594,37 @@ fn what_is_allowed_is_no_violation() {
             "src/bin/plimsoll.rs",
             "use crate::runtime::Node;\nfn main() { std::thread::yield_now(); }",
         ),
-        ("src/thunk/registry.rs", "use crate::transaction::Abort;"),
+        ("core/src/thunk/registry.rs", "use crate::transaction::Abort;"),
         (
-            "src/time.rs",
+            "core/src/time.rs",
             "//! See [`Node`](crate::protocol::node::Node).\n/* tokio /* and */ quinn */\nuse std::time::Duration;",
         ),
         (
-            "src/time.rs",
+            "core/src/time.rs",
             "fn f<'a>(c: &'a u8) { ('\\'', '\"', \"crate::client \\\" tokio\", r#\"quinn\"#); }",
         ),
         (
-            "src/time.rs",
+            "core/src/time.rs",
             "mod tests { use super::*; } use rand::rngs::SmallRng; fn thread() {}",
         ),
         (
-            "src/time.rs",
+            "core/src/time.rs",
             "fn f<'a>(c: &'a [u8]) -> impl Iterator + use<'a> { let d = c; d.iter() }",
         ),
         (
-            "src/protocol/evaluation.rs",
+            "core/src/protocol/evaluation.rs",
             "use super::stream::Stream;\nuse super::{Effect, decree::Decree, delay::Delay};",
         ),
         (
-            "src/protocol/evaluation.rs",
+            "core/src/protocol/evaluation.rs",
             "mod tests { use super::*; use super::super::testing::hlc; }",
         ),
         (
-            "src/protocol/epoch/fence.rs",
+            "core/src/protocol/epoch/fence.rs",
             "use super::*; use crate::protocol::epoch::Epochs;",
         ),
         (
-            "src/protocol/node/mod.rs",
+            "core/src/protocol/node/mod.rs",
             "use super::{read::Reads, watermark::Watermark};",
         ),
         ("src/runtime/open/node.rs", "use crate::replica::ReplicaLog;"),

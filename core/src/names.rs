@@ -1,7 +1,7 @@
 //! The names under which this crate's modules and types appear in logs and errors.
 //!
 //! Programs know them as `plimsoll::...`, not `plimsoll_core::...`. Log filters name modules that
-//! way, and the names of types are part of stored outcomes, which must be the same in every release.
+//! way, and stored outcomes contain type names, which must be the same in every release.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

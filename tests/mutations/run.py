@@ -33,7 +33,7 @@ import sys
 import time
 import tomllib
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
+ROOT = pathlib.Path(__file__).resolve().parents[2]
 WORK = ROOT / "target" / "mutations"
 SOURCE = WORK / "source"
 # A check that takes longer has met a node that goes round in circles.
@@ -46,8 +46,6 @@ PROGRAM = WORK / "build" / "debug" / "plimsoll"
 QUICK = {
     "CARGO_INCREMENTAL": "0",
     "CARGO_PROFILE_RELEASE_LTO": "off",
-    "CARGO_PROFILE_RELEASE_CODEGEN_UNITS": "16",
-    "CARGO_PROFILE_RELEASE_DEBUG": "0",
 }
 QUESTION = '''//! Which change is in force.
 
@@ -64,7 +62,7 @@ TESTS = [
 ]
 # The program that has them.
 ALL = "tests/all.rs"
-OWN_PROGRAMS = ["tests/arrow.rs", "tests/codec_allocation.rs", "tests/house.rs", "tests/poison.rs"]
+OWN_PROGRAMS = ["tests/arrow.rs", "tests/codec_allocation.rs", "tests/house.rs"]
 # The first seeds find most of it, and the tests most of the rest.
 FIRST_SWEEP = ("swarm", "1..11")
 SWEEPS = [("swarm", "11..51"), ("swarm-exceed", "1..21"), ("cycle", "1..16")]
@@ -91,13 +89,13 @@ def copy_with(changes):
             text = texts.get(name) or (ROOT / name).read_text()
             if text.count(find) != 1:
                 sys.exit(f"{name}: this stands there {text.count(find)} times, and should once: {find}")
-            library = "crate" if name.startswith("src/") else "plimsoll"
+            library = "crate" if name.startswith(("src/", "core/src/")) else "plimsoll"
             texts[name] = text.replace(find, edit["put"].replace("{M}", f"{library}::mutant::is({number})"))
     for name, text in texts.items():
         (SOURCE / name).write_text(text)
-    library = SOURCE / "src" / "lib.rs"
-    library.write_text(library.read_text() + "\npub mod mutant;\n")
-    (SOURCE / "src" / "mutant.rs").write_text(QUESTION)
+    for library, line in ("core/src/lib.rs", "pub mod mutant;"), ("src/lib.rs", "pub use plimsoll_core::mutant;"):
+        (SOURCE / library).write_text(f"{(SOURCE / library).read_text()}\n{line}\n")
+    (SOURCE / "core" / "src" / "mutant.rs").write_text(QUESTION)
 
 
 def cargo(*arguments):
@@ -126,7 +124,7 @@ def build_tests(packages, names, *arguments):
 def build():
     """Gives the simulator and the tests of the library."""
     cargo("build", "--release", "-p", "plimsoll-sim")
-    return WORK / "build" / "release" / "plimsoll-sim", build_tests(["plimsoll"], ["all"], "--release")
+    return WORK / "build" / "release" / "plimsoll-sim", build_tests(["plimsoll", "plimsoll-core"], ["all"], "--release")
 
 
 def checks(simulator, tests, jobs):
@@ -134,7 +132,8 @@ def checks(simulator, tests, jobs):
         return f"sweep {scenario} {seeds}", [simulator, "sweep", scenario, "--seeds", seeds, "--jobs", str(jobs)]
 
     yield sweep(*FIRST_SWEEP)
-    yield "unit tests", [tests["src/lib.rs"], "--test-threads", str(jobs)]
+    for library in "core/src/lib.rs", "src/lib.rs":
+        yield f"unit tests of {library}", [tests[library], "--test-threads", str(jobs)]
     for name in TESTS:
         yield f"test {name}", [tests[ALL], f"{name}::", "--test-threads", str(jobs)]
     for scenario in SCENARIOS:
@@ -168,15 +167,15 @@ def place_of(test):
     """Where a named test is: its package, and the file that its program begins with."""
     if test.endswith(".sh"):
         # It needs the program of the package, which is built with each of its tests.
-        return "plimsoll-cli", "cli/tests/arguments.rs"
+        return "plimsoll-cli", "cli/tests/all.rs"
     file = test.split("::")[0]
-    crate, inside = re.fullmatch(r"(?:(\w+)/)?((?:src|tests)/.+)", file).groups()
+    crate, inside = re.fullmatch(r"(?:([\w/]+?)/)??((?:src|tests)/.+)", file).groups()
     root = pathlib.Path(crate or "")
     # A file that is no program of its own belongs to the one that has all tests of its package.
     has_all = (ROOT / root / ALL).is_file() and inside not in OWN_PROGRAMS
     firsts = ["src/lib.rs", "src/main.rs"] if inside.startswith("src/") else [ALL if has_all else inside]
     first = next(root / first for first in firsts if (ROOT / root / first).is_file())
-    return f"plimsoll-{crate}" if crate else "plimsoll", str(first)
+    return f"plimsoll-{root.name}" if crate else "plimsoll", str(first)
 
 
 def passes(test, programs, number):

@@ -1,20 +1,22 @@
 //! Any text as arguments and a file of `plimsoll serve`: what is no setting is refused with a
 //! message, and what is printed means the same.
 //!
-//! The modules are those of the command line, whose crate has no library.
+//! The modules are those of the command line, whose library keeps them private.
 
 #![no_main]
 #![allow(dead_code, unused_imports, reason = "one command of many is called")]
 
-#[path = "../../cli/src/ask/mod.rs"]
+#[path = "../../../cli/src/ask/mod.rs"]
 mod ask;
-#[path = "../../cli/src/bench/mod.rs"]
+#[path = "../../../cli/src/bench/mod.rs"]
 mod bench;
-#[path = "../../cli/src/command/mod.rs"]
+#[path = "../../../cli/src/command/mod.rs"]
 mod command;
 mod first;
-#[path = "../../cli/src/serve/mod.rs"]
+#[path = "../../../cli/src/serve/mod.rs"]
 mod serve;
+#[path = "../../../cli/src/signals.rs"]
+mod signals;
 
 use std::fs;
 use std::path::PathBuf;

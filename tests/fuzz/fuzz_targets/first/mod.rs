@@ -15,7 +15,7 @@ pub fn put(target: &str, inputs: impl IntoIterator<Item = impl AsRef<[u8]>>) {
 /// The golden frame of the tests, header and payload.
 #[allow(dead_code, reason = "two targets of many begin with it")]
 pub fn golden_frame() -> Vec<u8> {
-    let lines = include_str!("../../../tests/golden/frame-v2.hex").lines();
+    let lines = include_str!("../../../golden/frame-v2.hex").lines();
     let digits = lines.flat_map(|line| line.split('#').next().unwrap_or("").split_whitespace());
     let bytes = digits.map(|byte| u8::from_str_radix(byte, 16).expect("it is written in bytes"));
     bytes.collect()

@@ -1,0 +1,56 @@
+//! What commit ddcce5b released keeps working: its paths, its programs and its data. The gate also
+//! runs `open-cluster.sh`, for the data of the command line.
+
+// The test is that these compile.
+#[rustfmt::skip]
+#[allow(unused_imports, unused_parens, dead_code)]
+mod paths;
+
+use std::path::Path;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+const API: &str = env!("CARGO_BIN_EXE_compat-api");
+const KILLED: &str = env!("CARGO_BIN_EXE_compat-killed");
+
+fn run(command: &mut Command) {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {}\n{errors}", output.status);
+}
+
+fn unpacked(archive: &str) -> TempDir {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("data").join(archive);
+    let directory = tempfile::tempdir().unwrap();
+    let mut tar = Command::new("tar");
+    run(tar
+        .args(["--no-same-owner", "-xf"])
+        .arg(archive)
+        .current_dir(&directory));
+    directory
+}
+
+#[test]
+fn a_program_written_for_the_release_gives_the_same_results() {
+    run(&mut Command::new(API));
+}
+
+#[test]
+fn a_database_that_the_release_shut_down_opens_whole() {
+    let directory = unpacked("embedded.tgz");
+    let data = directory.path().join("api-folder-ddcce5b");
+    run(Command::new(API).arg("read").arg(data));
+}
+
+#[test]
+fn unflushed_records_of_the_release_replay_to_the_same_bytes() {
+    let directory = unpacked("killed.tar.xz");
+    run(Command::new(KILLED).arg("read").arg(directory.path()).arg("0"));
+}
+
+#[test]
+fn unflushed_records_of_the_release_replay_to_the_same_bytes_in_groups() {
+    let directory = unpacked("killed-groups.tar.xz");
+    run(Command::new(KILLED).arg("read").arg(directory.path()).arg("3"));
+}

@@ -39,6 +39,8 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
     let (docs, others): (Vec<_>, Vec<_>) = attrs
         .into_iter()
         .partition(|attribute| attribute.path().is_ident("doc"));
+    // The body's own braces would be a needless block inside the function that is written here.
+    let statements = &block.stmts;
     let made = format!("The transaction [`{kind}`] with these arguments.");
     Ok(quote! {
         #(#docs)*
@@ -66,7 +68,7 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
                 #(#others)*
                 fn #function(#evaluation, #(#taken),*) #returned {
                     #(#named)*
-                    #block
+                    #(#statements)*
                 }
                 #function(evaluation, #(#handed),*)
             }

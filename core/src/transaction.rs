@@ -272,8 +272,8 @@ pub enum Abort {
         /// The reason, encoded.
         reason: Value,
     },
-    /// The keys of the thunk are [found](crate::thunk::Thunk::FINDS_KEYS), and it needed one more
-    /// than those that were found. This ends one attempt only.
+    /// The thunk needed a key that [key discovery](crate::thunk::Thunk::FINDS_KEYS) had not found.
+    /// This ends one attempt only.
     #[error("it needs the key {key}, which was not found beforehand: submit it again, under the same id")]
     KeyMissed {
         /// The key, or the first key of a range.
@@ -331,22 +331,37 @@ impl Abort {
     pub fn because<E: Serialize + DeserializeOwned + fmt::Display>(reason: &E) -> Self {
         let text = reason.to_string();
         match codec::encode_value_within(reason, ABORT_TEXT_BYTES_MAX) {
-            Ok(reason) => Self::Declined { text, reason },
+            Ok(encoded) => {
+                let labelled = codec::labelled::<E>(&encoded);
+                let fits = labelled.as_bytes().len() <= ABORT_TEXT_BYTES_MAX;
+                let reason = if fits { labelled } else { encoded };
+                Self::Declined { text, reason }
+            }
             Err(_) => Self::Refused(text),
         }
     }
 
     /// The reason for which the thunk [refused](Abort::because). Returns `None` if the thunk gave
-    /// another reason, or none of this type.
+    /// another reason, or none of this type. Types are told apart by their names and by those of
+    /// their variants or fields.
     pub fn reason<E: DeserializeOwned>(&self) -> Option<E> {
         match self {
-            Self::Declined { reason, .. } => codec::decode_value(reason).ok(),
+            Self::Declined { reason, .. } if !codec::has_other_label::<E>(reason) => codec::decode_value(reason).ok(),
             _ => None,
         }
     }
 
+    /// The same abort with a reason that does not name its type; `None` if it is that already.
+    pub(crate) fn without_label(&self) -> Option<Self> {
+        let Self::Declined { text, reason } = self else {
+            return None;
+        };
+        let (reason, text) = (Value::new(codec::unlabelled(reason)?), text.clone());
+        Some(Self::Declined { text, reason })
+    }
+
     /// Whether this ends only one attempt of a staged transaction, or of
-    /// one whose keys are [found](crate::thunk::Thunk::FINDS_KEYS). The next one has the
+    /// one [without declared keys](crate::thunk::Thunk::FINDS_KEYS). The next one has the
     /// [next](TransactionId::attempt) id.
     pub fn ends_attempt(&self) -> bool {
         matches!(
@@ -414,7 +429,8 @@ impl Abort {
                 thunk: thunk.clone(),
                 what: String::new(),
             }),
-            _ => Cow::Borrowed(self),
+            // The type of a reason may be renamed in a new build.
+            _ => self.without_label().map_or(Cow::Borrowed(self), Cow::Owned),
         }
     }
 }
@@ -501,6 +517,13 @@ pub struct Settlement {
     /// Its outcome. If the same transaction was submitted under this id before, it is the first
     /// outcome.
     pub outcome: Outcome,
+}
+
+impl Settlement {
+    /// Whether the outcome [ends only one attempt](Abort::ends_attempt) at its transaction.
+    pub fn ends_attempt(&self) -> bool {
+        matches!(&self.outcome, Outcome::Aborted(abort) if abort.ends_attempt())
+    }
 }
 
 #[cfg(test)]

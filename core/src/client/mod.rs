@@ -9,7 +9,9 @@ use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::TransactionId;
 use crate::key::{Key, Value};
 use crate::limits::{FOOTPRINT_KEYS_MAX, KEY_BYTES_MAX, RECORD_BYTES_MAX};
-use crate::thunk::{FootprintError, Registry, Resolution, Resolve, Thunk};
+use crate::thunk::{
+    FootprintError, Keys, RESERVED_PREFIX, Registry, Resolution, Resolve, Thunk, Wrapped, catch, unwrapped,
+};
 use crate::transaction::{Abort, Outcome, ThunkId, Transaction};
 
 /// Why a transaction was not submitted. It had no effect. This node will refuse the same
@@ -65,18 +67,22 @@ pub fn admit(
     thunk: ThunkId,
     arguments: Value,
 ) -> Result<Transaction, NotSubmitted> {
+    let submitted = || unwrapped(&thunk, &arguments).0;
     let bytes = arguments.as_bytes().len();
     if bytes > RECORD_BYTES_MAX {
+        let thunk = submitted();
         return Err(NotSubmitted::RecordTooLarge { thunk, bytes });
     }
     let footprint = registry.footprint(&thunk, &arguments)?;
     let count = footprint.len();
     if count > FOOTPRINT_KEYS_MAX {
+        let thunk = submitted();
         return Err(NotSubmitted::FootprintTooLarge { thunk, count });
     }
     if let Some(key) = footprint.keys().find(|key| key.as_bytes().len() > KEY_BYTES_MAX) {
         const SHOWN_BYTES: usize = 16;
         let (bytes, begins) = (key.as_bytes().len(), Key::new(&key.as_bytes()[..SHOWN_BYTES]));
+        let thunk = submitted();
         return Err(NotSubmitted::KeyTooLong { thunk, bytes, begins });
     }
     let transaction = Transaction {
@@ -88,11 +94,40 @@ pub fn admit(
     let bytes = codec::encoded_len(&transaction);
     if bytes > RECORD_BYTES_MAX {
         return Err(NotSubmitted::RecordTooLarge {
-            thunk: transaction.thunk,
+            thunk: transaction.submitted_thunk(),
             bytes,
         });
     }
     Ok(transaction)
+}
+
+/// What to submit for a thunk without stages, if one record in the [wrapper](Wrapped) can carry it.
+///
+/// Returns `None` if the registry lacks the wrapper, if the keys must be
+/// [discovered](staged::start_alone), or if the wrapper would change nothing: built-in thunks
+/// neither scan nor give typed reasons.
+///
+/// # Errors
+///
+/// The same as for [`admit`].
+pub fn admit_wrapped(
+    registry: &Registry,
+    id: TransactionId,
+    thunk: &ThunkId,
+    arguments: &Value,
+) -> Result<Option<Transaction>, NotSubmitted> {
+    let is_open = registry.finds_keys(thunk);
+    let is_possible = if is_open { registry.opens() } else { registry.wraps() };
+    if !is_possible || thunk.name.starts_with(RESERVED_PREFIX) {
+        return Ok(None);
+    }
+    let keys = if is_open { Keys::Open } else { Keys::Declared };
+    let wrapped = Wrapped::new(thunk.clone(), arguments.clone(), keys);
+    match admit(registry, id, Wrapped::id(), wrapped.encode()) {
+        // It may fit without the wrapper.
+        Err(NotSubmitted::RecordTooLarge { .. }) if !is_open => Ok(None),
+        admitted => admitted.map(Some),
+    }
 }
 
 /// The transaction that ends the doubt about `target`. Submit it at any node, like any other
@@ -126,9 +161,12 @@ pub fn resolution(outcome: &Outcome) -> Result<Result<Resolution, Abort>, Decode
 /// # Errors
 ///
 /// The same as for [`encode_value`](codec::encode_value), with the bound [`RECORD_BYTES_MAX`].
-/// Replicas could not read such arguments.
+/// Replicas could not read such arguments. A panic of the type's serde code is an error too.
 pub fn arguments<T: Thunk>(thunk: &T) -> Result<Value, EncodeError> {
-    codec::encode_value_within(thunk, RECORD_BYTES_MAX)
+    catch(|| codec::encode_value_within(thunk, RECORD_BYTES_MAX)).unwrap_or_else(|message| {
+        let reason = format!("the serde code of thunk {} panicked: {message}", ThunkId::of::<T>());
+        Err(EncodeError::Unsupported { reason })
+    })
 }
 
 /// The typed output of a transaction of thunk `T`. If the transaction aborted, the result holds the
@@ -139,7 +177,12 @@ pub fn arguments<T: Thunk>(thunk: &T) -> Result<Value, EncodeError> {
 /// The output is that of another thunk.
 pub fn output<T: Thunk>(outcome: &Outcome) -> Result<Result<T::Output, Abort>, DecodeError> {
     match outcome {
-        Outcome::Committed(output) => codec::decode_value(output).map(Ok),
+        Outcome::Committed(output) => catch(|| codec::decode_value(output).map(Ok)).unwrap_or_else(|message| {
+            Err(DecodeError::Malformed {
+                expected: std::any::type_name::<T::Output>(),
+                reason: format!("its `Deserialize` panicked: {message}"),
+            })
+        }),
         Outcome::Aborted(abort) => Ok(Err(abort.clone())),
     }
 }

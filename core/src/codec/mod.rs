@@ -15,6 +15,7 @@ mod value;
 
 pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
+pub(crate) use value::label::{has_other_label, labelled, unlabelled};
 pub use value::{decode_value, encode_value};
 pub(crate) use value::{encode_trusted, encode_value_within};
 

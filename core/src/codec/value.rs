@@ -8,6 +8,7 @@
 //! `tests/values/`.
 
 mod fault;
+pub(super) mod label;
 mod read;
 mod shape;
 mod write;
@@ -94,7 +95,10 @@ pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Va
 /// - [`DecodeError::Malformed`], [`DecodeError::TrailingBytes`]: the bytes are no encoding of a
 ///   `T`.
 pub fn decode_value<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
-    let bytes = value.as_bytes();
+    decode_bytes(value.as_bytes()).or_else(|error| label::unlabelled(value).map_or(Err(error), decode_bytes))
+}
+
+fn decode_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
     if bytes.len() > VALUE_ENCODING_BYTES_MAX {
         return Err(DecodeError::Oversized {
             bytes: bytes.len(),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::pipeline::Task;
 use super::shared::Shared;
+use super::speculation::{Read, Speculation};
 use crate::executor::Computed;
 use crate::key::{Direction, Key, KeyRange};
 use crate::replica::ReplicaState;
@@ -50,6 +51,15 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, task: Task<'_>) {
     }
     let (at, transaction) = (task.at, &task.record.transaction);
     let known = shared.read().executor().compute_unevaluated(at, transaction);
+    if let Some(speculation) = &task.speculation {
+        let view = Speculative { shared, speculation };
+        if known.is_none()
+            && let Ok(effects) = task.registry.evaluate(transaction, at, &view)
+        {
+            speculation.end(effects);
+        }
+        return;
+    }
     let computed = match known {
         Some(computed) => computed,
         None => {
@@ -68,6 +78,46 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, task: Task<'_>) {
     // A result is useless if a read has failed. The worker will notice the failure.
     if shared.read().executor().versions().failure().is_none() {
         task.end(computed);
+    }
+}
+
+/// The state that a speculated record sees: one snapshot of what is applied.
+struct Speculative<'a, S> {
+    shared: &'a Shared<S>,
+    speculation: &'a Speculation,
+}
+
+impl<S: ReplicaState> Speculative<'_, S> {
+    fn read<T: Default>(&self, read: impl FnOnce(&S::Versions, Timestamp) -> (T, Read)) -> T {
+        self.speculation.read(|snapshot| {
+            let state = self.shared.read();
+            let (executor, versions) = (state.executor(), state.executor().versions());
+            let at = *snapshot.get_or_insert_with(|| executor.applied());
+            let found = (at.hlc >= versions.oldest()).then(|| read(versions, at));
+            found.filter(|_| versions.failure().is_none())
+        })
+    }
+}
+
+impl<S: ReplicaState> View for Speculative<'_, S> {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        self.read(|versions, at| {
+            let found = versions.get(key, at);
+            let read = Read::of_key(key, found.as_ref());
+            (found, read)
+        })
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.read(|versions, at| {
+            let found = versions.portion(range, at, portion, direction);
+            let read = Read::of_range((range.clone(), portion, direction), &found);
+            (found, read)
+        })
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.speculation.is_abandoned()
     }
 }
 

@@ -63,6 +63,7 @@ mod shape;
 mod share;
 mod shared;
 mod snapshot;
+mod speculation;
 mod status;
 mod sync;
 #[cfg(test)]
@@ -91,6 +92,7 @@ pub use refusals::Refusals;
 pub use replica::{Driver, Effect, Input};
 pub use shape::Shape;
 pub use share::{ClientShare, Intent};
+pub use speculation::SpeculationBug;
 pub use status::{GroupStatus, ReplicaStatus};
 pub use traces::Stages;
 pub use work::{Done, Dump, Prices, Question, Report, Work};

@@ -3,13 +3,15 @@
 //!
 //! As long as thunks are cheap, the worker is alone, and the pipeline costs it one lock for each
 //! record. If thunks take long, by what shells report of their clocks, helpers are let in, and a
-//! [`Schedule`] of the next records is made. It does not matter for the result which thread
-//! evaluates a record, and when.
+//! [`Schedule`] of the next records is made. The schedule ends before the first open transaction,
+//! and records from there on are [speculated](super::speculation). It does not matter for the
+//! result which thread evaluates a record, and when.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use super::speculation::{Speculation, Speculations};
 use super::sync::{Condvar, Mutex, MutexGuard};
 use crate::executor::{BatchRun, Computed, Schedule, Turn, lacking, merged};
 use crate::handoff::{Batch, Reach};
@@ -19,7 +21,7 @@ use crate::limits::AHEAD_BYTES_MAX;
 use crate::query::Query;
 use crate::replica::Notes;
 use crate::store::Portion;
-use crate::thunk::Registry;
+use crate::thunk::{Registry, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Record, Settlement, Versioned};
 
@@ -39,6 +41,12 @@ const PLANNED_AT_ONCE: usize = 64;
 
 /// How often records are added at most for one look of the driver, which has more to do.
 const PLANS_AT_ONCE: usize = 16;
+
+/// How many records a helper leaves to the worker before the one that it speculates. With none, the
+/// worker would come to that record at once and wait for it.
+const LEFT_TO_WORKER: usize = 3;
+
+type Stamped = (Timestamp, Arc<Record>);
 
 /// The batches that are out for evaluation at one replica.
 #[derive(Debug, Default)]
@@ -60,6 +68,7 @@ struct Line {
     /// `turn`.
     aside: Option<Timestamp>,
     schedule: Schedule,
+    speculations: Speculations,
     /// The records that were added to the schedule last, until a task takes them along.
     unfetched: Vec<Arc<Record>>,
     /// How often a schedule was thrown away. A result for an earlier schedule is useless.
@@ -118,6 +127,8 @@ pub(super) struct Task<'a> {
     /// helpers work just when fetching matters most.
     pub(super) unfetched: Vec<Arc<Record>>,
     pub(super) registry: Arc<Registry>,
+    /// Set if the record is not in the schedule, so that what it reads may still change.
+    pub(super) speculation: Option<Arc<Speculation>>,
     has_ended: bool,
 }
 
@@ -150,6 +161,12 @@ impl Pipeline {
     pub fn end(&self) {
         self.line().has_ended = true;
         self.changed.notify_all();
+    }
+
+    /// Plants a bug. For simulators.
+    #[cfg(feature = "planted")]
+    pub fn plant(&self, bug: super::SpeculationBug) {
+        self.line().speculations.bug = Some(bug);
     }
 
     /// The notes, for the worker.
@@ -203,22 +220,30 @@ impl Pipeline {
         self.notes().end_groups(evaluated);
     }
 
-    /// The worker comes to the next record of its batch. Everything below it was taken in.
-    pub(super) fn come_to(&self, at: Timestamp, run: &mut BatchRun<'_>) -> Turn {
+    /// The worker comes to the next record of its batch. Everything below it was taken in. Returns
+    /// what the schedule knows of the record, and its speculation if it has one.
+    pub(super) fn come_to(&self, at: Timestamp, run: &mut BatchRun<'_>) -> (Turn, Option<Arc<Speculation>>) {
         let count = run.upcoming_record().map_or(1, count_of) as u32;
         let mut line = self.line();
         line.turn = Some(at);
         line.settled.append(run.settled());
-        if line.schedule.is_empty() || std::mem::take(&mut line.is_held) {
-            line.evaluated += count;
-            return Turn::Open;
-        }
-        let turn = line.schedule.come_to(at);
-        if matches!(turn, Turn::Open) {
+        let speculation = line.speculations.come_to(at);
+        let turn = match line.schedule.is_empty() || std::mem::take(&mut line.is_held) {
+            true => Turn::Open,
+            false => line.schedule.come_to(at),
+        };
+        if matches!(turn, Turn::Open) && speculation.is_none() {
             line.evaluated += count;
         }
         self.call(&line);
-        turn
+        (turn, speculation)
+    }
+
+    /// Notes whether the worker has adopted the speculation of its record, or evaluates it itself.
+    pub(super) fn judge(&self, is_adopted: bool) {
+        let mut line = self.line();
+        line.evaluated += u32::from(!is_adopted);
+        line.speculations.judge(is_adopted);
     }
 
     /// Simulates that the worker is at a record that takes long; the worker will come to this
@@ -267,6 +292,7 @@ impl Pipeline {
             line.is_closed = true;
             line.generation += 1;
             line.schedule = Schedule::default();
+            line.speculations.abandon_all();
         } else if !line.schedule.is_empty() {
             let (hlc, node) = (evaluated.next(), NodeId::new(0));
             line.schedule.pass_below(Timestamp { hlc, node });
@@ -337,7 +363,7 @@ impl Pipeline {
     pub(super) fn take(&self) -> Option<Task<'_>> {
         let mut line = self.line();
         let is_wanted = line.wants_help() && !line.has_ended;
-        let (at, record) = is_wanted.then(|| line.take()).flatten()?;
+        let (at, record) = is_wanted.then(|| line.take_for_helper()).flatten()?;
         Some(self.hand(line, at, record))
     }
 
@@ -346,7 +372,7 @@ impl Pipeline {
         let mut line = self.line();
         while !line.has_ended {
             if line.wants_help()
-                && let Some((at, record)) = line.take()
+                && let Some((at, record)) = line.take_for_helper()
             {
                 return Some(self.hand(line, at, record));
             }
@@ -405,6 +431,7 @@ impl Pipeline {
             record,
             unfetched: std::mem::take(&mut line.unfetched),
             registry: Arc::clone(&line.registry),
+            speculation: line.speculations.get(at).cloned(),
             has_ended: false,
         };
         drop(line);
@@ -424,7 +451,7 @@ impl Pipeline {
     /// Wakes helpers if there are records for them. It costs nothing while no helper is wanted.
     fn call(&self, line: &Line) {
         let is_heard = line.is_awaited || line.idle > 0 && line.wants_help() && line.has_several();
-        if is_heard && (line.schedule.has_ready() || line.has_unplanned()) {
+        if is_heard && (line.schedule.has_ready() || line.has_more()) {
             self.changed.notify_all();
         }
     }
@@ -460,6 +487,48 @@ impl Line {
         }
     }
 
+    /// Takes a record of the schedule, or else one to speculate. The worker never speculates,
+    /// because a thunk may not end on stale reads, and nothing could take its place.
+    fn take_for_helper(&mut self) -> Option<(Timestamp, Arc<Record>)> {
+        self.take().or_else(|| {
+            let (at, record) = self.next_to_speculate()?.clone();
+            self.speculations.begin(at);
+            Some((at, record))
+        })
+    }
+
+    fn next_to_speculate(&self) -> Option<&Stamped> {
+        if self.is_closed || !self.speculations.has_room() || !self.is_at_barrier() {
+            return None;
+        }
+        let is_free = |(at, _): &&Stamped| Some(*at) > self.turn && self.speculations.get(*at).is_none();
+        self.unplanned().filter(is_free).take(LEFT_TO_WORKER + 1).last()
+    }
+
+    /// Whether the schedule cannot go on before the worker has passed this record: its writes are
+    /// not known, or it is speculated already.
+    fn is_barrier(&self, (at, record): &Stamped) -> bool {
+        Wrapped::is_open(&record.transaction) || self.speculations.get(*at).is_some()
+    }
+
+    /// Whether the schedule has come to a barrier. It takes all records of one time or none.
+    fn is_at_barrier(&self) -> bool {
+        let time = self.unplanned().next().map(|(at, _)| at.hlc);
+        let mut of_time = self.unplanned().take_while(|(at, _)| Some(at.hlc) == time);
+        of_time.any(|record| self.is_barrier(record))
+    }
+
+    /// The records that are neither in the schedule nor taken in. The worker's present record is
+    /// among them, because others wait for what it writes.
+    fn unplanned(&self) -> impl Iterator<Item = &Stamped> {
+        let is_passed = |(at, _): &Stamped| match self.schedule.last() {
+            Some(last) => *at <= last,
+            None => Some(*at) < self.turn,
+        };
+        let batches = self.batches.iter().map(|batch| &batch.records);
+        batches.flat_map(move |records| &records[records.partition_point(is_passed)..])
+    }
+
     /// Whether all records up to this bound are in the schedule, except for those that were taken
     /// in.
     fn is_planned_upto(&self, bound: Hlc) -> bool {
@@ -470,53 +539,42 @@ impl Line {
         last_due.is_none_or(|(due, _)| last >= Some(due) && !self.schedule.is_empty())
     }
 
-    /// Whether there are records that were not added to the schedule. It only compares the last
-    /// record that is out with the last one in the schedule.
-    fn has_unplanned(&self) -> bool {
-        let last_out = self.batches.iter().rev().find_map(|batch| batch.records.last());
-        last_out.is_some_and(|(last, _)| self.schedule.last() < Some(*last))
+    /// Whether there may be a record for a helper that is not in the schedule.
+    fn has_more(&self) -> bool {
+        match self.is_at_barrier() {
+            true => self.next_to_speculate().is_some(),
+            false => self.unplanned().next().is_some(),
+        }
     }
 
-    /// Adds the next records to the schedule. Returns whether it added any. It stops at a record
-    /// whose thunk is not registered: the worker will find that record, and handles everything from
-    /// there on.
+    /// Adds the next records to the schedule. Returns whether it added any. It stops at a barrier,
+    /// and at a record whose thunk is not registered: the worker will find that record, and handles
+    /// everything from there on.
     fn plan(&mut self) -> bool {
-        let is_first = self.schedule.is_empty();
-        // The worker's present record is part of the schedule, because others wait for what it
-        // writes.
-        let from = self
-            .schedule
-            .last()
-            .map(|last| (last, false))
-            .or(self.turn.map(|turn| (turn, true)));
-        let is_passed = |at: Timestamp| from.is_some_and(|(from, counts)| at < from || at == from && !counts);
-        let mut added = 0;
-        self.unfetched.clear();
-        for batch in &self.batches {
-            let records = &batch.records;
-            let mut rest = &records[records.partition_point(|(at, _)| is_passed(*at))..];
-            while let Some((first, _)) = rest.first() {
-                let (of_time, behind) = rest.split_at(rest.partition_point(|(at, _)| at.hlc <= first.hlc));
-                let is_lacking =
-                    |(_, record): &(_, Arc<Record>)| lacking(&self.registry, &record.transaction).is_some();
-                if added >= PLANNED_AT_ONCE || of_time.iter().any(is_lacking) {
-                    return added > 0;
-                }
-                for (at, record) in of_time {
-                    self.schedule.add(*at, Arc::clone(record));
-                    self.unfetched.push(Arc::clone(record));
-                }
-                if is_first
-                    && added == 0
-                    && let Some(turn) = self.turn
-                {
-                    self.schedule.come_to(turn);
-                }
-                added += of_time.iter().map(|(_, record)| count_of(record)).sum::<usize>();
-                rest = behind;
+        let (mut planned, mut count) = (Vec::<Stamped>::new(), 0);
+        for next in self.unplanned() {
+            let (at, record) = next;
+            if count >= PLANNED_AT_ONCE && planned.last().is_some_and(|(last, _)| last.hlc < at.hlc) {
+                break;
             }
+            if self.is_barrier(next) || lacking(&self.registry, &record.transaction).is_some() {
+                // Evaluation stops before all records of one time or none.
+                planned.retain(|(earlier, _)| earlier.hlc < at.hlc);
+                break;
+            }
+            count += count_of(record);
+            planned.push(next.clone());
         }
-        added > 0
+        let is_first = self.schedule.is_empty();
+        self.unfetched.clear();
+        for (at, record) in planned {
+            self.schedule.add(at, Arc::clone(&record));
+            self.unfetched.push(record);
+        }
+        if is_first && let Some(turn) = self.turn {
+            self.schedule.come_to(turn);
+        }
+        !self.unfetched.is_empty()
     }
 }
 
@@ -546,6 +604,9 @@ impl Task<'_> {
 
 impl Drop for Task<'_> {
     fn drop(&mut self) {
+        if let Some(speculation) = &self.speculation {
+            return speculation.abandon();
+        }
         if self.has_ended {
             return;
         }

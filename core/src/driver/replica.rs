@@ -301,7 +301,7 @@ impl<C: Caller> Driver<C> {
                 self.nodes().find_map(|(_, node)| node.transaction_at(record)),
             );
             let (id, thunk) = transaction
-                .map(|transaction| (transaction.id, &transaction.thunk))
+                .map(|transaction| (transaction.id, transaction.submitted_thunk()))
                 .unzip();
             tracing::warn!(%node, ?id, ?thunk, ?lasts, "one transaction is evaluated for long, and those that may read what it writes wait");
         }

@@ -27,7 +27,7 @@ use crate::limits::{
     CLIENT_COST_PER_SECOND, CLIENT_OPEN_COST_MAX, CLIENT_RESERVATIONS_MAX, COSTLY_FROM, EVALUATION_COST_MAX, LONG_FROM,
     RECORD_BYTE_COST, RESERVATION_MAX,
 };
-use crate::thunk::{Guarded, Reserve, Thunk};
+use crate::thunk::{Guarded, Reserve, Thunk, Wrapped};
 use crate::time::Monotonic;
 use crate::transaction::ThunkId;
 
@@ -71,7 +71,7 @@ pub struct Intent {
 impl Intent {
     /// The intent of a transaction of this thunk with these arguments, which may be invalid.
     pub fn of(thunk: &ThunkId, arguments: &Value) -> Self {
-        let (mut reserves, mut releases) = (None, None);
+        let (mut submitted, mut reserves, mut releases) = (thunk.clone(), None, None);
         if *thunk.name == *Reserve::NAME {
             if let Ok(reserve) = decode_value::<Reserve>(arguments) {
                 let lasts = Duration::from_millis(reserve.lasts_ms).min(RESERVATION_MAX);
@@ -80,13 +80,13 @@ impl Intent {
                     false => reserves = Some((reserve.holder, lasts)),
                 }
             }
-        } else if Guarded::is(thunk) {
-            releases = decode_value::<Guarded>(arguments)
-                .ok()
-                .and_then(|guarded| guarded.holder());
+        } else if let Some(wrapped) = Wrapped::of(thunk, arguments) {
+            (submitted, releases) = (wrapped.thunk, wrapped.holder);
+        } else if let Some(guarded) = Guarded::of(thunk, arguments) {
+            (submitted, releases) = (guarded.guarded(), guarded.holder());
         }
         Self {
-            thunk: thunk.clone(),
+            thunk: submitted,
             bytes: arguments.as_bytes().len(),
             reserves,
             releases,

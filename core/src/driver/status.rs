@@ -132,7 +132,7 @@ fn standing_of(node: &Node, root: &Node, (is_full, long): (bool, Option<(Timesta
             long.map_or(standing, |(transaction, at, lasts)| Standing::Evaluating {
                 at,
                 id: transaction.id,
-                thunk: transaction.thunk.clone(),
+                thunk: transaction.submitted_thunk(),
                 seconds: lasts.as_secs(),
             })
         }

@@ -331,12 +331,22 @@ fn next_of<S: ReplicaState>(shared: &Shared<S>, run: &mut BatchRun<'_>) -> Optio
     let pipeline = shared.pipeline();
     loop {
         match pipeline.come_to(next, run) {
-            Turn::Open => return shared.read().compute(run),
-            Turn::Evaluated(computed) => {
+            (Turn::Open, None) => return shared.read().compute(run),
+            (Turn::Open, Some(speculation)) => {
+                let computed = shared.read().executor().compute_unless(run, |view| {
+                    let adopted = speculation.adopt(next, view);
+                    pipeline.judge(adopted.is_some());
+                    adopted
+                });
+                // The id alone may have decided the outcome.
+                speculation.abandon();
+                return computed;
+            }
+            (Turn::Evaluated(computed), _) => {
                 run.pass();
                 return Some(*computed);
             }
-            Turn::Running => {
+            (Turn::Running, _) => {
                 while let Some(task) = pipeline.await_turn(next) {
                     helper::evaluate(shared, task);
                 }

@@ -18,7 +18,7 @@ use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::query::{Query, Scan};
 use crate::store::Portion;
-use crate::thunk::Resolve;
+use crate::thunk::{Resolve, Wrapped};
 use crate::time::Timestamp;
 use crate::transaction::{Footprint, Record, Transaction, Versioned};
 
@@ -102,7 +102,8 @@ impl Schedule {
         self.bytes
     }
 
-    /// Adds the record that follows the last one.
+    /// Adds the record that follows the last one. It must not be an open transaction, whose writes
+    /// are not known.
     pub fn add(&mut self, at: Timestamp, record: Arc<Record>) {
         assert!(self.last().is_none_or(|last| last < at), "{at} is added out of order");
         let transaction = &record.transaction;
@@ -339,5 +340,6 @@ fn within<'a, T>(map: &'a BTreeMap<Key, T>, range: &KeyRange) -> impl Iterator<I
 /// The ids whose outcomes a transaction reads or decides.
 fn names(transaction: &Transaction) -> impl Iterator<Item = TransactionId> {
     let target = Resolve::is(&transaction.thunk).then(|| target_of(transaction).ok());
-    std::iter::once(transaction.id).chain(target.flatten())
+    let previous = Wrapped::of(&transaction.thunk, &transaction.arguments).and_then(|wrapped| wrapped.previous_id());
+    std::iter::once(transaction.id).chain(target.flatten()).chain(previous)
 }

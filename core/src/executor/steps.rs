@@ -18,7 +18,7 @@ use crate::id::TransactionId;
 use crate::key::{Key, Value};
 use crate::limits::VERSION_RETENTION;
 use crate::store::Versions;
-use crate::thunk::{Effects, Guarded, Registry, Resolve, Skipped, UnknownThunk, required};
+use crate::thunk::{Effects, Guarded, Registry, Resolve, Skipped, UnknownThunk, View, Wrapped, required};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Content, Ended, Outcome, Record, Settlement, ThunkId, Transaction};
 
@@ -69,11 +69,11 @@ impl BatchRun<'_> {
         let rest = &self.batch.records[self.next..];
         let mut of_time = rest.iter().take_while(|(timestamp, _)| timestamp.hlc == record.hlc);
         let found = of_time.find(|(timestamp, _)| *timestamp == record);
-        let thunk = found.map(|(_, record)| &record.transaction.thunk);
+        let thunk = found.map(|(_, record)| record.transaction.submitted_thunk());
         let Some(thunk) = thunk.filter(|thunk| !Skipped::is(thunk)) else {
             return false;
         };
-        self.block(record, thunk.clone());
+        self.block(record, thunk);
         true
     }
 
@@ -215,6 +215,16 @@ impl<V: Versions> SerialExecutor<V> {
     ///
     /// *Cost*: that of the record's thunk.
     pub fn compute(&self, run: &mut BatchRun<'_>) -> Option<Computed> {
+        self.compute_unless(run, |_| None)
+    }
+
+    /// The same, but the thunk runs only if `known` does not know its effects. `known` gets what
+    /// the thunk would see.
+    pub(crate) fn compute_unless(
+        &self,
+        run: &mut BatchRun<'_>,
+        known: impl FnOnce(&dyn View) -> Option<Effects>,
+    ) -> Option<Computed> {
         let rest = &run.batch.records[run.next..];
         let (timestamp, record) = rest.first()?;
         // The keys of a single record gain little from being fetched side by side.
@@ -227,7 +237,7 @@ impl<V: Versions> SerialExecutor<V> {
             run.block(*timestamp, thunk);
             return None;
         }
-        match self.compute_record(*timestamp, &record.transaction) {
+        match self.compute_record(*timestamp, &record.transaction, known) {
             // A result that depends on a failed read is worth nothing.
             Ok(_) if self.versions.failure().is_some() => None,
             Ok(computed) => Some(computed),
@@ -312,11 +322,22 @@ impl<V: Versions> SerialExecutor<V> {
         self.versions.checked(evaluated)
     }
 
-    fn compute_record(&self, at: Timestamp, transaction: &Transaction) -> Result<Computed, UnknownThunk> {
+    /// A timestamp that covers all applied records and no other.
+    pub(crate) fn applied(&self) -> Timestamp {
+        self.last.max(Timestamp::last_at(self.versions.evaluated()))
+    }
+
+    fn compute_record(
+        &self,
+        at: Timestamp,
+        transaction: &Transaction,
+        known: impl FnOnce(&dyn View) -> Option<Effects>,
+    ) -> Result<Computed, UnknownThunk> {
         if let Some(computed) = self.compute_unevaluated(at, transaction) {
             return Ok(computed);
         }
-        let effects = self.registry().evaluate(transaction, at, &self.view(at))?;
+        let view = self.view(at);
+        let effects = known(&view).map_or_else(|| self.registry().evaluate(transaction, at, &view), Ok)?;
         Ok(Computed::evaluated(at, transaction, effects))
     }
 
@@ -328,6 +349,19 @@ impl<V: Versions> SerialExecutor<V> {
         let resolved = || Computed::resolved(at, transaction, self.ledger().resolve(transaction, at));
         self.compute_repeated(at, transaction)
             .or_else(|| Resolve::is(&transaction.thunk).then(resolved))
+            .or_else(|| self.compute_false_retry(at, transaction))
+    }
+
+    /// Refuses a record that claims to be a later attempt at another id and is none. Its thunk
+    /// would see that id, and could take effect under it a second time.
+    fn compute_false_retry(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
+        let wrapped = Wrapped::of(&transaction.thunk, &transaction.arguments)?;
+        let previous = self.ledger().first(wrapped.previous_id()?).map(|ended| ended.outcome);
+        let follows = matches!(previous, Some(Outcome::Aborted(abort)) if abort.ends_attempt());
+        (!follows || wrapped.attempt_id() != Some(transaction.id)).then(|| {
+            let abort = Abort::Malformed("the transaction claims to retry an attempt that did not fail".to_owned());
+            Computed::settled(at, transaction.id, (at, Outcome::Aborted(abort)))
+        })
     }
 
     /// Returns the result of a record if its id alone decides it.
@@ -341,7 +375,13 @@ impl<V: Versions> SerialExecutor<V> {
         }
         let ended = self.ledger().first(id)?;
         let content = content_of(&transaction.thunk, &transaction.arguments);
-        match ended.content.may_be(content) {
+        // A guarded record does not say what it holds, so it may be this transaction without the
+        // wrapper.
+        let was_guarded = || {
+            ended.content == content_of(&ThunkId::of::<Guarded>(), &Value::default())
+                && Wrapped::of(&transaction.thunk, &transaction.arguments).is_some_and(|wrapped| wrapped.yields())
+        };
+        match ended.content.may_be(content) || was_guarded() {
             true => settled(ended.effective, ended.outcome),
             false => settled(at, Outcome::Aborted(Abort::IdTaken { first: ended.effective })),
         }
@@ -395,6 +435,8 @@ pub fn lacking(registry: &Registry, transaction: &Transaction) -> Option<ThunkId
 pub fn content_of(thunk: &ThunkId, arguments: &Value) -> Content {
     if Skipped::is(thunk) {
         Content::UNKNOWN
+    } else if let Some(wrapped) = Wrapped::of(thunk, arguments) {
+        wrapped.content()
     } else if Guarded::is(thunk) {
         Content::of(thunk, &Value::default())
     } else {

@@ -108,9 +108,10 @@ impl Recent {
                 break;
             }
             let transaction = &record.transaction;
-            let _ = writeln!(text, "\n{timestamp} {} {}", transaction.id, transaction.thunk);
+            let (thunk, arguments) = crate::thunk::unwrapped(&transaction.thunk, &transaction.arguments);
+            let _ = writeln!(text, "\n{timestamp} {} {thunk}", transaction.id);
             let footprint = &transaction.footprint;
-            let _ = writeln!(text, "  arguments {}", cut(format!("{:?}", transaction.arguments)));
+            let _ = writeln!(text, "  arguments {}", cut(format!("{arguments:?}")));
             let _ = writeln!(text, "  reads {}", cut(format!("{:?}", footprint.reads)));
             let _ = writeln!(text, "  ranges {}", cut(format!("{:?}", footprint.ranges)));
             let _ = writeln!(text, "  writes {}", cut(format!("{:?}", footprint.writes)));

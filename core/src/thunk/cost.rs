@@ -74,6 +74,7 @@ impl<'a> Metered<'a> {
         // This is counted before the read, so that nothing more is read once the bound is reached.
         self.charge(ACCESS_COST)?;
         let found = self.view.get(key);
+        self.check_wanted()?;
         let bytes = found.as_ref().map_or(0, |found| found.value.as_bytes().len());
         self.charge(bytes)?;
         Ok(found)
@@ -93,6 +94,7 @@ impl<'a> Metered<'a> {
             let entries = PAGE.entries.min(limit - found.len());
             let portion = Portion { entries, ..PAGE };
             let mut page = self.view.scan(&rest, portion, direction);
+            self.check_wanted()?;
             for (key, versioned) in &page {
                 self.charge(ENTRY_COST + key.as_bytes().len() + versioned.value.as_bytes().len())?;
             }
@@ -106,5 +108,12 @@ impl<'a> Metered<'a> {
             }
         }
         Ok(found)
+    }
+
+    fn check_wanted(&self) -> Result<(), Abort> {
+        match self.view.is_abandoned() {
+            true => Err(Abort::Refused("the speculative evaluation was abandoned".to_owned())),
+            false => Ok(()),
+        }
     }
 }

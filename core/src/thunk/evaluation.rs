@@ -4,21 +4,22 @@
 //! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
 use rand::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use uuid::Uuid;
 
 use super::cost::Metered;
+use super::registry::{Invocation, Rules};
 use super::unwind::catch;
+use super::writes::Writes;
 use super::{Operator, OperatorError, Thunk};
 use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
-use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, ENTRY_COST, VALUE_BYTES_MAX};
+use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::time::Timestamp;
-use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
+use crate::transaction::{Abort, Footprint, ThunkId, Versioned};
 
 /// The context of one evaluation: what the thunk may touch, what it has written so far, and the
 /// time at which it runs.
@@ -26,47 +27,57 @@ use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
 /// An access to an undeclared key aborts the transaction, even if the thunk ignores the error.
 pub struct Evaluation<'a> {
     view: Metered<'a>,
-    footprint: &'a Footprint,
+    access: Access<'a>,
+    rules: Rules,
     thunk: ThunkId,
     id: TransactionId,
     now: Timestamp,
-    writes: BTreeMap<Key, Option<Value>>,
+    writes: Writes,
     /// How many nested thunks are being evaluated at the moment.
     calls: usize,
     /// What nested thunks have overwritten, in order, so that it can be restored: the key, and the
     /// earlier write of this transaction if there was one.
     undo: Vec<(Key, Option<Option<Value>>)>,
     rng: Option<Xoshiro256PlusPlus>,
-    /// The keys that the thunk has touched, if its keys are being found.
-    found: Option<Footprint>,
     /// The first undeclared access, oversized value, call that was too deep, or cost above the
     /// bound. The transaction aborts with it, whatever the thunk returns.
     fault: Option<Abort>,
 }
 
+/// What a thunk may touch.
+#[derive(Clone)]
+pub(super) enum Access<'a> {
+    /// What this footprint declares.
+    Declared(&'a Footprint),
+    /// Any key of users in these ranges.
+    Within(&'a [KeyRange]),
+    /// Any key of users. What is touched is added to this footprint.
+    Noted(Footprint),
+}
+
+/// One access of a thunk.
+#[derive(Clone, Copy)]
+enum Touch<'a> {
+    Reads(&'a Key),
+    Scans(&'a KeyRange),
+    Writes(&'a Key),
+}
+
 impl<'a> Evaluation<'a> {
-    /// The context of `transaction` at `now`, over the snapshot just below `now`.
-    pub(super) fn new(transaction: &'a Transaction, now: Timestamp, view: Metered<'a>) -> Self {
+    /// The context of an invocation, over the snapshot just below its timestamp.
+    pub(super) fn new(invocation: &Invocation<'_>, access: Access<'a>, view: Metered<'a>) -> Self {
         Self {
             view,
-            footprint: &transaction.footprint,
-            thunk: transaction.thunk.clone(),
-            id: transaction.id,
-            now,
-            writes: BTreeMap::new(),
+            access,
+            rules: invocation.rules,
+            thunk: invocation.thunk.clone(),
+            id: invocation.id,
+            now: invocation.now,
+            writes: Writes::default(),
             calls: 0,
             undo: Vec::new(),
             rng: None,
-            found: None,
             fault: None,
-        }
-    }
-
-    /// The context of a transaction that may touch any key. It notes the keys that are touched.
-    pub(super) fn finding(transaction: &'a Transaction, now: Timestamp, view: Metered<'a>) -> Self {
-        Self {
-            found: Some(transaction.footprint.clone()),
-            ..Self::new(transaction, now, view)
         }
     }
 
@@ -75,7 +86,7 @@ impl<'a> Evaluation<'a> {
         self.now
     }
 
-    /// The transaction's id.
+    /// The transaction's id, as its caller knows it.
     pub fn id(&self) -> TransactionId {
         self.id
     }
@@ -108,7 +119,7 @@ impl<'a> Evaluation<'a> {
     ///
     /// The footprint does not declare `key` as read or written, and no declared range contains it.
     pub fn get(&mut self, key: &Key) -> Result<Option<Value>, Abort> {
-        self.check_reads(key)?;
+        self.check(Touch::Reads(key))?;
         match self.writes.get(key).cloned() {
             Some(written) => {
                 let bytes = written.as_ref().map_or(0, |value| value.as_bytes().len());
@@ -126,7 +137,7 @@ impl<'a> Evaluation<'a> {
     ///
     /// The same as for [`get`](Evaluation::get).
     pub fn version(&mut self, key: &Key) -> Result<Option<Timestamp>, Abort> {
-        self.check_reads(key)?;
+        self.check(Touch::Reads(key))?;
         Ok(self.stored(key)?.map(|versioned| versioned.timestamp))
     }
 
@@ -138,38 +149,9 @@ impl<'a> Evaluation<'a> {
     /// No single declared range covers `range`. Several declared ranges that cover it together are
     /// not enough.
     pub fn scan(&mut self, range: &KeyRange, limit: usize, direction: Direction) -> Result<Vec<(Key, Value)>, Abort> {
-        match &mut self.found {
-            Some(found) if !range.start().is_system() => {
-                if !found.may_scan(range) {
-                    *found = std::mem::take(found).scan(range.clone());
-                }
-            }
-            _ if self.footprint.may_scan(range) => {}
-            _ => return Err(self.undeclared("scans", range.start())),
-        }
-        if range.is_empty() {
-            return Ok(Vec::new());
-        }
-        let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
-        let own: Vec<_> = self.writes.range((Bound::Included(range.start()), end)).collect();
-        self.view
-            .charge(ENTRY_COST * own.len())
-            .map_err(|abort| self.fault.get_or_insert(abort).clone())?;
-        // Each own write can hide at most one stored entry.
-        let stored = self
-            .view
-            .scan(&range.of_users(), limit.saturating_add(own.len()), direction);
-        let stored = stored.map_err(|abort| self.fault.get_or_insert(abort).clone())?;
-        let mut entries: BTreeMap<Key, Option<Value>> = stored
-            .into_iter()
-            .map(|(key, versioned)| (key, Some(versioned.value)))
-            .collect();
-        entries.extend(own.into_iter().map(|(key, value)| (key.clone(), value.clone())));
-        let present = entries.into_iter().filter_map(|(key, value)| Some((key, value?)));
-        Ok(match direction {
-            Direction::Forward => present.take(limit).collect(),
-            Direction::Backward => present.rev().take(limit).collect(),
-        })
+        self.check(Touch::Scans(range))?;
+        let found = self.writes.scan(&mut self.view, self.rules, (range, limit, direction));
+        found.map_err(|abort| self.fail(abort))
     }
 
     /// Writes `value` to `key`.
@@ -203,7 +185,7 @@ impl<'a> Evaluation<'a> {
     /// [`VALUE_BYTES_MAX`] bytes. Or the stored value or the operand is not of the operator's type,
     /// or a sum overflows.
     pub fn merge(&mut self, key: &Key, operator: Operator, operand: &Value) -> Result<(), Abort> {
-        self.check_writes(key)?;
+        self.check(Touch::Writes(key))?;
         let stored = self.get(key)?;
         let both = operand.as_bytes().len() + stored.as_ref().map_or(0, |stored| stored.as_bytes().len());
         self.charge(operator.cost_per_byte() * both)?;
@@ -288,16 +270,18 @@ impl<'a> Evaluation<'a> {
     /// Restores everything that nested thunks have overwritten since `savepoint`.
     fn roll_back(&mut self, savepoint: usize) {
         for (key, before) in self.undo.drain(savepoint..).rev() {
-            match before {
-                Some(write) => self.writes.insert(key, write),
-                None => self.writes.remove(&key),
-            };
+            self.writes.undo(key, before);
         }
     }
 
-    /// The keys that were found. The footprint is empty if keys were not to be found.
+    /// The keys that were noted, if any. A written key is not also listed as read.
     pub(super) fn take_found(&mut self) -> Footprint {
-        self.found.take().unwrap_or_default()
+        let Access::Noted(found) = &mut self.access else {
+            return Footprint::new();
+        };
+        let mut found = std::mem::take(found);
+        found.reads.retain(|key| found.writes.binary_search(key).is_err());
+        found
     }
 
     /// Ends the evaluation, and returns the writes.
@@ -308,7 +292,7 @@ impl<'a> Evaluation<'a> {
     pub fn finish(self) -> Result<BTreeMap<Key, Option<Value>>, Abort> {
         match self.fault {
             Some(fault) => Err(fault),
-            None => Ok(self.writes),
+            None => Ok(self.writes.into_entries()),
         }
     }
 
@@ -327,35 +311,44 @@ impl<'a> Evaluation<'a> {
         self.view.get(key).map_err(|abort| self.fail(abort))
     }
 
-    /// Fails if the thunk may not read the key. While keys are being found, it may read any key
-    /// that does not belong to the system.
-    fn check_reads(&mut self, key: &Key) -> Result<(), Abort> {
-        match &mut self.found {
-            Some(found) if !key.is_system() => {
-                if !found.may_read(key) {
-                    *found = std::mem::take(found).read(key.clone());
+    /// Fails if the thunk may not make this access.
+    fn check(&mut self, touch: Touch<'_>) -> Result<(), Abort> {
+        let key = touch.key();
+        let is_allowed = match &mut self.access {
+            Access::Declared(footprint) => touch.is_declared_by(footprint),
+            _ if key.is_system() => return Err(self.fail(system_key(&self.thunk, key))),
+            Access::Within(ranges) => match touch {
+                Touch::Scans(range) => range.is_empty() || ranges.iter().any(|allowed| allowed.covers(range)),
+                Touch::Reads(_) | Touch::Writes(_) => ranges.iter().any(|allowed| allowed.contains(key)),
+            },
+            Access::Noted(found) => {
+                if !touch.is_declared_by(found) {
+                    *found = touch.added_to(std::mem::take(found));
                 }
-                Ok(())
+                true
             }
-            _ if self.footprint.may_read(key) => Ok(()),
-            _ => Err(self.undeclared("reads", key)),
-        }
-    }
-
-    /// The same for a key that the thunk writes.
-    fn check_writes(&mut self, key: &Key) -> Result<(), Abort> {
-        match &mut self.found {
-            Some(found) if !key.is_system() => {
-                *found = std::mem::take(found).write(key.clone());
-                Ok(())
-            }
-            _ if self.footprint.may_write(key) => Ok(()),
-            _ => Err(self.undeclared("writes", key)),
+        };
+        let bytes = key.as_bytes().len();
+        if !is_allowed {
+            Err(self.fail(Abort::Undeclared {
+                thunk: self.thunk.clone(),
+                access: touch.verb().into(),
+                key: key.clone(),
+            }))
+        } else if bytes > KEY_BYTES_MAX && matches!(touch, Touch::Writes(_)) {
+            // Declared keys were measured before the transaction was submitted.
+            Err(self.fail(Abort::TooLarge {
+                what: format!("a key that thunk {} writes", self.thunk),
+                bytes: bytes as u64,
+                limit: KEY_BYTES_MAX as u64,
+            }))
+        } else {
+            Ok(())
         }
     }
 
     fn write(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
-        self.check_writes(key)?;
+        self.check(Touch::Writes(key))?;
         let bytes = value.as_ref().map_or(0, |value| value.as_bytes().len());
         self.charge(ACCESS_COST + key.as_bytes().len() + bytes)?;
         let before = self.writes.insert(key.clone(), value);
@@ -373,17 +366,50 @@ impl<'a> Evaluation<'a> {
         })
     }
 
-    fn undeclared(&mut self, access: &str, key: &Key) -> Abort {
-        self.fail(Abort::Undeclared {
-            thunk: self.thunk.clone(),
-            access: access.into(),
-            key: key.clone(),
-        })
-    }
-
     fn fail(&mut self, abort: Abort) -> Abort {
         self.fault.get_or_insert(abort).clone()
     }
+}
+
+impl<'a> Touch<'a> {
+    /// The key, or the first key of the range.
+    fn key(self) -> &'a Key {
+        match self {
+            Self::Reads(key) | Self::Writes(key) => key,
+            Self::Scans(range) => range.start(),
+        }
+    }
+
+    fn verb(self) -> &'static str {
+        match self {
+            Self::Reads(_) => "reads",
+            Self::Scans(_) => "scans",
+            Self::Writes(_) => "writes",
+        }
+    }
+
+    fn is_declared_by(self, footprint: &Footprint) -> bool {
+        match self {
+            Self::Reads(key) => footprint.may_read(key),
+            Self::Scans(range) => footprint.may_scan(range),
+            Self::Writes(key) => footprint.may_write(key),
+        }
+    }
+
+    fn added_to(self, footprint: Footprint) -> Footprint {
+        match self {
+            Self::Reads(key) => footprint.read(key.clone()),
+            Self::Scans(range) => footprint.scan(range.clone()),
+            Self::Writes(key) => footprint.write(key.clone()),
+        }
+    }
+}
+
+/// The abort of a thunk without declared keys that touches a key of the system.
+pub(super) fn system_key(thunk: &ThunkId, key: &Key) -> Abort {
+    Abort::Malformed(format!(
+        "thunk {thunk} touches the key {key}, but keys that begin with \\xff\\xff are reserved for Plimsoll: use another key"
+    ))
 }
 
 /// The abort for a stored value that is not of the type as which it is read.

@@ -3,7 +3,7 @@
 
 use erased_serde::{Deserializer, Serializer};
 
-use super::{Registry, UnknownThunk};
+use super::{Registry, UnknownThunk, catch};
 use crate::key::Value;
 use crate::transaction::ThunkId;
 
@@ -50,7 +50,8 @@ impl Registry {
     /// assert_eq!(arguments, Ok(plimsoll::codec::encode_value(&Put { entries }).unwrap()));
     /// ```
     pub fn arguments_from(&self, thunk: &ThunkId, from: &mut dyn Deserializer<'_>) -> Result<Value, FormatError> {
-        let arguments = self.code(thunk)?.arguments_from(from);
+        let code = self.code(thunk)?;
+        let arguments = converted(|| code.arguments_from(from));
         arguments.map_err(|error| FormatError::Arguments {
             thunk: thunk.clone(),
             error,
@@ -64,7 +65,8 @@ impl Registry {
     ///
     /// The thunk is not registered, or this is no output of it.
     pub fn output_from(&self, thunk: &ThunkId, from: &mut dyn Deserializer<'_>) -> Result<Value, FormatError> {
-        let output = self.code(thunk)?.output_from(from);
+        let code = self.code(thunk)?;
+        let output = converted(|| code.output_from(from));
         output.map_err(|error| FormatError::Output {
             thunk: thunk.clone(),
             error,
@@ -78,12 +80,18 @@ impl Registry {
     ///
     /// The thunk is not registered, the bytes are no output of it, or the format cannot express it.
     pub fn output_into(&self, thunk: &ThunkId, output: &Value, into: &mut dyn Serializer) -> Result<(), FormatError> {
-        let written = self.code(thunk)?.output_into(output, into);
+        let code = self.code(thunk)?;
+        let written = converted(|| code.output_into(output, into));
         written.map_err(|error| FormatError::Output {
             thunk: thunk.clone(),
             error,
         })
     }
+}
+
+/// Runs a conversion, in which the serde code of a user's type may panic.
+fn converted<T>(convert: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    catch(convert).unwrap_or_else(|message| Err(format!("its serde code panicked: {message}")))
 }
 
 #[cfg(test)]

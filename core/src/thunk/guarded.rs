@@ -9,14 +9,17 @@
 use serde::{Deserialize, Serialize};
 
 use super::cost::{Effects, Metered};
-use super::{Evaluation, FootprintError, Guards, Registry, Reservations, Reserve, Resolve, Thunk, UnknownThunk, View};
+use super::evaluation::Access;
+use super::registry::{Invocation, Rules};
+use super::{Evaluation, FootprintError, Guards, Registry, Reservations, Thunk, UnknownThunk, View};
 use crate::codec;
 use crate::id::TransactionId;
 use crate::key::Value;
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 
-/// A thunk with guards. Its output is that of the thunk.
+/// A thunk with guards. Its output is that of the thunk. Handles submit it only while a member
+/// runs a release that knows no other wrapper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Guarded {
     name: String,
@@ -78,6 +81,11 @@ impl Guarded {
         &*thunk.name == Self::NAME && thunk.version == Self::VERSION
     }
 
+    /// The guarded thunk in these arguments; `None` for another thunk, and for malformed arguments.
+    pub(crate) fn of(thunk: &ThunkId, arguments: &Value) -> Option<Self> {
+        Self::is(thunk).then(|| codec::decode_value(arguments).ok())?
+    }
+
     /// The guarded thunk.
     pub fn guarded(&self) -> ThunkId {
         ThunkId {
@@ -107,14 +115,7 @@ impl Guarded {
     }
 
     fn inner_footprint(&self, registry: &Registry) -> Result<Footprint, FootprintError> {
-        let thunk = self.guarded();
-        if Self::is(&thunk) || Resolve::is(&thunk) || thunk == ThunkId::of::<Reserve>() {
-            return Err(FootprintError::NotGuardable { thunk });
-        }
-        if let Some(key) = self.found.system_key().cloned() {
-            return Err(FootprintError::System { thunk, key });
-        }
-        Ok(registry.footprint(&thunk, &self.arguments)?.and(&self.found))
+        registry.footprint_within_wrapper(&self.guarded(), &self.arguments, &self.found)
     }
 
     /// Evaluates `transaction`, whose thunk is this one, at `now` over `view`. If the guarded thunk
@@ -140,15 +141,17 @@ impl Guarded {
             Ok(reservations) => reservations,
             Err(abort) => return Ok(Effects::aborted(abort, metered.cost())),
         };
-        let inner = Transaction {
+        let invocation = Invocation {
             id: transaction.id,
-            thunk: guarded.guarded(),
-            arguments: guarded.arguments,
-            footprint,
+            thunk: &guarded.guarded(),
+            arguments: &guarded.arguments,
+            now,
+            rules: Rules::Bare,
+            cost: metered.cost(),
         };
-        let mut effects = registry.evaluate_after(metered.cost(), &inner, now, view)?;
+        let mut effects = registry.invoke(&invocation, &Access::Declared(&footprint), view)?;
         if let Outcome::Aborted(Abort::Undeclared { key, .. }) = &effects.outcome
-            && registry.finds_keys(&inner.thunk)
+            && registry.finds_keys(invocation.thunk)
         {
             effects.outcome = Outcome::Aborted(Abort::KeyMissed { key: key.clone() });
         }
@@ -167,11 +170,7 @@ impl Guarded {
         let reservations = Reservations::read(view, now.hlc)?;
         match reservations.in_the_way(self.holder, &footprint.writes) {
             None => Ok(reservations),
-            Some((reservation, key)) => Err(Abort::Reserved {
-                key: key.clone(),
-                by: reservation.holder,
-                until: reservation.until,
-            }),
+            Some((reservation, key)) => Err(reservation.refusal(key)),
         }
     }
 }

@@ -12,13 +12,14 @@ use std::collections::BTreeMap;
 
 use super::Direction;
 use super::cost::Metered;
+use crate::encoding::{Decode, Encode};
 use crate::key::{Key, KeyRange};
 use crate::limits::STALE_KEYS_NAMED_MAX;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, Versioned};
 
 /// What the stages saw at one snapshot.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 pub struct Guards {
     at: Hlc,
     /// The keys, ascending, each with whether it had a value.

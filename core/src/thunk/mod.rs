@@ -34,6 +34,8 @@ mod skipped;
 mod twice;
 mod unwind;
 mod view;
+mod wrapped;
+mod writes;
 
 pub use builtin::{
     Append, CompareAndSet, Delete, Entry, Expected, Gave, Get, Increment, Intent, Merge, Operation, Operations, Put,
@@ -53,7 +55,11 @@ pub use required::required;
 pub use reservation::{Reservation, Reservations, Reserve};
 pub use resolve::{Resolution, Resolve};
 pub use skipped::Skipped;
+pub(crate) use unwind::catch;
 pub use view::{Portion, View};
+pub(crate) use wrapped::{Keys, Retry, Stages};
+#[doc(hidden)]
+pub use wrapped::{Wrapped, unwrapped};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -112,22 +118,23 @@ pub trait Thunk: Serialize + DeserializeOwned + 'static {
     /// What the thunk returns to the client.
     type Output: Serialize + DeserializeOwned;
 
-    /// Whether the keys of the thunk are found for it. Then it may touch any key, and needs no
+    /// Whether the thunk finds its keys as it runs. Then it may touch any key, and needs no
     /// [footprint](Thunk::footprint).
     ///
-    /// Before such a transaction is submitted, a replica evaluates it over a snapshot and notes the
-    /// keys that it touches. The transaction is submitted with these keys. If it touches other keys
-    /// at its own timestamp, it has no effect, and its keys are found again. So it costs one read
-    /// more than a transaction with a footprint. It costs another commit each time that other
-    /// transactions have changed which keys it needs. A key that is made from
-    /// [`now`](Evaluation::now) is different each time, and cannot be found.
+    /// Such an *open transaction* is submitted once and evaluated in its turn, so its keys may
+    /// depend on what it reads and on [`now`](Evaluation::now). It is repeated only if a
+    /// staged transaction has reserved a key that it writes.
+    ///
+    /// A database with groups, and a cluster in which a member does not support open transactions,
+    /// use *key discovery* instead: a dry run notes the keys, and the transaction is submitted with
+    /// them. If it then needs other keys, it has no effect and is tried again.
     const FINDS_KEYS: bool = false;
 
     /// All that the thunk may touch, computed from its arguments alone. It must exist for all
     /// arguments, because a client may send any.
     ///
-    /// The default is an empty footprint, which suits thunks whose keys are
-    /// [found](Thunk::FINDS_KEYS).
+    /// The default is an empty footprint, which suits thunks that
+    /// [find their keys](Thunk::FINDS_KEYS).
     fn footprint(&self) -> Footprint {
         Footprint::new()
     }

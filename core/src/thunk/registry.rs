@@ -8,10 +8,12 @@ use ahash::RandomState;
 use indexmap::IndexMap;
 
 use super::cost::{Effects, Metered};
+use super::evaluation::Access;
 use super::twice;
 use super::unwind::catch;
-use super::{Evaluation, Guarded, Reserve, Skipped, Thunk, View, register_builtins};
+use super::{Evaluation, Guarded, Reserve, Resolve, Skipped, Thunk, View, Wrapped, register_builtins};
 use crate::codec::{self, DecodeError, EncodeError};
+use crate::id::TransactionId;
 use crate::key::{Key, Value};
 use crate::limits::{OUTPUT_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::time::Timestamp;
@@ -27,6 +29,41 @@ pub struct Registry {
     /// Ascending. Each evaluation looks for its thunk, which is quicker by hash than by order.
     thunks: IndexMap<ThunkId, Arc<dyn Code>, RandomState>,
     evaluates_twice: bool,
+    discovers_keys: bool,
+}
+
+/// The rules by which a record is evaluated. A logged record has the same outcome in every release,
+/// so a rule changes only for records that say so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rules {
+    /// A scan pays for all own writes in its range, and a reason does not name its type.
+    Bare,
+    /// Those of a [`Wrapped`] thunk: a scan pays for what it reads, and a reason names its type.
+    Wrapped,
+}
+
+/// One evaluation of a thunk, whatever record it came in.
+pub(super) struct Invocation<'a> {
+    pub(super) id: TransactionId,
+    pub(super) thunk: &'a ThunkId,
+    pub(super) arguments: &'a Value,
+    pub(super) now: Timestamp,
+    pub(super) rules: Rules,
+    /// What the guards before the thunk have cost.
+    pub(super) cost: u64,
+}
+
+impl<'a> Invocation<'a> {
+    fn of(transaction: &'a Transaction, now: Timestamp, rules: Rules) -> Self {
+        Self {
+            id: transaction.id,
+            thunk: &transaction.thunk,
+            arguments: &transaction.arguments,
+            now,
+            rules,
+            cost: 0,
+        }
+    }
 }
 
 /// Why a thunk was not registered.
@@ -199,6 +236,31 @@ impl Registry {
         self
     }
 
+    /// Sets whether handles with this registry use key discovery in place of open transactions.
+    /// Groups need that, because a footprint says which of them take part.
+    #[doc(hidden)]
+    pub fn discover_keys(&mut self, discovers_keys: bool) -> &mut Self {
+        self.discovers_keys = discovers_keys;
+        self
+    }
+
+    /// Removes the [wrapper](Wrapped), as in a release that lacks it.
+    #[doc(hidden)]
+    pub fn without_wrapper(mut self) -> Self {
+        self.thunks.shift_remove(&Wrapped::id());
+        self
+    }
+
+    /// Whether transactions are submitted in the wrapper.
+    pub(crate) fn wraps(&self) -> bool {
+        self.thunks.contains_key(&Wrapped::id())
+    }
+
+    /// Whether thunks without declared keys are submitted as open transactions.
+    pub(crate) fn opens(&self) -> bool {
+        !self.discovers_keys && self.wraps()
+    }
+
     /// The registered thunks, ascending.
     pub fn ids(&self) -> impl Iterator<Item = &ThunkId> {
         self.thunks.keys()
@@ -217,10 +279,16 @@ impl Registry {
     /// system, or the thunk cannot be guarded. A panic of the thunk's code is caught, and is an
     /// error too.
     pub fn footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
+        let malformed = |error| FootprintError::Arguments {
+            thunk: thunk.clone(),
+            error,
+        };
+        if Wrapped::is(thunk) {
+            self.code(thunk)?;
+            return Wrapped::decode(arguments).map_err(malformed)?.footprint(self);
+        }
         if Guarded::is(thunk) {
-            let guarded = codec::decode_value::<Guarded>(arguments);
-            let thunk = || thunk.clone();
-            let guarded = guarded.map_err(|error| FootprintError::Arguments { thunk: thunk(), error })?;
+            let guarded: Guarded = codec::decode_value(arguments).map_err(malformed)?;
             return guarded.whole_footprint(self);
         }
         let footprint = self.own_footprint(thunk, arguments)?;
@@ -231,6 +299,23 @@ impl Registry {
             }),
             _ => Ok(footprint),
         }
+    }
+
+    /// The footprint of a thunk inside a wrapper, with the keys that were `discovered` for it.
+    pub(super) fn footprint_within_wrapper(
+        &self,
+        thunk: &ThunkId,
+        arguments: &Value,
+        discovered: &Footprint,
+    ) -> Result<Footprint, FootprintError> {
+        if Wrapped::is(thunk) || Guarded::is(thunk) || Resolve::is(thunk) || *thunk == ThunkId::of::<Reserve>() {
+            return Err(FootprintError::NotGuardable { thunk: thunk.clone() });
+        }
+        if let Some(key) = discovered.system_key().cloned() {
+            let thunk = thunk.clone();
+            return Err(FootprintError::System { thunk, key });
+        }
+        Ok(self.footprint(thunk, arguments)?.and(discovered))
     }
 
     fn own_footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
@@ -264,12 +349,20 @@ impl Registry {
         match &transaction.thunk {
             thunk if Skipped::is(thunk) => Ok(Effects::aborted(Abort::Skipped, 0)),
             thunk if Guarded::is(thunk) => Guarded::evaluate_in(self, transaction, now, view),
-            _ => self.evaluate_after(0, transaction, now, view),
+            thunk if Wrapped::is(thunk) => {
+                self.code(thunk)?;
+                Wrapped::evaluate_in(self, transaction, now, view)
+            }
+            _ => self.invoke(
+                &Invocation::of(transaction, now, Rules::Bare),
+                &Access::Declared(&transaction.footprint),
+                view,
+            ),
         }
     }
 
-    /// Evaluates `transaction` to learn what its effects would be. If the keys of its thunk are to
-    /// be [found](Thunk::FINDS_KEYS), it also returns the keys that the transaction touched;
+    /// Evaluates `transaction` to learn what its effects would be. If its thunk
+    /// [finds its keys](Thunk::FINDS_KEYS), it also returns the keys that the transaction touched;
     /// otherwise that footprint is empty.
     ///
     /// # Errors
@@ -281,37 +374,41 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<(Effects, Footprint), UnknownThunk> {
-        if !self.finds_keys(&transaction.thunk) {
+        let thunk = &transaction.thunk;
+        if Skipped::is(thunk) || Guarded::is(thunk) || Wrapped::is(thunk) {
             return Ok((self.evaluate(transaction, now, view)?, Footprint::new()));
         }
-        let code = self.code(&transaction.thunk)?;
-        let evaluation = Evaluation::finding(transaction, now, Metered::new(view, 0));
-        Ok(evaluate_once(code, transaction, evaluation))
+        // These are the rules by which a handle would have the thunk evaluated.
+        let rules = if self.wraps() { Rules::Wrapped } else { Rules::Bare };
+        let (invocation, footprint) = (Invocation::of(transaction, now, rules), &transaction.footprint);
+        Ok(match self.finds_keys(thunk) {
+            true => evaluate_once(self.code(thunk)?, &invocation, Access::Noted(footprint.clone()), view),
+            false => (
+                self.invoke(&invocation, &Access::Declared(footprint), view)?,
+                Footprint::new(),
+            ),
+        })
     }
 
-    /// Whether the keys of this thunk are to be [found](Thunk::FINDS_KEYS). Returns `false` if it
-    /// is not registered.
+    /// Whether this thunk [finds its keys](Thunk::FINDS_KEYS). Returns `false` if it is not
+    /// registered.
     pub fn finds_keys(&self, thunk: &ThunkId) -> bool {
         self.thunks.get(thunk).is_some_and(|code| code.finds_keys())
     }
 
-    /// Evaluates a transaction whose guards have already cost `cost`.
-    pub(super) fn evaluate_after(
+    /// Evaluates a thunk that is no wrapper.
+    pub(super) fn invoke(
         &self,
-        cost: u64,
-        transaction: &Transaction,
-        now: Timestamp,
+        invocation: &Invocation<'_>,
+        access: &Access<'_>,
         view: &dyn View,
     ) -> Result<Effects, UnknownThunk> {
-        let code = self.code(&transaction.thunk)?;
-        let evaluate = || {
-            let evaluation = Evaluation::new(transaction, now, Metered::new(view, cost));
-            evaluate_once(code, transaction, evaluation).0
-        };
+        let code = self.code(invocation.thunk)?;
+        let evaluate = || evaluate_once(code, invocation, access.clone(), view).0;
         let effects = evaluate();
         Ok(match self.evaluates_twice {
             false => effects,
-            true => twice::agreed(&transaction.thunk, effects, evaluate),
+            true => twice::agreed(invocation.thunk, effects, evaluate),
         })
     }
 
@@ -326,9 +423,15 @@ impl Registry {
     }
 }
 
-fn evaluate_once(code: &dyn Code, transaction: &Transaction, mut evaluation: Evaluation<'_>) -> (Effects, Footprint) {
-    let result = catch(|| code.evaluate(&transaction.arguments, &mut evaluation)).unwrap_or_else(|message| {
-        let thunk = transaction.thunk.clone();
+fn evaluate_once(
+    code: &dyn Code,
+    invocation: &Invocation<'_>,
+    access: Access<'_>,
+    view: &dyn View,
+) -> (Effects, Footprint) {
+    let mut evaluation = Evaluation::new(invocation, access, Metered::new(view, invocation.cost));
+    let result = catch(|| code.evaluate(invocation.arguments, &mut evaluation)).unwrap_or_else(|message| {
+        let thunk = invocation.thunk.clone();
         Err(Abort::Panicked { thunk, message })
     });
     let (cost, found) = (evaluation.cost(), evaluation.take_found());
@@ -339,6 +442,7 @@ fn evaluate_once(code: &dyn Code, transaction: &Transaction, mut evaluation: Eva
             writes,
             cost,
         },
+        Err(abort) if invocation.rules == Rules::Bare => Effects::aborted(abort.without_label().unwrap_or(abort), cost),
         Err(abort) => Effects::aborted(abort, cost),
     };
     (effects, found)

@@ -1,28 +1,25 @@
 //! The code that a transaction needs on the nodes that evaluate it.
 
-use super::Guarded;
-use crate::codec;
 use crate::transaction::{ThunkId, Transaction};
 
-/// The thunks without which `transaction` cannot be evaluated: its own thunk, and, if it is
-/// [guarded](Guarded), the thunk that its arguments name.
+/// The thunks without which `transaction` cannot be evaluated: its own thunk, and, if that is a
+/// wrapper, the thunk that its arguments name.
 ///
 /// A thunk that another thunk [calls](super::Evaluation::call) by its type is part of the code of
 /// the caller, and is not listed.
 pub fn required(transaction: &Transaction) -> impl Iterator<Item = ThunkId> {
-    let is_guarded = Guarded::is(&transaction.thunk);
     // If the arguments cannot be decoded, the transaction aborts and needs no other code.
-    let guarded = is_guarded.then(|| codec::decode_value::<Guarded>(&transaction.arguments));
-    let guarded = guarded.and_then(Result::ok).map(|guarded| guarded.guarded());
-    std::iter::once(transaction.thunk.clone()).chain(guarded)
+    let inner = Some(transaction.submitted_thunk()).filter(|inner| *inner != transaction.thunk);
+    std::iter::once(transaction.thunk.clone()).chain(inner)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec;
     use crate::id::TransactionId;
     use crate::key::Value;
-    use crate::thunk::Guards;
+    use crate::thunk::{Guarded, Guards};
     use crate::transaction::Footprint;
 
     fn thunk(name: &str, version: u32) -> ThunkId {

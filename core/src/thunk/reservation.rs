@@ -9,9 +9,9 @@
 //! rests on what replicas have seen and not on what a client says. A guarded transaction yields to
 //! every senior reservation that covers a key which it writes. So the most senior transaction finds
 //! its keys unchanged from its next run on, however many others there are. Each transaction becomes
-//! the most senior one in time. Transactions without guards do not look at reservations: they never
-//! fail because of them, and may make a staged transaction stale again. Tests: here, and
-//! `tests/staged/`.
+//! the most senior one in time. An open transaction yields to the reservations that are older than
+//! it. Transactions with declared keys do not look at reservations: they never fail because of
+//! them, and may make a staged transaction stale again. Tests: here, and `tests/staged/`.
 
 use crate::encoding::{Decode, Encode};
 use serde::{Deserialize, Serialize};
@@ -201,6 +201,15 @@ impl Reservations {
 impl Reservation {
     fn seniority(&self) -> (Timestamp, TransactionId) {
         (self.since, self.holder)
+    }
+
+    /// The abort of a transaction that yields to this reservation because it writes `key`.
+    pub(super) fn refusal(&self, key: &Key) -> Abort {
+        Abort::Reserved {
+            key: key.clone(),
+            by: self.holder,
+            until: self.until,
+        }
     }
 
     fn covers(&self, key: &Key) -> bool {

@@ -11,6 +11,13 @@ pub trait View {
 
     /// The first portion of `range` in this direction.
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)>;
+
+    /// Whether the result of the evaluation is no longer wanted. Then what was read last may be
+    /// wrong, and the thunk gets an error in its place.
+    #[doc(hidden)]
+    fn is_abandoned(&self) -> bool {
+        false
+    }
 }
 
 /// How much a scan returns at most.

@@ -8,12 +8,12 @@
 use super::wire::Request;
 use crate::codec::decode_value;
 use crate::driver::Tried;
-use crate::key::{Key, KeyRange};
+use crate::key::{Key, KeyRange, Value};
 use crate::net::Caller;
 use crate::protocol::{Query, Refusal};
 use crate::role::{Role, Scope};
-use crate::thunk::{Guarded, Refuse, Reservations, Reserve, Resolve};
-use crate::transaction::{ThunkId, Transaction};
+use crate::thunk::{Refuse, Reservations, Reserve, Resolve, Wrapped};
+use crate::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 
 /// The log target of administrative requests, both answered and refused.
 pub(crate) const ADMINISTRATION: &str = "plimsoll::administration";
@@ -99,12 +99,7 @@ pub(crate) fn check_transaction(caller: &Caller, transaction: &Transaction) -> R
         let reserve: Reserve = decode_value(&transaction.arguments).map_err(malformed)?;
         return check_touched(caller, reserve.keys.iter(), reserve.ranges.iter());
     }
-    let thunk = match Guarded::is(thunk) {
-        true => decode_value::<Guarded>(&transaction.arguments)
-            .map_err(malformed)?
-            .guarded(),
-        false => thunk.clone(),
-    };
+    let thunk = transaction.submitted_thunk();
     // These two write no data of users.
     let is_of_all = thunk == ThunkId::of::<Refuse>() || thunk == ThunkId::of::<Resolve>();
     match is_of_all || client.scope.has_thunk(&thunk.name) {
@@ -113,8 +108,28 @@ pub(crate) fn check_transaction(caller: &Caller, transaction: &Transaction) -> R
     }
 }
 
-/// Checks whether a caller may see the result of a dry run whose keys were
-/// [found](crate::thunk::Thunk::FINDS_KEYS). All these keys must lie in the caller's scope.
+/// The arguments with which an open transaction can touch only the keys in the caller's scope;
+/// `None` if it needs no such limit. Its keys are not known before it is evaluated, so the record
+/// carries the limit to the replicas.
+pub(crate) fn confined(caller: &Caller, thunk: &ThunkId, arguments: &Value) -> Option<Value> {
+    let client = caller.client().filter(|client| !client.scope.keys.is_empty())?;
+    Some(Wrapped::of(thunk, arguments)?.confined(&client.scope.keys)?.encode())
+}
+
+/// Refuses a [`confined`] transaction that was aborted at its limit, like one whose footprint lies
+/// beyond the scope. It had no effect.
+pub(crate) fn check_confined(caller: &Caller, settlement: &Settlement) -> Result<(), Refusal> {
+    match &settlement.outcome {
+        Outcome::Aborted(Abort::Undeclared { access, key, .. }) if access == "scans" => {
+            Err(range_out_of_scope(caller, key))
+        }
+        Outcome::Aborted(Abort::Undeclared { key, .. }) => Err(out_of_scope(caller, format!("key {key}"))),
+        _ => Ok(()),
+    }
+}
+
+/// Checks whether a caller may see the result of a dry run whose thunk
+/// [finds its keys](crate::thunk::Thunk::FINDS_KEYS). All these keys must lie in the caller's scope.
 pub(crate) fn check_found(caller: &Caller, tried: &Tried) -> Result<(), Refusal> {
     let Some(run) = tried else { return Ok(()) };
     let keys = run.found.reads.iter().chain(&run.found.writes);
@@ -133,12 +148,13 @@ fn check_touched<'a>(
         return Err(out_of_scope(caller, format!("key {key}")));
     }
     match ranges.find(|range| !client.scope.has_range(range)) {
-        Some(range) => Err(out_of_scope(
-            caller,
-            format!("all keys of a range that begins at {}", range.start()),
-        )),
+        Some(range) => Err(range_out_of_scope(caller, range.start())),
         None => Ok(()),
     }
+}
+
+fn range_out_of_scope(caller: &Caller, start: &Key) -> Refusal {
+    out_of_scope(caller, format!("all keys of a range that begins at {start}"))
 }
 
 fn out_of_scope(caller: &Caller, what: String) -> Refusal {

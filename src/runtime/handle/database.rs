@@ -8,7 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::Instrument;
 
 use super::error::{ChangeMembersError, ReadError, ResolveError, SubmitError, Unavailable, Uncertain};
@@ -25,7 +25,7 @@ use crate::protocol::{Change, ReadMode, Refusal, Reply};
 use crate::runtime::mail::calls::{Calls, NotTaken};
 use crate::runtime::mail::inbox::Event;
 use crate::runtime::time::wall;
-use crate::thunk::{Registry, Resolution, Resolve, Thunk};
+use crate::thunk::{Registry, Resolution, Resolve, Thunk, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
 
@@ -87,6 +87,8 @@ struct Attempts {
     doubt: Option<Uncertain>,
     /// Why the replica that was asked last has refused.
     refusal: Option<Refusal>,
+    /// Whether there were further attempts, of which nothing is noted here.
+    has_others: bool,
 }
 
 impl Plimsoll {
@@ -142,19 +144,14 @@ impl Plimsoll {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
         let arguments = client::arguments(thunk)?;
-        if T::FINDS_KEYS {
-            // Each call copies its future several times, so the rarer ways are kept out of it.
-            let settled = Box::pin(self.settle_found(self.next_id(), ThunkId::of::<T>(), arguments));
-            return committed::<T>(&settled.await?);
-        }
-        let admit = || client::admit(&self.registry(), self.next_id(), ThunkId::of::<T>(), arguments.clone());
-        let mut attempts = Attempts::default();
-        let mut settlement = self.settle_in(&mut attempts, admit()?).await?;
+        let (called, mut attempts) = ((&ThunkId::of::<T>(), &arguments), Attempts::default());
+        let mut settlement = self.settle_thunk(&mut attempts, self.next_id(), called).await?;
         let is_expired = matches!(&settlement.outcome, Outcome::Aborted(Abort::Expired { .. }));
-        if is_expired && attempts.doubt.is_none() && attempts.race.is_over() {
+        if is_expired && attempts.doubt.is_none() && attempts.race.is_over() && !attempts.has_others {
             // The id was made here, and no earlier attempt can have had an effect. So this
             // machine's clock is behind the database's time, which is known now.
-            settlement = self.settle(admit()?).await?;
+            attempts = Attempts::default();
+            settlement = self.settle_thunk(&mut attempts, self.next_id(), called).await?;
         }
         committed::<T>(&settlement)
     }
@@ -170,8 +167,8 @@ impl Plimsoll {
     pub async fn submit_as<T: Thunk>(&self, id: TransactionId, thunk: &T) -> Result<Committed<T::Output>, SubmitError> {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
-        let arguments = client::arguments(thunk)?;
-        committed::<T>(&self.settle_encoded(id, ThunkId::of::<T>(), arguments).await?)
+        let called = (&ThunkId::of::<T>(), &client::arguments(thunk)?);
+        committed::<T>(&self.settle_thunk(&mut Attempts::default(), id, called).await?)
     }
 
     /// Submits a transaction whose thunk is known by name, with encoded arguments: for gateways and
@@ -188,20 +185,36 @@ impl Plimsoll {
         arguments: Value,
     ) -> Result<Settlement, SubmitError> {
         self.shared.check_room().map_err(SubmitError::Refused)?;
-        self.settle_encoded(id, thunk, arguments).await
+        self.settle_thunk(&mut Attempts::default(), id, (&thunk, &arguments))
+            .await
     }
 
-    async fn settle_encoded(
+    /// Settles a thunk without stages: in the wrapper if the cluster takes that, and otherwise as
+    /// the release before would.
+    async fn settle_thunk(
         &self,
+        attempts: &mut Attempts,
         id: TransactionId,
-        thunk: ThunkId,
-        arguments: Value,
+        (thunk, arguments): (&ThunkId, &Value),
     ) -> Result<Settlement, SubmitError> {
-        let registry = self.registry();
-        match registry.finds_keys(&thunk) {
-            true => Box::pin(self.settle_found(id, thunk, arguments)).await,
-            false => self.settle(client::admit(&registry, id, thunk, arguments)?).await,
+        let (registry, began) = (self.registry(), Instant::now());
+        let mut first = None;
+        if self.shared.may_wrap()
+            && let Some(transaction) = client::admit_wrapped(&registry, id, thunk, arguments)?
+        {
+            match self.settle_in(attempts, transaction).await {
+                Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => *attempts = Attempts::default(),
+                Ok(settlement) if settlement.ends_attempt() && registry.finds_keys(thunk) => first = Some(settlement),
+                ended => return ended,
+            }
         }
+        if !registry.finds_keys(thunk) {
+            let transaction = client::admit(&registry, id, thunk.clone(), arguments.clone())?;
+            return self.settle_in(attempts, transaction).await;
+        }
+        attempts.has_others = true;
+        // Each call copies its future several times, so the rarer ways are kept out of it.
+        Box::pin(self.settle_in_attempts(id, (thunk.clone(), arguments.clone()), first, began)).await
     }
 
     /// Returns a transaction's settlement. Asks one replica after the other as long as this is
@@ -211,8 +224,13 @@ impl Plimsoll {
     }
 
     /// Like `settle`. Also leaves in `attempts` what became of the attempts.
-    async fn settle_in(&self, attempts: &mut Attempts, transaction: Transaction) -> Result<Settlement, SubmitError> {
+    async fn settle_in(
+        &self,
+        attempts: &mut Attempts,
+        mut transaction: Transaction,
+    ) -> Result<Settlement, SubmitError> {
         check_runtime()?;
+        let is_confined = self.confine(&mut transaction)?;
         self.check_transaction(&transaction).map_err(SubmitError::Refused)?;
         let id = transaction.id;
         let submit = |replica: &Calls| replica.submit(|| transaction.clone());
@@ -226,8 +244,12 @@ impl Plimsoll {
         match answered {
             Ok(Some(settlement)) => {
                 self.shared.on_settled(settlement.record.hlc);
+                if is_confined {
+                    self.check_confined(&settlement).map_err(SubmitError::Refused)?;
+                }
                 return Ok(settlement);
             }
+            Ok(None) if attempts.refusal.as_ref().is_some_and(lacks_wrapper) => self.shared.on_no_wrapper(),
             Ok(None) => {}
             Err(_) if !attempts.race.is_over() => {
                 let why = Uncertain::Deadline(self.shared.deadline);
@@ -248,7 +270,9 @@ impl Plimsoll {
         hand_over: impl Fn(&Calls) -> Result<oneshot::Receiver<Answer>, NotTaken>,
         attempts: &mut Attempts,
     ) -> Option<Settlement> {
-        let Attempts { race, doubt, refusal } = attempts;
+        let Attempts {
+            race, doubt, refusal, ..
+        } = attempts;
         loop {
             let mut last = None;
             let mut judge = |replica: &Calls, said| match said {
@@ -413,7 +437,7 @@ impl Plimsoll {
         }
     }
 
-    async fn known_of(&self, id: TransactionId) -> Result<Status, Unavailable> {
+    pub(super) async fn known_of(&self, id: TransactionId) -> Result<Status, Unavailable> {
         let mut lagging = None;
         for replica in self.shared.by_turns().iter() {
             if let Ok(answer) = replica.send(Call::Status(id))
@@ -581,7 +605,17 @@ pub(crate) fn is_final(refusal: &Refusal) -> bool {
             | Refusal::OutOfScope { .. }
             | Refusal::TooLarge { .. }
             | Refusal::NotWithGroups { .. }
-    )
+    ) || lacks_wrapper(refusal)
+}
+
+/// Whether a transaction was refused because a member runs a release without the wrapper. Such a
+/// member says so only in words.
+pub(super) fn lacks_wrapper(refusal: &Refusal) -> bool {
+    match refusal {
+        Refusal::Lacking { thunk, .. } => Wrapped::is(thunk),
+        Refusal::NotAdmitted { reason, .. } => reason.starts_with(&format!("thunk {} ", Wrapped::id())),
+        _ => false,
+    }
 }
 
 /// Converts a settlement to the typed answer.

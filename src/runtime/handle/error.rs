@@ -93,11 +93,10 @@ pub enum SubmitError {
         /// What is wrong with the output.
         error: DecodeError,
     },
-    /// The thunk's keys are [found](crate::thunk::Thunk::FINDS_KEYS), and each run needed other
-    /// keys than those found before. Nothing happened. Submit it again under a new id.
+    /// [Key discovery](crate::thunk::Thunk::FINDS_KEYS) failed: each attempt needed other keys than
+    /// those found before. Nothing happened. Submit it again under a new id.
     #[error(
-        "it needed other keys than those that had been found, in each of {runs} runs, of late {keys:?}: name them in its footprint, or read \
-         them in stages"
+        "key discovery failed after {runs} attempts, last at {keys:?}; nothing was written: submit it again under a new id, or declare the keys"
     )]
     KeysChange {
         /// How many times the keys were found.

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use super::database::Plimsoll;
+use crate::client::{self, NotSubmitted};
 use crate::driver::Tried;
 use crate::key::KeyRange;
 use crate::net::Caller;
 use crate::protocol::{Query, Refusal};
 use crate::role::Client;
 use crate::runtime::elsewhere::allowed;
-use crate::transaction::Transaction;
+use crate::transaction::{Settlement, Transaction};
 
 impl Plimsoll {
     /// Returns a handle on the same database for one client. What lies outside of the
@@ -59,6 +60,23 @@ impl Plimsoll {
 
     pub(super) fn check_transaction(&self, transaction: &Transaction) -> Result<(), Refusal> {
         self.check(|client| allowed::check_transaction(client, transaction))
+    }
+
+    /// Limits an open transaction to the scope of this handle. Returns whether it did.
+    pub(super) fn confine(&self, transaction: &mut Transaction) -> Result<bool, NotSubmitted> {
+        let Transaction {
+            id, thunk, arguments, ..
+        } = &*transaction;
+        let client = self.client.as_deref();
+        let Some(arguments) = client.and_then(|client| allowed::confined(client, thunk, arguments)) else {
+            return Ok(false);
+        };
+        *transaction = client::admit(&self.registry(), *id, thunk.clone(), arguments)?;
+        Ok(true)
+    }
+
+    pub(super) fn check_confined(&self, settlement: &Settlement) -> Result<(), Refusal> {
+        self.check(|client| allowed::check_confined(client, settlement))
     }
 
     pub(super) fn check_found(&self, tried: &Tried) -> Result<(), Refusal> {

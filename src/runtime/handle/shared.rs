@@ -27,6 +27,9 @@ use crate::time::{Hlc, Timestamp};
 /// How often to try the first replica while another one is asked first.
 const PROBE_EVERY: Duration = Duration::from_secs(5);
 
+/// For how long transactions go without the wrapper after a node has refused it.
+const UNWRAPPED_FOR: Duration = Duration::from_secs(1);
+
 /// How long a call waits for its answer, unless the builder sets another time.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(10);
 
@@ -74,6 +77,8 @@ pub(crate) struct Shared {
     /// When to try the first replica again, if another one is asked first; in milliseconds after
     /// `began`.
     probe_at_ms: AtomicU64,
+    /// When to try the wrapper again, in the same terms; 0 if it was never refused.
+    wrap_at_ms: AtomicU64,
     began: Instant,
     /// How long answers take: first of calls that wait for other nodes, then of calls that one node
     /// answers alone.
@@ -125,6 +130,7 @@ impl Shared {
             deadline,
             next: AtomicUsize::new(0),
             probe_at_ms: AtomicU64::new(0),
+            wrap_at_ms: AtomicU64::new(0),
             began: Instant::now(),
             paces: Default::default(),
             suspects: Suspects::default(),
@@ -171,6 +177,18 @@ impl Shared {
     /// The newest timestamp that was seen, in milliseconds since the Unix epoch.
     pub(crate) fn newest_ms(&self) -> u64 {
         self.newest_ms.load(Ordering::Relaxed)
+    }
+
+    /// Whether the members are likely to take transactions in the [wrapper](crate::thunk::Wrapped).
+    pub(super) fn may_wrap(&self) -> bool {
+        let at_ms = self.wrap_at_ms.load(Ordering::Relaxed);
+        at_ms == 0 || at_ms <= self.began.elapsed().as_millis() as u64
+    }
+
+    /// Notes that a member lacks the wrapper.
+    pub(super) fn on_no_wrapper(&self) {
+        let wrap_at = self.began.elapsed() + UNWRAPPED_FOR;
+        self.wrap_at_ms.store(wrap_at.as_millis() as u64, Ordering::Relaxed);
     }
 
     fn stop(&self) {

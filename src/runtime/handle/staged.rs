@@ -3,17 +3,18 @@
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use super::database::{Committed, Plimsoll, committed};
+use super::database::{Committed, PAUSE, Plimsoll, committed, lacks_wrapper};
 use super::error::{ReadError, StagedError, SubmitError, Uncertain};
 use super::shared::check_runtime;
 use crate::client::staged::{self, Ask, AskId, End, Ended, Invalid, Mailbox, Stage, Staging, Told};
-use crate::executor::SnapshotError;
+use crate::codec::decode_value;
+use crate::executor::{Known, SnapshotError, content_of};
 use crate::id::TransactionId;
 use crate::key::Value;
-use crate::thunk::{Guarded, Thunk};
-use crate::transaction::{Abort, Footprint, Settlement, ThunkId};
+use crate::thunk::{Reserve, Thunk, Wrapped};
+use crate::transaction::{Abort, Content, Footprint, Outcome, Settlement, ThunkId, Transaction};
 
 /// A staged transaction that took effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +59,8 @@ impl Plimsoll {
     /// An `async` closure that borrows from its surroundings makes a future that the compiler does
     /// not let you spawn. A closure of the form `move |stage| async move { ... }` avoids that.
     ///
+    /// Dropping the future releases what the transaction has reserved.
+    ///
     /// If nothing interferes, the cost is one commit, and for each stage a read of the nearest
     /// replica without a message.
     ///
@@ -78,25 +81,29 @@ impl Plimsoll {
     {
         check_runtime().map_err(|error| StagedError::Submit(error.into()))?;
         let (mailbox, stages) = staged::start(self.registry(), id, self.next_id(), staging, stages);
-        told::<T>(self.drive(id, mailbox, pin!(stages)).await?)
+        let driver = Driver::new(self, mailbox, None);
+        told::<T>(self.drive(id, driver, pin!(stages), Instant::now()).await?)
     }
 
-    /// Settles a transaction whose keys are [found](Thunk::FINDS_KEYS).
-    pub(super) async fn settle_found(
+    /// Settles a thunk without declared keys that one attempt does not settle: it has yielded to a
+    /// reservation, or its keys must be discovered. `first` is the end of the first attempt, if the
+    /// call that `began` then has made one.
+    pub(super) async fn settle_in_attempts(
         &self,
         id: TransactionId,
-        thunk: ThunkId,
-        arguments: Value,
+        called: (ThunkId, Value),
+        first: Option<Settlement>,
+        began: Instant,
     ) -> Result<Settlement, SubmitError> {
         check_runtime()?;
         let (registry, staging) = (self.registry(), Staging::default());
-        let (mailbox, alone) = staged::start_alone(registry, id, self.next_id(), staging, (thunk, arguments));
+        let (mailbox, alone) = staged::start_alone(registry, id, self.next_id(), staging, called);
         let unknown = |deadline| SubmitError::Unknown {
             id,
             why: Uncertain::Deadline(deadline),
         };
         let ended = self
-            .drive(id, mailbox, pin!(alone))
+            .drive(id, Driver::new(self, mailbox, first), pin!(alone), began)
             .await
             .map_err(|error| match error {
                 StagedError::Submit(error) => error,
@@ -118,19 +125,16 @@ impl Plimsoll {
     async fn drive(
         &self,
         id: TransactionId,
-        mailbox: Mailbox,
+        mut driver: Driver,
         stages: Pin<&mut impl Future<Output = Ended>>,
+        began: Instant,
     ) -> Result<Ended, StagedError> {
-        let mut driver = Driver {
-            database: self.clone(),
-            mailbox,
-            working: None,
-            has_submitted: false,
-        };
         let deadline = self.deadline();
         let unknown = |why| Err(StagedError::Submit(SubmitError::Unknown { id, why }));
-        match timeout(deadline, driver.drive(stages)).await {
+        match timeout(deadline.saturating_sub(began.elapsed()), driver.drive(stages)).await {
             Ok(Ok(mut ended)) => {
+                // The stages have released their reservation themselves.
+                driver.holder = None;
                 if let End::Settled(settlement) = &mut ended.end {
                     settlement.id = id;
                 }
@@ -138,7 +142,7 @@ impl Plimsoll {
             }
             Ok(Err(StagedError::Submit(SubmitError::Unknown { why, .. }))) => unknown(why),
             Ok(Err(error)) => Err(error),
-            Err(_) if driver.has_submitted => unknown(Uncertain::Deadline(deadline)),
+            Err(_) if driver.submitting == Some(Submitting::End) => unknown(Uncertain::Deadline(deadline)),
             Err(_) => Err(StagedError::Deadline(deadline)),
         }
     }
@@ -152,11 +156,35 @@ struct Driver {
     mailbox: Mailbox,
     /// The question that is being answered.
     working: Option<(AskId, Work)>,
-    /// Whether the transaction that ends the stages is being submitted.
-    has_submitted: bool,
+    submitting: Option<Submitting>,
+    /// The answer to the first submission, if that was made before.
+    first: Option<Settlement>,
+    /// The content of the end in the wrapper, once the stages have asked to submit that.
+    wrapped: Option<Content>,
+    /// The holder of a reservation that may exist.
+    holder: Option<TransactionId>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Submitting {
+    Reservation,
+    /// The transaction that ends the stages.
+    End,
 }
 
 impl Driver {
+    fn new(database: &Plimsoll, mailbox: Mailbox, first: Option<Settlement>) -> Self {
+        Self {
+            database: database.clone(),
+            mailbox,
+            working: None,
+            submitting: None,
+            first,
+            wrapped: None,
+            holder: None,
+        }
+    }
+
     async fn drive(&mut self, mut stages: Pin<&mut impl Future<Output = Ended>>) -> Result<Ended, StagedError> {
         std::future::poll_fn(|context| {
             loop {
@@ -176,10 +204,7 @@ impl Driver {
     /// Ready once a question is answered. Pending while no question waits, as the stages are then.
     fn answer(&mut self, context: &mut Context<'_>) -> Poll<Result<(), StagedError>> {
         if self.working.is_none() {
-            self.working = self.mailbox.take().map(|(id, ask)| {
-                self.has_submitted = matches!(&ask, Ask::Submit(transaction) if Guarded::is(&transaction.thunk));
-                (id, work(self.database.clone(), ask))
-            });
+            self.working = self.mailbox.take().map(|(id, ask)| (id, self.begin(ask)));
         }
         let Some((id, working)) = &mut self.working else {
             return Poll::Pending;
@@ -189,12 +214,89 @@ impl Driver {
         };
         let id = *id;
         self.working = None;
-        self.has_submitted = false;
+        self.submitting = None;
         Poll::Ready(told.map(|told| self.mailbox.answer(id, told)))
+    }
+
+    fn begin(&mut self, ask: Ask) -> Work {
+        if let Ask::Submit(Transaction { thunk, arguments, .. }) = &ask {
+            if let Some(first) = self.first.take() {
+                return Box::pin(std::future::ready(Ok(Told::Settled(first))));
+            }
+            if *thunk == ThunkId::of::<Reserve>() {
+                self.holder = decode_value::<Reserve>(arguments).ok().map(|reserve| reserve.holder);
+                self.submitting = Some(Submitting::Reservation);
+            } else {
+                self.wrapped = self
+                    .wrapped
+                    .or_else(|| Wrapped::is(thunk).then(|| content_of(thunk, arguments)));
+                self.submitting = Some(Submitting::End);
+            }
+        }
+        work(self.database.clone(), ask, self.wrapped)
     }
 }
 
-fn work(database: Plimsoll, ask: Ask) -> Work {
+/// Releases the reservation of stages that did not come to their end, because the caller has
+/// dropped them or they have failed. Others would wait until it expires.
+impl Drop for Driver {
+    fn drop(&mut self) {
+        let (Some(holder), Ok(runtime)) = (self.holder, tokio::runtime::Handle::try_current()) else {
+            return;
+        };
+        let is_reserving = self.submitting == Some(Submitting::Reservation);
+        let (reserving, database) = (self.working.take().filter(|_| is_reserving), self.database.clone());
+        runtime.spawn(async move {
+            // The release must not overtake the reservation.
+            if let Some((_, reserving)) = reserving {
+                let _ = reserving.await;
+            }
+            let release = Reserve {
+                holder,
+                keys: Vec::new(),
+                ranges: Vec::new(),
+                lasts_ms: 0,
+            };
+            // If this fails too, the reservation expires.
+            let _ = database.submit(&release).await;
+        });
+    }
+}
+
+/// Submits a transaction of the stages. `wrapped` is the content that their end has in the wrapper.
+async fn submit(database: &Plimsoll, transaction: Transaction, wrapped: Option<Content>) -> Result<Told, SubmitError> {
+    let is_wrapped = Wrapped::is(&transaction.thunk);
+    if is_wrapped && !database.shared().may_wrap() {
+        return Ok(Told::NoWrapper);
+    }
+    let mut settlement = match database.settle(transaction).await {
+        Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => return Ok(Told::NoWrapper),
+        settled => settled?,
+    };
+    // An earlier start may have used the id for the same transaction while the wrapper was taken.
+    if !is_wrapped && matches!(settlement.outcome, Outcome::Aborted(Abort::IdTaken { .. })) {
+        let id = settlement.id;
+        let known = loop {
+            match database.known_of(id).await?.known {
+                // This replica is behind the one that has answered. The deadline ends the wait.
+                Known::NotYet => tokio::time::sleep(PAUSE).await,
+                known => break known,
+            }
+        };
+        if let Known::Settled {
+            effective,
+            outcome,
+            content,
+        } = known
+            && Some(content) == wrapped
+        {
+            (settlement.effective, settlement.outcome) = (effective, outcome);
+        }
+    }
+    Ok(Told::Settled(settlement))
+}
+
+fn work(database: Plimsoll, ask: Ask, wrapped: Option<Content>) -> Work {
     Box::pin(async move {
         Ok(match ask {
             Ask::Read(mode, query) => match database.read(mode, query).await {
@@ -202,7 +304,9 @@ fn work(database: Plimsoll, ask: Ask) -> Work {
                 Err(ReadError::Snapshot(SnapshotError::Collected { .. })) => Told::Gone,
                 Err(error) => return Err(StagedError::Read(error)),
             },
-            Ask::Submit(transaction) => Told::Settled(database.settle(transaction).await.map_err(StagedError::Submit)?),
+            Ask::Submit(transaction) => submit(&database, transaction, wrapped)
+                .await
+                .map_err(StagedError::Submit)?,
             Ask::Find(mode, transaction) => Told::Found(match database.try_out(mode, &transaction).await {
                 Ok((_, run)) => run.map(|run| run.found).unwrap_or_default(),
                 Err(ReadError::Snapshot(SnapshotError::Collected { .. })) => Footprint::new(),

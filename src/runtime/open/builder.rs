@@ -234,7 +234,9 @@ impl Builder {
             1 => Shape::Whole(membership),
             _ => Shape::Groups(Arc::new(layout)),
         };
-        let code = Code::new(self.thunks.into_registry()?);
+        let mut registry = self.thunks.into_registry()?;
+        registry.discover_keys(self.groups > 1);
+        let code = Code::new(registry);
         let registry = code.current();
         let clocks = Clocks::start();
         let mut stores = Vec::new();

@@ -29,7 +29,9 @@ use crate::protocol::config::{NodeConfig, Profile, Start};
 use crate::protocol::host::Restart;
 use crate::protocol::{Refusal, Reply};
 use crate::replica::Genesis;
-use crate::runtime::elsewhere::allowed::{ADMINISTRATION, check, check_found, check_transaction};
+use crate::runtime::elsewhere::allowed::{
+    ADMINISTRATION, check, check_confined, check_found, check_transaction, confined,
+};
 use crate::runtime::elsewhere::directory::Directory;
 use crate::runtime::elsewhere::remote::Remote;
 use crate::runtime::elsewhere::wire::{Answered, Request, Response, admit, decode, encode};
@@ -545,9 +547,18 @@ async fn answer(
                 Door::Settled(settlement) => return Response::Reply(Reply::Settled(settlement)).into(),
                 Door::Refused(refusal) => return refused(refusal),
             };
-            match admit(registry, id, thunk, arguments) {
+            let confined = confined(caller, &thunk, &arguments);
+            let is_confined = confined.is_some();
+            match admit(registry, id, thunk, confined.unwrap_or(arguments)) {
                 Ok(transaction) => match check_transaction(caller, &transaction) {
-                    Ok(()) => answered(calls.submit_with(ticket, transaction)).await,
+                    Ok(()) => {
+                        let ended = answered(calls.submit_with(ticket, transaction)).await;
+                        let kept_to_scope = match &ended.response {
+                            Response::Reply(Reply::Settled(end)) if is_confined => check_confined(caller, end),
+                            _ => Ok(()),
+                        };
+                        kept_to_scope.map_or_else(refused, |()| ended)
+                    }
                     Err(refusal) => refused(refusal),
                 },
                 Err(reason) => not_admitted(reason),

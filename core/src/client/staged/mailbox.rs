@@ -24,7 +24,7 @@ pub enum Ask {
     /// Read, and answer with [`Told::Rows`] or [`Told::Gone`].
     Read(ReadMode, Query),
     /// Submit the transaction, again if necessary, until its end is known. Answer with
-    /// [`Told::Settled`].
+    /// [`Told::Settled`] or [`Told::NoWrapper`].
     Submit(Transaction),
     /// Evaluate a transaction in a dry run, and answer with [`Told::Found`].
     Find(ReadMode, Transaction),
@@ -46,6 +46,8 @@ pub enum Told {
     Found(Footprint),
     /// The time has passed.
     Passed,
+    /// The transaction was refused because a member lacks the [wrapper](crate::thunk::Wrapped).
+    NoWrapper,
 }
 
 /// The id of a question.

@@ -30,7 +30,7 @@ use crate::id::TransactionId;
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::RESERVATION_MAX;
 use crate::protocol::{Query, ReadMode};
-use crate::thunk::{Guarded, Guards, Refuse, Registry, Reservations, Reserve, Thunk};
+use crate::thunk::{Guarded, Guards, Keys, Refuse, Registry, Reservations, Reserve, Retry, Stages, Thunk, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 
@@ -137,8 +137,9 @@ where
     (course.mailbox.clone(), course.run(stages))
 }
 
-/// The same without stages, for a thunk whose keys are [found](Thunk::FINDS_KEYS). It takes the
-/// thunk's encoded arguments.
+/// The same without stages, for a thunk that [finds its keys](Thunk::FINDS_KEYS). It takes the
+/// thunk's encoded arguments. An open transaction has a further run only after it has yielded to a
+/// reservation, and [`Staging::runs_max`] does not limit it.
 pub fn start_alone(
     registry: Arc<Registry>,
     id: TransactionId,
@@ -147,7 +148,7 @@ pub fn start_alone(
     (thunk, arguments): (ThunkId, Value),
 ) -> (Mailbox, impl Future<Output = Ended>) {
     let course = Course::new(registry, id, holder, staging);
-    (course.mailbox.clone(), course.run_alone(Last { thunk, arguments }))
+    (course.mailbox.clone(), course.run_alone(Last::alone(thunk, arguments)))
 }
 
 /// One staged transaction while it runs.
@@ -163,10 +164,14 @@ struct Course {
     runs: u32,
     /// The snapshot of the next run.
     mode: ReadMode,
-    /// The keys that the thunk has touched in any run, if they are to be found.
-    found: Footprint,
-    /// How many ends of runs have an id so far.
-    ends: u32,
+    /// Whether ends are submitted in the wrapper, and not as [`Guarded`] records.
+    wraps: bool,
+    /// The keys that the thunk has touched in the last two dry runs, the later one last. Keys often
+    /// alternate, but those of all runs would outgrow a reservation.
+    found: [Footprint; 2],
+    /// How many attempts have ended so far, and the timestamp of the first.
+    attempts: u32,
+    since: Option<Timestamp>,
     /// How many reservations were submitted so far.
     reservations: u32,
     random: Xoshiro256PlusPlus,
@@ -182,35 +187,64 @@ struct Course {
 struct Last {
     thunk: ThunkId,
     arguments: Value,
+    is_staged: bool,
+    /// The encoded reason, if the stages [declined](Abort::Declined).
+    reason: Option<Value>,
 }
 
 impl Last {
+    fn alone(thunk: ThunkId, arguments: Value) -> Self {
+        Self {
+            thunk,
+            arguments,
+            is_staged: false,
+            reason: None,
+        }
+    }
+
     /// The last stage for this result of the stages. Fails if the arguments have no encoding.
     fn of<T: Thunk>(decided: Result<T, Abort>) -> Result<Self, EncodeError> {
-        let (thunk, arguments) = match decided {
-            Ok(thunk) => (ThunkId::of::<T>(), arguments(&thunk)?),
+        let (thunk, arguments, reason) = match decided {
+            Ok(thunk) => (ThunkId::of::<T>(), arguments(&thunk)?, None),
             Err(abort) => {
-                let reason = match abort {
-                    Abort::Refused(reason) => reason,
-                    other => other.to_string(),
+                let (text, reason) = match abort {
+                    Abort::Declined { text, reason } => (text, Some(reason)),
+                    other => (other.to_string(), None),
                 };
-                (ThunkId::of::<Refuse>(), arguments(&Refuse { reason })?)
+                (ThunkId::of::<Refuse>(), arguments(&Refuse { reason: text })?, reason)
             }
         };
-        Ok(Self { thunk, arguments })
+        Ok(Self {
+            thunk,
+            arguments,
+            is_staged: true,
+            reason,
+        })
+    }
+
+    /// Gives the refusal of this run its reason back, for which a [`Guarded`] record has no room.
+    fn restore_reason(&self, settlement: &mut Settlement) {
+        if let (Outcome::Aborted(Abort::Refused(text)), Some(reason)) = (&settlement.outcome, self.reason.clone())
+            && arguments(&Refuse { reason: text.clone() }).as_ref() == Ok(&self.arguments)
+        {
+            let text = text.clone();
+            settlement.outcome = Outcome::Aborted(Abort::Declined { text, reason });
+        }
     }
 }
 
 impl Course {
     fn new(registry: Arc<Registry>, id: TransactionId, holder: TransactionId, staging: Staging) -> Self {
         Self {
+            wraps: registry.wraps(),
             registry,
             id,
             holder,
             runs: 0,
             mode: staging.first_read,
-            found: Footprint::new(),
-            ends: 0,
+            found: Default::default(),
+            attempts: 0,
+            since: None,
             reservations: 0,
             random: Xoshiro256PlusPlus::seed_from_u64(holder.as_u128() as u64),
             pause: staging.pause,
@@ -259,15 +293,20 @@ impl Course {
     /// Submits the end of a run. Returns `None` if it was stale and there is to be another run.
     async fn end_run(&mut self, last: &Last) -> Option<End> {
         let guards = self.mailbox.guards();
-        let id = self.next_end();
-        if self.registry.finds_keys(&last.thunk) {
-            self.find(id, last, &guards).await;
-        }
-        let transaction = match self.last_stage(id, last, guards.clone()) {
-            Ok(transaction) => transaction,
+        let mut settlement = match self.submit_end(last, &guards).await {
+            Ok(settlement) => settlement,
             Err(invalid) => return Some(End::Invalid(invalid)),
         };
-        let settlement = self.submit_end(transaction).await;
+        if !self.wraps {
+            last.restore_reason(&mut settlement);
+        }
+        if self.is_open(last) && !last.is_staged {
+            let Outcome::Aborted(Abort::Reserved { key, .. }) = &settlement.outcome else {
+                return Some(End::Settled(settlement));
+            };
+            self.await_seniors(key, settlement.effective).await;
+            return None;
+        }
         let (keys, yielded) = match settlement.outcome {
             Outcome::Aborted(Abort::Stale { keys, .. }) => (keys, None),
             Outcome::Aborted(Abort::Reserved { key, .. }) => (vec![key.clone()], Some(key)),
@@ -282,7 +321,7 @@ impl Course {
             self.staging.reservation = self.staging.reservation.saturating_mul(2).min(RESERVATION_MAX);
         }
         self.mode = if self.staging.reserve_after.is_some_and(|stale| self.runs >= stale) {
-            let Footprint { reads, ranges, writes } = self.found.clone();
+            let Footprint { reads, ranges, writes } = self.discovered();
             let keys = guards.keys().cloned().chain(yielded).chain(reads).chain(writes);
             let ranges = guards.ranges().cloned().chain(ranges).collect();
             self.take_turn(keys.collect(), ranges).await
@@ -306,50 +345,100 @@ impl Course {
         }
     }
 
+    fn is_open(&self, last: &Last) -> bool {
+        self.wraps && self.registry.opens() && self.registry.finds_keys(&last.thunk)
+    }
+
+    fn discovered(&self) -> Footprint {
+        let [earlier, later] = &self.found;
+        later.clone().and(earlier)
+    }
+
     /// Asks a replica to evaluate the thunk over what the stages have seen, to learn which keys it
     /// needs.
-    async fn find(&mut self, id: TransactionId, last: &Last, guards: &Guards) {
+    async fn discover(&mut self, last: &Last, guards: &Guards) {
         let mode = match guards.is_empty() {
             true => self.mode,
             false => ReadMode::At(guards.at()),
         };
+        // Keys may be made from the id that the thunk sees.
+        let id = self.id.attempt(if self.wraps { 0 } else { self.attempts });
         // If the transaction is not valid, the error is reported when it is submitted.
         if let Ok(transaction) = admit(&self.registry, id, last.thunk.clone(), last.arguments.clone())
             && let Told::Found(found) = self.mailbox.ask(Ask::Find(mode, transaction)).await
         {
-            self.found = std::mem::take(&mut self.found).and(&found);
+            self.found = [std::mem::take(&mut self.found[1]), found];
         }
     }
 
     /// The transaction for the end of a run.
     ///
-    /// Its id is derived from the id of the staged transaction and from the number of the end. So
-    /// the first ends of all starts under one id have the same id, and therefore one outcome. The
-    /// same holds for the second ends, and so on. So no start gets past the end that took effect,
-    /// whatever else it does.
-    fn last_stage(&self, id: TransactionId, last: &Last, guards: Guards) -> Result<Transaction, Invalid> {
-        let holder = self.has_reserved.then_some(self.holder);
-        let guarded = Guarded::new(&last.thunk, last.arguments.clone(), guards, holder);
-        let encoded = arguments(&guarded.touching(self.found.clone()))?;
-        Ok(admit(&self.registry, id, ThunkId::of::<Guarded>(), encoded)?)
-    }
-
-    fn next_end(&mut self) -> TransactionId {
-        self.ends += 1;
-        self.id.attempt(self.ends - 1)
+    /// Its id is derived from the id of the staged transaction and from the number of the attempt.
+    /// So the first attempts of all starts under one id have the same id, and therefore one
+    /// outcome. The same holds for the second attempts, and so on. So no start gets past the
+    /// attempt that took effect, whatever else it does.
+    fn last_stage(&self, last: &Last, guards: Guards) -> Result<Transaction, Invalid> {
+        let (id, holder) = (self.id.attempt(self.attempts), self.has_reserved.then_some(self.holder));
+        if !self.wraps {
+            let guarded = Guarded::new(&last.thunk, last.arguments.clone(), guards, holder);
+            let encoded = arguments(&guarded.touching(self.discovered()))?;
+            return Ok(admit(&self.registry, id, ThunkId::of::<Guarded>(), encoded)?);
+        }
+        let keys = match self.registry.finds_keys(&last.thunk) {
+            false => Keys::Declared,
+            true if self.is_open(last) => Keys::Open,
+            true => Keys::Discovered(self.discovered()),
+        };
+        let reason = last.reason.clone();
+        let wrapped = Wrapped {
+            stages: last.is_staged.then_some(Stages { guards, reason }),
+            holder,
+            retry: self.since.map(|since| Retry {
+                id: self.id,
+                number: self.attempts,
+                since,
+            }),
+            ..Wrapped::new(last.thunk.clone(), last.arguments.clone(), keys)
+        };
+        Ok(admit(&self.registry, id, Wrapped::id(), wrapped.encode())?)
     }
 
     /// Submits the end of a run under the first id that has had no end yet. If an earlier start has
     /// left many stale ends, this start passes all of them within one run.
-    async fn submit_end(&mut self, mut transaction: Transaction) -> Settlement {
+    async fn submit_end(&mut self, last: &Last, guards: &Guards) -> Result<Settlement, Invalid> {
+        let mut has_discovered = false;
         loop {
-            let settlement = self.submit(transaction.clone()).await;
-            let is_earlier = settlement.record != settlement.effective;
-            let is_over = matches!(&settlement.outcome, Outcome::Aborted(abort) if abort.ends_attempt());
-            if !is_earlier || !is_over {
-                return settlement;
+            if !has_discovered && self.registry.finds_keys(&last.thunk) && !self.is_open(last) {
+                self.discover(last, guards).await;
+                has_discovered = true;
             }
-            transaction.id = self.next_end();
+            let Some(settlement) = self.submit(self.last_stage(last, guards.clone())?).await else {
+                self.wraps = false;
+                continue;
+            };
+            if self.attempts == 0 {
+                // A simulated client chooses the id only when it submits.
+                (self.id, self.since) = (settlement.id, Some(settlement.effective));
+            }
+            self.attempts += 1;
+            let is_earlier = settlement.record != settlement.effective;
+            if !is_earlier || !settlement.ends_attempt() {
+                return Ok(settlement);
+            }
+        }
+    }
+
+    /// Waits until no reservation that is older than this open transaction covers `key`.
+    async fn await_seniors(&mut self, key: &Key, yielded: Timestamp) {
+        let (since, mut mode) = (self.since.unwrap_or(yielded), ReadMode::After(yielded));
+        loop {
+            self.part(self.staging.look_every).await;
+            let (at, reservations) = self.look(mode).await;
+            let in_the_way = reservations.in_the_way(None, std::slice::from_ref(key));
+            if in_the_way.is_none_or(|(reservation, _)| reservation.since >= since) {
+                return;
+            }
+            mode = ReadMode::After(Timestamp::last_at(at));
         }
     }
 
@@ -415,14 +504,16 @@ impl Course {
             arguments(&reserve).expect("keys, ranges and numbers have an encoding, as the guards of them had");
         let reservation = admit(&self.registry, id, ThunkId::of::<Reserve>(), encoded);
         let reservation = reservation.expect("it holds less than the transaction that was stale");
-        let settlement = self.submit(reservation).await;
+        let settlement = self.submit(reservation).await.expect("a reservation has no wrapper");
         self.has_reserved |= matches!(settlement.outcome, Outcome::Committed(_));
         ReadMode::After(settlement.effective)
     }
 
-    async fn submit(&self, transaction: Transaction) -> Settlement {
+    /// Returns `None` if a member lacks the wrapper.
+    async fn submit(&self, transaction: Transaction) -> Option<Settlement> {
         match self.mailbox.ask(Ask::Submit(transaction)).await {
-            Told::Settled(settlement) => settlement,
+            Told::Settled(settlement) => Some(settlement),
+            Told::NoWrapper => None,
             told => unreachable!("a driver answers a submission with its end, not with {told:?}"),
         }
     }

@@ -14,7 +14,7 @@ use crate::limits::CONTRIBUTION_BYTES_MAX;
 use crate::protocol::host::{Gathered, Host, HostEffects, HostInput};
 use crate::protocol::node::Node;
 use crate::protocol::{Refusal, Reply, Scan};
-use crate::thunk::{Portion, Resolve, View};
+use crate::thunk::{Portion, Resolve, View, Wrapped};
 use crate::time::{Hlc, Now};
 
 /// A watch is answered before the readable bound has risen by this much.
@@ -53,6 +53,9 @@ impl Groups {
             }
             Call::DryRun { transaction, .. } if Resolve::is(&transaction.thunk) => Err(Refusal::NotWithGroups {
                 what: "a dry run of a resolve".into(),
+            }),
+            Call::Submit { transaction, .. } if Wrapped::is_open(transaction) => Err(Refusal::NotWithGroups {
+                what: "an open transaction".into(),
             }),
             Call::Changes(_) | Call::End(_) => self.host.check_answers(now.monotonic),
             _ => Ok(()),

@@ -15,7 +15,7 @@ use super::super::{Batch, Change, ChangeError, Doubt, Effect, Refusal};
 use super::{Hosted, Node, Stop};
 use crate::id::NodeId;
 use crate::names::tracing;
-use crate::thunk::{Skipped, required};
+use crate::thunk::{Skipped, Wrapped, required};
 use crate::time::{Monotonic, Now, Timestamp};
 use crate::transaction::{Record, ThunkId, Transaction};
 
@@ -90,8 +90,17 @@ impl Node {
         now: Monotonic,
         transaction: &Transaction,
     ) -> Result<bool, Refusal> {
-        let present = self.present(members.unwrap_or(&self.membership().members), now);
-        let verdict = self.declarations.judge(required(transaction), present);
+        let members = members.unwrap_or(&self.membership().members);
+        // Handles can do without the wrapper, so members that are away count for it too: one that
+        // returns with the same release could evaluate nothing.
+        let wrapper = Wrapped::is(&transaction.thunk).then(|| transaction.thunk.clone());
+        let verdict = match self.declarations.judge(wrapper.into_iter(), members.iter().copied()) {
+            lacking @ Verdict::Lacking { .. } => lacking,
+            Verdict::Known | Verdict::Awaited => {
+                let present = self.present(members, now);
+                self.declarations.judge(required(transaction), present)
+            }
+        };
         match verdict {
             Verdict::Known => Ok(false),
             Verdict::Awaited => Ok(true),

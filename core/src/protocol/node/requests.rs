@@ -98,7 +98,7 @@ impl Node {
         let record = Arc::new(Record { hlc, transaction });
         let node = self.config.id;
         tracing::trace!(
-            target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, thunk = %record.transaction.thunk,
+            target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, thunk = %record.transaction.submitted_thunk(),
             "transaction issued"
         );
         if let Some(request) = request {

@@ -33,7 +33,7 @@ impl Stops {
         }
         let lacking = required(transaction).find(|thunk| !code.has(thunk));
         let is_registered = lacking.is_none();
-        let thunk = lacking.or_else(|| self.deadly.contains(&at).then(|| transaction.thunk.clone()))?;
+        let thunk = lacking.or_else(|| self.deadly.contains(&at).then(|| transaction.submitted_thunk()))?;
         Some(Stop {
             at,
             id: transaction.id,

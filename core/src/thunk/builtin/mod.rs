@@ -22,6 +22,7 @@ pub use operations::{Gave, Operation, Operations};
 pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
+use super::wrapped::Declaration;
 use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve};
 
 /// Adds every thunk of this module, [`Resolve`], and the thunks of staged transactions to
@@ -40,5 +41,6 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<Append>()?.add::<Merge>()?.add::<Operations>()?;
     registry.add::<Resolve>()?;
     registry.add::<Guarded>()?.add::<Refuse>()?.add::<Reserve>()?;
+    registry.add::<Declaration>()?;
     Ok(())
 }

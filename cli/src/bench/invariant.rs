@@ -165,13 +165,16 @@ pub(super) fn judge(kind: WorkloadKind, before: &Sums, after: Result<Vec<ReadBac
     };
     match kind {
         WorkloadKind::Transfer => transfer(before, &after),
-        WorkloadKind::Counter => counter(after.counters - before.counters, whole),
+        WorkloadKind::Counter | WorkloadKind::Sequence | WorkloadKind::Queue | WorkloadKind::Indexed => {
+            counter(after.counters - before.counters, whole)
+        }
         WorkloadKind::Put2 => pairs(&after),
         WorkloadKind::Retwis
         | WorkloadKind::YcsbT
         | WorkloadKind::ListAppend
         | WorkloadKind::Cycle
         | WorkloadKind::Micro3
+        | WorkloadKind::Mixed
         | WorkloadKind::CausalReverse => Verdict::None,
     }
 }

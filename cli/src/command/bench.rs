@@ -31,6 +31,11 @@ Workloads:
             Nothing is checked at the end: see --history.
   put2      Two blind writes in one transaction: one value to both keys of a pair (0 and 1, 2 and 3, ...). At the end
             both keys of every pair hold the same. Needs an even number of keys.
+  sequence  Insert a row under the next number of a sequence.
+  queue     50 %: push an item to a queue; 50 %: pop its first item, refused if it is empty.
+  indexed   Add 1 to the score of a row, and move its entry in an index by score.
+
+The last three declare no keys. Each of their commits adds 1 to a counter, and the counters are checked as in `counter`.
 
 A key that was never written counts as an account of 1,000,000, a counter of 0, or a register without a value: nothing is loaded
 before. What is checked is read by strict reads once everything has been answered.
@@ -46,7 +51,9 @@ pub(crate) struct BenchArguments {
     /// What the clients do; see below.
     #[arg(long, value_enum, default_value_t = WorkloadName::Transfer)]
     workload: WorkloadName,
-    /// How many keys there are: accounts, counters or registers.
+    /// How many keys there are: accounts, counters, registers, sequences, queues or rows. The
+    /// default is 1 for `sequence` and `queue`, and 10 for `indexed`.
+    #[arg(default_value_ifs = [("workload", "sequence", "1"), ("workload", "queue", "1"), ("workload", "indexed", "10")])]
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     keys: u64,
     /// How many of 100 calls are reads outside of transactions, of the same data.
@@ -136,6 +143,9 @@ enum WorkloadName {
     Ycsb,
     Retwis,
     Put2,
+    Sequence,
+    Queue,
+    Indexed,
 }
 
 impl WorkloadName {
@@ -146,6 +156,9 @@ impl WorkloadName {
             Self::Ycsb => WorkloadKind::YcsbT,
             Self::Retwis => WorkloadKind::Retwis,
             Self::Put2 => WorkloadKind::Put2,
+            Self::Sequence => WorkloadKind::Sequence,
+            Self::Queue => WorkloadKind::Queue,
+            Self::Indexed => WorkloadKind::Indexed,
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use plimsoll::protocol::ReadMode;
+use plimsoll::thunk::Wrapped;
 use plimsoll_workload::history::function;
 
 use super::doubt::{Request, Told, told};
@@ -169,12 +170,13 @@ impl Fleet {
         self.slots[client].arm(until_us, actions);
     }
 
-    /// Makes a request and its message. A transaction gets a new id.
+    /// Makes a request and its message. A transaction gets a new id, unless it is a later attempt.
     fn named(&mut self, now_us: u64, client: usize, ask: Ask) -> (Request, RequestBody) {
         match ask {
             Ask::Submit { thunk, arguments } => {
                 let made_us = self.settings.wall_start_us + now_us - self.draw_age(client);
-                let id = self.slots[client].transaction_id(made_us);
+                let later = Wrapped::of(&thunk, &arguments).and_then(|wrapped| wrapped.attempt_id());
+                let id = later.unwrap_or_else(|| self.slots[client].transaction_id(made_us));
                 let request = Request::Submit {
                     id,
                     thunk: thunk.clone(),

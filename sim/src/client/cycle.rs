@@ -4,21 +4,16 @@
 //! module decides how often they are run, and when.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use plimsoll::client::staged::{Stage, Staging};
-use plimsoll::id::TransactionId;
 use plimsoll::protocol::ReadMode;
 use plimsoll::thunk::Registry;
 use plimsoll_workload::random::Stream;
 use plimsoll_workload::ring::turn;
-use plimsoll_workload::{Choice, ChoiceError, Workload, WorkloadConfig, WorkloadKind, build, choice, registry};
+use plimsoll_workload::{Choice, ChoiceError, Workload, WorkloadConfig, WorkloadKind, build, choice, registry_for};
 
 use super::script::{Script, Scripts};
-use super::staged::{Noted, StagedScript};
-
-/// More runs than any transaction takes, because the workload must show that all of them end.
-const RUNS_MAX: u32 = 100_000;
+use super::staged::{Noted, StagedScript, new_id, staging_of};
 
 pub(super) struct Cycle {
     choice: Choice,
@@ -40,16 +35,6 @@ impl Cycle {
                 accepted: "at least 3: a transaction turns three of them",
             });
         }
-        let staging = Staging {
-            runs_max: RUNS_MAX,
-            reserve_after: (config.reserve_after > 0).then_some(config.reserve_after),
-            // The delays are those between regions. Other transactions would be stale again before
-            // the default pause has passed.
-            pause: Duration::from_millis(5),
-            pause_max: Duration::from_millis(320),
-            look_every: Duration::from_millis(20),
-            ..Staging::default()
-        };
         // A place is stored as a counter, so it is read as one.
         let counters = WorkloadConfig {
             kind: WorkloadKind::Counter,
@@ -57,9 +42,9 @@ impl Cycle {
         };
         Ok(Self {
             reads: build(&counters)?,
-            registry: Arc::new(registry()),
+            registry: Arc::new(registry_for(config)),
             choice,
-            staging,
+            staging: staging_of(config),
         })
     }
 }
@@ -68,9 +53,7 @@ impl Scripts for Cycle {
     fn transaction(&mut self, random: &mut Stream) -> Box<dyn Script> {
         let first = self.choice.draw(random);
         let places = self.choice.size();
-        let mut entropy = [0; 10];
-        random.fill(&mut entropy);
-        let id = TransactionId::from_parts(0, entropy);
+        let id = new_id(random);
         let noted = Noted::default();
         let notes = noted.clone();
         let stages = async move |stage: Stage| {

@@ -18,6 +18,7 @@ mod doubt;
 mod doubt_tests;
 #[cfg(test)]
 pub(crate) mod fake;
+mod open;
 mod recorder;
 mod script;
 #[cfg(test)]
@@ -42,7 +43,7 @@ pub use script::{Ask, Ending, Event, Next, Reply, Script, Scripts, Turn};
 use slot::{Role, Slot, State};
 pub(crate) use spanning::Spanning;
 pub use spread::Spread;
-pub(crate) use staged::{Noted, StagedScript};
+pub(crate) use staged::{Noted, StagedScript, new_id};
 
 /// How often the steward checks whether the load is over, in microseconds.
 const STEWARD_US: u64 = 20_000;
@@ -68,6 +69,7 @@ pub fn scripts(config: &WorkloadConfig) -> Result<Box<dyn Scripts>, ChoiceError>
     }
     Ok(match config.kind {
         WorkloadKind::Cycle => Box::new(cycle::Cycle::new(config)?),
+        kind if kind.is_open() => Box::new(open::OpenScripts::new(config)?),
         _ => Box::new(build(config)?),
     })
 }

@@ -8,16 +8,44 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use plimsoll::client::staged::{self, Ask as Asked, AskId, End as StagedEnd, Ended, Mailbox, Stage, Staging, Told};
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
-use plimsoll::thunk::{Guarded, Registry, Thunk};
+use plimsoll::thunk::{Registry, Reserve, Thunk};
 use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_workload::history::MicroOperation;
+use plimsoll_workload::random::Stream;
+use plimsoll_workload::{Call, WorkloadConfig};
 
 use super::recorder::End;
 use super::script::{Ask, Ending, Event, Next, Reply, Script};
+
+/// More runs than any transaction takes, because a workload must show that all of them end.
+const RUNS_MAX: u32 = 100_000;
+
+/// How the staged transactions of a workload are run.
+pub(super) fn staging_of(config: &WorkloadConfig) -> Staging {
+    Staging {
+        runs_max: RUNS_MAX,
+        reserve_after: (config.reserve_after > 0).then_some(config.reserve_after),
+        // The delays are those between regions. Other transactions would be stale again before the
+        // default pause has passed.
+        pause: Duration::from_millis(5),
+        pause_max: Duration::from_millis(320),
+        look_every: Duration::from_millis(20),
+        ..Staging::default()
+    }
+}
+
+/// Makes the id of a staged transaction. Its random part alone identifies it, because the
+/// reservations of all clients are in one place.
+pub(crate) fn new_id(random: &mut Stream) -> TransactionId {
+    let mut entropy = [0; 10];
+    random.fill(&mut entropy);
+    TransactionId::from_parts(0, entropy)
+}
 
 /// What the last run of the stages has done, for the history. The stages note it before they end.
 #[derive(Clone, Debug, Default)]
@@ -63,6 +91,8 @@ pub(crate) struct StagedScript {
     /// Whether the present request is the end of the stages, which writes.
     is_end: bool,
     noted: Noted,
+    /// The call whose steps the output of the thunk fills in, if the stages note none.
+    call: Option<Call>,
     invoked: Vec<MicroOperation>,
     runs: u32,
 }
@@ -85,7 +115,7 @@ impl StagedScript {
         Self::of(function, mailbox, Box::pin(course), noted)
     }
 
-    /// Like `new`, for a single thunk whose keys must be found.
+    /// Like `new`, for a single thunk.
     pub(crate) fn alone(
         function: &'static str,
         registry: &Arc<Registry>,
@@ -95,6 +125,13 @@ impl StagedScript {
     ) -> Self {
         let (mailbox, course) = staged::start_alone(Arc::clone(registry), id, holder_of(id), staging, called);
         Self::of(function, mailbox, Box::pin(course), Noted::default())
+    }
+
+    /// The same transaction, with the steps of `call` in the history.
+    pub(crate) fn carrying_out(self, call: Call) -> Self {
+        self.noted.note(call.steps.clone());
+        let call = Some(call);
+        Self { call, ..self }
     }
 
     fn of(
@@ -110,6 +147,7 @@ impl StagedScript {
             asked: None,
             is_end: false,
             noted,
+            call: None,
             invoked: Vec::new(),
             runs: 1,
         }
@@ -126,7 +164,7 @@ impl StagedScript {
             .take()
             .ok_or("a stage awaits something else than its reads")?;
         self.asked = Some(id);
-        self.is_end = matches!(&asked, Asked::Submit(transaction) if Guarded::is(&transaction.thunk));
+        self.is_end = matches!(&asked, Asked::Submit(transaction) if transaction.thunk != ThunkId::of::<Reserve>());
         let ask = match asked {
             Asked::Read(mode, query) => Ask::Read { mode, query },
             Asked::Pause(time) => Ask::Pause(time),
@@ -144,12 +182,14 @@ impl StagedScript {
 
     fn ended(&mut self, ended: Ended) -> Result<Next, String> {
         self.runs = ended.runs;
-        let done = Some(self.noted.steps().done);
         let ending = match ended.end {
             StagedEnd::Settled(Settlement { effective, outcome, .. }) => match outcome {
-                Outcome::Committed(_) => Ending {
+                Outcome::Committed(output) => Ending {
                     end: End::Ok(effective),
-                    steps: done,
+                    steps: Some(match &self.call {
+                        Some(call) => call.steps_of_output(&output).map_err(|error| error.to_string())?,
+                        None => self.noted.steps().done,
+                    }),
                 },
                 // No thunk that keeps to its footprint does this.
                 Outcome::Aborted(abort @ Abort::Undeclared { .. }) => return Err(format!("it was aborted: {abort}")),

@@ -143,6 +143,10 @@ fn a_cluster_that_forgets_a_few_transactions_is_found_out_by_every_workload() {
                 | WorkloadKind::Put2
                 | WorkloadKind::Cycle
                 | WorkloadKind::Micro3
+                | WorkloadKind::Sequence
+                | WorkloadKind::Queue
+                | WorkloadKind::Indexed
+                | WorkloadKind::Mixed
                 | WorkloadKind::CausalReverse => "witness",
             };
             assert!(

@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 
 use plimsoll::codec;
 use plimsoll::key::Value;
-use plimsoll::thunk::{Registry, Thunk};
+use plimsoll::thunk::{Registry, Thunk, Wrapped, unwrapped};
 use plimsoll::transaction::ThunkId;
 
-use super::seen::behind_guards;
 use super::words::{Tables, in_words};
 
 /// Every kind of thunk that a kit knows, and its tables.
@@ -62,8 +61,9 @@ impl Kinds {
 
     /// Writes a call in words.
     pub(super) fn call(&self, thunk: &ThunkId, arguments: &Value) -> String {
-        let (inner, inner_arguments) = behind_guards(thunk, arguments);
-        let how = if inner == *thunk { "" } else { "staged " };
+        let (inner, inner_arguments) = unwrapped(thunk, arguments);
+        let is_staged = Wrapped::of(thunk, arguments).map_or(inner != *thunk, |wrapped| wrapped.is_staged());
+        let how = if is_staged { "staged " } else { "" };
         let told = self.thunks.get(&inner).map(|kind| (kind.arguments)(&inner_arguments));
         match told {
             Some(Ok(told)) => format!("{how}{} {told}", inner.name),

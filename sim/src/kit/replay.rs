@@ -18,14 +18,14 @@ use plimsoll::client::admit;
 use plimsoll::groups::{GroupId, GroupMap, Route};
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
-use plimsoll::thunk::{Effects, Registry, View as _};
+use plimsoll::thunk::{Effects, Registry, View as _, unwrapped};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
 use plimsoll_workload::check::ReplicaTrace;
 
 use super::invariant::Invariants;
 use super::kinds::Kinds;
-use super::seen::{Seen, Sight, Submitted, behind_guards};
+use super::seen::{Seen, Sight, Submitted};
 use super::state::{Entries, Reads, Replayed, State, Watched};
 use super::words::seconds;
 use crate::client::Reply;
@@ -230,7 +230,7 @@ impl Replay<'_> {
             }
         };
         if let Some(Submitted::Thunk { thunk, arguments }) = self.seen.submitted.get(&id) {
-            let most = result.costs.entry(behind_guards(thunk, arguments).0).or_default();
+            let most = result.costs.entry(unwrapped(thunk, arguments).0).or_default();
             *most = cost.max(*most);
         }
         let changed = writes.iter().map(|(key, after)| Changed {
@@ -313,7 +313,7 @@ impl Replay<'_> {
         let Some(Submitted::Thunk { thunk, arguments }) = self.seen.submitted.get(&id) else {
             return format!("{output:?}");
         };
-        let (thunk, _) = behind_guards(thunk, arguments);
+        let (thunk, _) = unwrapped(thunk, arguments);
         self.kinds.output(&thunk, output).unwrap_or_else(|why| why)
     }
 }

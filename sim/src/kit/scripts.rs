@@ -6,20 +6,21 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use plimsoll::client::admit_wrapped;
 use plimsoll::client::staged::{Stage, Staging};
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::protocol::ReadMode;
-use plimsoll::thunk::{Registry, Thunk};
+use plimsoll::thunk::{Registry, Thunk, unwrapped};
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::Stream;
 
 use super::kinds::Kinds;
 use super::memory::Memory;
-use super::seen::{Seen, Sight, Submitted, behind_guards, entries_of, everything};
+use super::seen::{Seen, Sight, Submitted, entries_of, everything};
 use super::timetable::Departure;
-use crate::client::{Ask, Ending, Event, Next, Noted, Reply, Script, Scripts, StagedScript, Turn};
+use crate::client::{Ask, Ending, Event, Next, Noted, Reply, Script, Scripts, StagedScript, Turn, new_id};
 
 /// How long a client rests that has nothing to submit, in microseconds.
 const REST_US: u64 = 50_000;
@@ -31,8 +32,24 @@ pub(super) struct Drawn {
     pub(super) name: &'static str,
     pub(super) thunk: ThunkId,
     pub(super) arguments: Value,
-    /// Whether its keys must be found before it is submitted.
+    /// Whether it has no declared keys.
     pub(super) finds_keys: bool,
+}
+
+impl Drawn {
+    /// The record in which a handle would submit it first. It stays as it is if that has no
+    /// wrapper, or if it is not valid, which its node will say.
+    pub(super) fn wrapped(self, registry: &Registry) -> Self {
+        match admit_wrapped(registry, TransactionId::from_u128(0), &self.thunk, &self.arguments) {
+            Ok(Some(transaction)) => Self {
+                thunk: transaction.thunk,
+                arguments: transaction.arguments,
+                finds_keys: false,
+                ..self
+            },
+            Ok(None) | Err(_) => self,
+        }
+    }
 }
 
 /// One of the user's closures, and how often it is used compared with the others.
@@ -78,14 +95,6 @@ impl Draw {
     }
 }
 
-/// Makes the id of a staged transaction. It is drawn after what the user draws. Its random part
-/// alone identifies it, because the reservations of all clients are in one place.
-fn new_id(random: &mut Stream) -> TransactionId {
-    let mut entropy = [0; 10];
-    random.fill(&mut entropy);
-    TransactionId::from_parts(0, entropy)
-}
-
 /// The clients' scripts.
 pub(super) struct KitScripts {
     pub(super) sources: Rc<Vec<Source>>,
@@ -126,6 +135,7 @@ impl KitScripts {
             Draw::Thunk(draw) => {
                 let drawn = draw(random, &Memory::new(&self.seen.borrow(), client))?;
                 if !drawn.finds_keys {
+                    let drawn = drawn.wrapped(&self.setting.registry);
                     return Some(Box::new(Submission { drawn, kinds, seen }));
                 }
                 let (id, staging) = (new_id(random), self.setting.staging.clone());
@@ -213,7 +223,8 @@ impl Script for Submission {
             Event::Replied { id, reply } => (id, reply),
         };
         if let Reply::Committed { output, .. } = &reply {
-            self.kinds.output(&self.drawn.thunk, output)?;
+            let (thunk, _) = unwrapped(&self.drawn.thunk, &self.drawn.arguments);
+            self.kinds.output(&thunk, output)?;
         }
         let end = reply.end();
         let id = id.expect("the one request is a submission");
@@ -250,7 +261,7 @@ impl Script for InStages {
             if let (Reply::Committed { output, .. }, Some(Submitted::Thunk { thunk, arguments })) =
                 (reply, seen.submitted.get(id))
             {
-                let (thunk, _) = behind_guards(thunk, arguments);
+                let (thunk, _) = unwrapped(thunk, arguments);
                 self.kinds.output(&thunk, output)?;
             }
             seen.replies.insert(*id, reply.clone());

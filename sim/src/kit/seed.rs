@@ -90,7 +90,9 @@ impl Kit {
         timetable: Option<&[Departure]>,
     ) -> Result<SeedRun, Vec<Problem>> {
         let topology = scenario.check()?;
-        let registry = Arc::new(self.kinds.registry());
+        let mut registry = self.kinds.registry();
+        registry.discover_keys(topology.layout().is_some());
+        let registry = Arc::new(registry);
         let seen = Rc::new(RefCell::new(Seen::default()));
         let scripts = KitScripts {
             sources: Rc::clone(&self.sources),
@@ -105,7 +107,12 @@ impl Kit {
         let fleet = Fleet::new(settings(scenario, &topology, Seed(seed)), scripts);
         let members = scenario.first_members().len();
         let random = Seed(seed).stream("kit.setup");
-        let clients = Prepared::new(fleet, Rc::clone(&seen), &self.setup, members, random);
+        let setup: Vec<_> = self
+            .setup
+            .iter()
+            .map(|drawn| drawn.clone().wrapped(&registry))
+            .collect();
+        let clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, random);
         let world = World::new(scenario, Seed(seed), clients, &registry)?;
         let mut ends = Vec::new();
         let mut on_end = |node, content: &Content| ends.push(sight_of(node, content));

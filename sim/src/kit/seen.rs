@@ -3,11 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll::codec;
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::protocol::{Query, Scan};
-use plimsoll::thunk::Guarded;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::ThunkId;
 
@@ -68,17 +66,6 @@ impl Seen {
                 self.by_client.entry(request.client).or_default().push(id);
             }
         }
-    }
-}
-
-/// Returns the thunk that a submission is about. At the end of a staged transaction this is the
-/// thunk behind the guards, otherwise the submitted thunk itself.
-pub(super) fn behind_guards(thunk: &ThunkId, arguments: &Value) -> (ThunkId, Value) {
-    let guarded = Guarded::is(thunk).then(|| codec::decode_value::<Guarded>(arguments));
-    match guarded {
-        Some(Ok(guarded)) => (guarded.guarded(), guarded.arguments().clone()),
-        // Arguments that cannot be decoded are returned as they are.
-        Some(Err(_)) | None => (thunk.clone(), arguments.clone()),
     }
 }
 

@@ -3,10 +3,11 @@
 use plimsoll::codec;
 use plimsoll::id::TransactionId;
 use plimsoll::thunk::Thunk;
+use plimsoll::thunk::unwrapped;
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::ThunkId;
 
-use super::seen::{Seen, Submitted, behind_guards};
+use super::seen::{Seen, Submitted};
 use crate::client::Reply;
 
 /// All that clients submitted in a run, and their answers.
@@ -62,7 +63,7 @@ impl<'a> Told<'a> {
         let Submitted::Thunk { thunk, arguments } = self.seen.submitted.get(&id)? else {
             return None;
         };
-        let (thunk, arguments) = behind_guards(thunk, arguments);
+        let (thunk, arguments) = unwrapped(thunk, arguments);
         (thunk == ThunkId::of::<T>()).then(|| Call {
             id,
             submitted: codec::decode_value(&arguments).expect("a client encoded it as this type"),

@@ -323,6 +323,10 @@ pub enum Planted {
     OtherOrder,
     /// A client that also submits a transaction to another node gives it another id there.
     HedgeNewId,
+    /// A speculative result is accepted without validation.
+    UnvalidatedSpeculation,
+    /// The validation of a speculative result misses an insert into a scanned range.
+    MissedInsert,
 }
 
 /// All links from one place to another are cut for a while. A frame that is sent meanwhile is lost.

@@ -52,6 +52,9 @@ pub fn draw(scenario: &Scenario, seed: u64) -> Scenario {
         }
     }
     draw_conditions(&mut drawn, swarm, &mut random);
+    if swarm.world == SwarmWorld::Drawn {
+        world::draw_open(&mut drawn, &mut Seed(seed).stream("swarm.open"));
+    }
     let mut classes = draw_classes(swarm, &mut random);
     classes.retain(|class| drawn.world.groups.is_none() || class.is_possible(&drawn));
     let mut draw = Draw {
@@ -79,7 +82,9 @@ fn draw_ways(scenario: &mut Scenario, random: &mut Stream) {
         scenario.world.network.transport = Transport::Stream;
     }
     scenario.faults.hosts_live = random.chance(0.5);
-    if random.chance(0.25) && scenario.world.groups.is_none() {
+    // Helpers speculate only while a transaction takes long.
+    let slow_share = if scenario.workload.kind.is_open() { 0.75 } else { 0.25 };
+    if random.chance(slow_share) && scenario.world.groups.is_none() {
         let (last_s, nodes) = (
             scenario.faults.until_s.unwrap_or(scenario.world.load_s),
             scenario.first_members(),

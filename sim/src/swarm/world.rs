@@ -1,8 +1,8 @@
 //! The world of a seed: how many nodes there are, where they are, and the behaviour of their
 //! clients.
 
-use plimsoll_workload::WorkloadKind;
 use plimsoll_workload::random::Stream;
+use plimsoll_workload::{FurtherWorkload, WorkloadKind};
 
 use crate::delays::Delays;
 use crate::scenario::{DelayTable, NodePlace, ProfileBase, Scenario};
@@ -49,9 +49,28 @@ pub(super) fn draw(scenario: &mut Scenario, random: &mut Stream) {
     if random.chance(0.3) {
         workload.id_age_ms_max = 700_000.0;
     }
-    if random.chance(0.25) {
+    if random.chance(0.25) && !workload.kind.is_open() {
         workload.kind = WorkloadKind::Cycle;
         workload.reserve_after = random.below(3) as u32;
+    }
+}
+
+/// Gives some seeds open, declared and staged transactions on a few queues, beside those on lists.
+pub(super) fn draw_open(scenario: &mut Scenario, random: &mut Stream) {
+    let workload = &mut scenario.workload;
+    if scenario.world.groups.is_none() && workload.kind == WorkloadKind::ListAppend && random.chance(0.4) {
+        workload.kind = WorkloadKind::Mixed;
+    }
+    if workload.kind == WorkloadKind::Mixed {
+        workload.also = vec![FurtherWorkload {
+            kind: WorkloadKind::ListAppend,
+            share: 0.3,
+            keys: Some(workload.keys),
+            distribution: None,
+        }];
+        workload.keys = 1 + random.below(6);
+        // Without reservations, open transactions would starve the staged ones.
+        workload.reserve_after = 1 + random.below(3) as u32;
     }
 }
 

@@ -71,7 +71,7 @@ pub struct WorkloadConfig {
     pub initial_balance: u64,
     /// The most operations in one transaction of `list-append`. Their number is uniform, from 1.
     pub operations_max: usize,
-    /// After how many stale runs a transaction of `cycle` reserves what it reads; 0 for never.
+    /// After how many stale runs a transaction in stages reserves what it reads; 0 for never.
     pub reserve_after: u32,
     /// The size of each value that is written to a register, within [`REGISTER_BYTES`]; `None` for
     /// the least.
@@ -130,6 +130,14 @@ pub enum WorkloadKind {
     Micro3,
     /// Write new registers, and read the newest ones: for the order of writes to different groups.
     CausalReverse,
+    /// Insert a row under the next number of a sequence, in an open transaction.
+    Sequence,
+    /// Push to queues and pop from them, in open transactions.
+    Queue,
+    /// Update a row and its entry in an index, in an open transaction.
+    Indexed,
+    /// Open, declared and staged transactions on the same queues.
+    Mixed,
 }
 
 /// How the `counter` workload increments.
@@ -186,10 +194,16 @@ pub enum Distribution {
 }
 
 impl WorkloadKind {
+    /// Whether it has open transactions.
+    pub fn is_open(self) -> bool {
+        matches!(self, Self::Sequence | Self::Queue | Self::Indexed | Self::Mixed)
+    }
+
     /// What it stores.
     pub fn data(self) -> Data {
         match self {
             Self::Transfer | Self::Counter | Self::Cycle | Self::Micro3 => Data::Counters,
+            Self::Sequence | Self::Queue | Self::Indexed | Self::Mixed => Data::Counters,
             Self::ListAppend => Data::Lists,
             Self::Retwis | Self::YcsbT | Self::Put2 | Self::CausalReverse => Data::Registers,
         }

@@ -134,12 +134,12 @@ impl Workload for Triples {
     }
 }
 
-fn reads(keys: &[u64]) -> Vec<MicroOperation> {
+pub(crate) fn reads(keys: &[u64]) -> Vec<MicroOperation> {
     let read = |key: &u64| MicroOperation::ReadCounter { key: *key, value: None };
     keys.iter().map(read).collect()
 }
 
-fn some_or_all(choice: &Choice, random: &mut Stream) -> Vec<u64> {
+pub(crate) fn some_or_all(choice: &Choice, random: &mut Stream) -> Vec<u64> {
     match choice.size() <= ALL_UP_TO {
         true => (0..choice.size()).collect(),
         false => choice.draw_distinct(SOME, random),
@@ -147,7 +147,7 @@ fn some_or_all(choice: &Choice, random: &mut Stream) -> Vec<u64> {
 }
 
 /// Reads of all counters, in one call unless there are very many.
-fn all(choice: &Choice, start: i64) -> Vec<Call> {
+pub(crate) fn all(choice: &Choice, start: i64) -> Vec<Call> {
     let keys: Vec<u64> = (0..choice.size()).collect();
     keys.chunks(READ_KEYS_MAX)
         .map(|keys| Call::read(reads(keys), start))

@@ -18,6 +18,7 @@ mod config;
 mod counters;
 pub mod history;
 mod lists;
+pub mod open;
 pub mod random;
 pub mod record;
 mod registers;
@@ -63,7 +64,7 @@ pub trait Workload: Send {
 ///
 /// # Panics
 ///
-/// The transactions of the workload are staged: those of [`ring`].
+/// The transactions of the workload are staged: those of [`ring`], and some of `mixed`.
 ///
 /// # Errors
 ///
@@ -80,7 +81,15 @@ pub fn build(config: &WorkloadConfig) -> Result<Box<dyn Workload>, ChoiceError> 
         WorkloadKind::ListAppend => Box::new(lists::ListAppend::new(choice, config.operations_max)?),
         WorkloadKind::Micro3 => Box::new(counters::Triples(choice)),
         WorkloadKind::CausalReverse => Box::new(registers::Inserts::new(config.keys)),
-        WorkloadKind::Cycle => panic!("the transactions of a cycle are staged: no single request carries one out"),
+        WorkloadKind::Sequence | WorkloadKind::Queue | WorkloadKind::Indexed => {
+            Box::new(open::OpenWorkload::new(config.kind, choice))
+        }
+        WorkloadKind::Cycle | WorkloadKind::Mixed => {
+            panic!(
+                "the transactions of {:?} are staged: no single request carries one out",
+                config.kind
+            )
+        }
     })
 }
 
@@ -106,7 +115,12 @@ pub fn judged_as(config: &WorkloadConfig) -> check::Workload {
                 .map(|account| (account, config.initial_balance as i64))
                 .collect(),
         },
-        WorkloadKind::Counter | WorkloadKind::Micro3 => check::Workload::Counters {
+        WorkloadKind::Counter
+        | WorkloadKind::Micro3
+        | WorkloadKind::Sequence
+        | WorkloadKind::Queue
+        | WorkloadKind::Indexed
+        | WorkloadKind::Mixed => check::Workload::Counters {
             initial: BTreeMap::new(),
         },
         WorkloadKind::Retwis | WorkloadKind::YcsbT | WorkloadKind::Put2 => check::Workload::Registers,

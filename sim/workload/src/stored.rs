@@ -15,6 +15,8 @@ const NUMBER_BYTES: usize = 8;
 const REGISTER: u8 = b'r';
 const LIST: u8 = b'l';
 const COUNTER: u8 = b'c';
+const ITEM: u8 = b'q';
+const INDEX: u8 = b'x';
 
 pub(crate) fn register_key(number: u64) -> Key {
     key(REGISTER, number)
@@ -26,6 +28,27 @@ pub(crate) fn list_key(number: u64) -> Key {
 
 pub(crate) fn counter_key(number: u64) -> Key {
     key(COUNTER, number)
+}
+
+/// The key of the row with this number of a sequence.
+pub(crate) fn item_key(sequence: u64, number: i64) -> Key {
+    pair_key(ITEM, sequence.to_be_bytes(), number.to_be_bytes())
+}
+
+/// The range of the rows of a sequence.
+pub(crate) fn items_of(sequence: u64) -> KeyRange {
+    KeyRange::prefix(key(ITEM, sequence))
+}
+
+/// The key of a row's entry in the index by score.
+pub(crate) fn index_key(score: i64, row: u64) -> Key {
+    pair_key(INDEX, score.to_be_bytes(), row.to_be_bytes())
+}
+
+fn pair_key(kind: u8, first: [u8; NUMBER_BYTES], second: [u8; NUMBER_BYTES]) -> Key {
+    let mut bytes = [kind; 1 + 2 * NUMBER_BYTES];
+    bytes[1..].copy_from_slice([first, second].as_flattened());
+    Key::new(bytes)
 }
 
 fn key(kind: u8, number: u64) -> Key {

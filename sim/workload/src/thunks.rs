@@ -11,19 +11,29 @@ use plimsoll::transaction::{Abort, Footprint, ThunkId};
 use serde::{Deserialize, Serialize};
 
 use crate::history::MicroOperation;
-use crate::{Call, Seen, Work, WorkloadConfig, WorkloadKind, stored};
+use crate::{Call, Seen, Work, WorkloadConfig, WorkloadKind, open, stored};
 
 /// The thunks of all workloads but `micro-3`, and the built-in ones.
 pub fn registry() -> Registry {
+    let mut registry = with_declared_thunks();
+    open::register(&mut registry).expect("the names are short and distinct");
+    registry
+}
+
+fn with_declared_thunks() -> Registry {
     let mut registry = Registry::with_builtins();
     register(&mut registry).expect("the names are short, distinct and not those of built-in thunks");
     registry
 }
 
-/// The same with all that `config` needs. Nodes tell each other the names of their thunks, so one
-/// more in every run would change the traces of all kept seeds.
+/// The thunks that a simulation of `config` needs. Nodes tell each other the names of their thunks,
+/// so one more in every run would change the traces of all kept seeds. Workloads without open
+/// transactions also keep the records under test that go without the wrapper.
 pub fn registry_for(config: &WorkloadConfig) -> Registry {
-    let mut registry = registry();
+    let mut registry = match config.parts().iter().any(|(_, part)| part.kind.is_open()) {
+        true => registry(),
+        false => with_declared_thunks().without_wrapper(),
+    };
     if config.parts().iter().any(|(_, part)| part.kind == WorkloadKind::Micro3) {
         registry
             .register::<IncrementEach>()
@@ -316,7 +326,7 @@ impl Thunk for IncrementEach {
 }
 
 /// The value of a counter; `start` if it was never written.
-fn counter(evaluation: &mut Evaluation<'_>, key: u64, start: i64) -> Result<i64, Abort> {
+pub(crate) fn counter(evaluation: &mut Evaluation<'_>, key: u64, start: i64) -> Result<i64, Abort> {
     let value = evaluation.get(&stored::counter_key(key))?;
     Ok(value.as_ref().map_or(Ok(start), stored::decode_counter)?)
 }

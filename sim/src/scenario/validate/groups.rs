@@ -134,6 +134,11 @@ fn check_supported(scenario: &Scenario, problems: &mut Problems) {
     let faults = &scenario.faults;
     for (key, is_used, why) in [
         ("world.node", !scenario.spares().is_empty(), "no spare node can join"),
+        (
+            "workload.kind",
+            scenario.workload.parts().iter().any(|(_, part)| part.kind.is_open()),
+            "there are no open transactions",
+        ),
         ("faults.change", !faults.change.is_empty(), FIXED),
         (
             "faults.lose_disk",

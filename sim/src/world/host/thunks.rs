@@ -26,6 +26,9 @@ impl Host {
                 if !is_slow || !running.stores.worker.hold(&batch) {
                     return Some(Task::Work(Work::Evaluate { batch, behind }));
                 }
+                if let Some(bug) = outside.planted.and_then(|planted| planted.in_speculation()) {
+                    running.stores.worker.pipeline().plant(bug);
+                }
                 let lasts_ns = outside.prices.evaluation as f64 * self.thunk_factor;
                 let (node, incarnation) = (self.machine as u16, self.incarnation);
                 let free_us = time_us + lasts_ns as u64 / 1_000;

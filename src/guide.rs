@@ -123,7 +123,7 @@ page! {
 /// let error = Plimsoll::builder().thunk::<Rename<false>>().thunk::<Rename<true>>().open().await.expect_err("one is too many");
 /// assert_eq!(
 ///     error.to_string(),
-///     "thunk users.rename v1 is registered already: give one of the two another name, or a changed one the next version"
+///     "thunk users.rename v1 is already registered; rename one of the two or, if the code changed, give it the next version"
 /// );
 /// # }
 /// ```
@@ -160,7 +160,7 @@ page! {
 /// let error = database.submit(&Put { entries }).await.expect_err("it is too large");
 /// assert_eq!(
 ///     error.to_string(),
-///     "the arguments of the thunk have no encoding: the encoding has 2097175 bytes, more than the limit of 1064960: make it smaller or split it"
+///     "cannot encode the thunk's arguments: the encoding has 2097175 bytes, more than the limit of 1064960: make it smaller or split it"
 /// );
 /// # database.shutdown().await;
 /// # Ok(())
@@ -357,7 +357,7 @@ page! {
 /// let minutes_ago = Plimsoll::new_id().unix_millis() - 11 * 60 * 1_000;
 /// let old = TransactionId::from_parts(minutes_ago, *b"ten random");
 /// let text = database.submit_as(old, &increment).await.expect_err("it is too old").to_string();
-/// assert!(text.starts_with("aborted: the transaction id was made 66"), "{text}");
+/// assert!(text.starts_with("aborted: the transaction id has expired: it was created 66"), "{text}");
 /// assert!(
 ///     text.ends_with(
 ///         " ms before its timestamp, and outcomes are kept for 600000 ms: it may have taken effect before. Use a new id if it was never \
@@ -371,7 +371,8 @@ page! {
 /// database.submit_as(id, &increment).await?;
 /// let second = plimsoll::thunk::Put { entries: vec![("name".into(), "Ann".into())] };
 /// let text = database.submit_as(id, &second).await.expect_err("the id is used").to_string();
-/// assert!(text.starts_with("aborted: the transaction id was used before, for another thunk or with other arguments"), "{text}");
+/// assert!(text.starts_with("aborted: the transaction id was already used at "), "{text}");
+/// assert!(text.contains(" for another thunk or other arguments"), "{text}");
 /// # database.shutdown().await;
 /// # Ok(())
 /// # }

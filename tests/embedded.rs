@@ -79,7 +79,7 @@ fn outside<T>(future: impl Future<Output = T>) -> T {
 
 #[test]
 fn calls_outside_of_a_tokio_runtime_say_where_to_make_them() {
-    const ADVICE: &str = "call it within one";
+    const ADVICE: &str = "needs a tokio runtime";
     let opened = outside(Plimsoll::builder().open()).map(drop).unwrap_err().to_string();
     assert!(opened.contains(ADVICE), "{opened}");
     let runtime = tokio::runtime::Runtime::new().expect("threads");

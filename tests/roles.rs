@@ -351,7 +351,7 @@ async fn an_authority_is_changed_a_client_revoked_and_nodes_renewed_and_an_hones
         .await
         .expect("it is told at once");
     let told = error.unwrap_err().to_string();
-    assert!(told.contains("not talked to"), "{told}");
+    assert!(told.contains("cannot connect to"), "{told}");
     for database in nodes.into_iter().map(|(_, _, node)| node).chain([ann, bob]) {
         database.shutdown().await;
     }

@@ -125,7 +125,7 @@ impl Coverage {
                 "index" => {
                     let (at, parts, previous) = match archive.read(name).await {
                         Err(error @ BackupError::Damaged { .. }) => {
-                            tracing::warn!(%error, "a backup is left out");
+                            tracing::warn!(%error, "ignoring an unusable backup");
                             continue;
                         }
                         index => index?,

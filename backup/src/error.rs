@@ -36,7 +36,7 @@ pub enum BackupError {
         error: DecodeError,
     },
     /// The archive holds backups of another cluster.
-    #[error("{place} holds backups of another cluster: give each cluster a place of its own")]
+    #[error("{place} holds backups of another cluster; give each cluster its own backup location")]
     OtherCluster {
         /// The place of the archive.
         place: String,
@@ -48,9 +48,7 @@ pub enum BackupError {
     #[error(transparent)]
     Watch(WatchError),
     /// Changes were dropped by the nodes before they could be written into the archive.
-    #[error(
-        "changes came faster than they could be written: take the backup nearer to a node, or write it to a faster place"
-    )]
+    #[error("the backup fell behind the database's changes; run it closer to a node, or write to faster storage")]
     Behind,
     /// The database holds data, or a restore into it was interrupted.
     #[error("{0}")]
@@ -66,7 +64,7 @@ pub enum BackupError {
         covered: Vec<(Hlc, Hlc)>,
     },
     /// An entry could not be written into the database. The restore can be run again.
-    #[error("the database is not restored yet: {0}. Run the restore again")]
+    #[error("the restore is incomplete: {0}. Run the restore again")]
     Write(SubmitError),
 }
 
@@ -76,7 +74,7 @@ fn nothing_of(at: Option<Hlc>, covered: &[(Hlc, Hlc)]) -> String {
         .map(|(from, upto)| format!("from {from} to {upto}"))
         .collect();
     match at {
-        Some(at) if !all.is_empty() => format!("has no backup of {at}: it has those {}", all.join(", and ")),
-        _ => "holds no whole backup".to_owned(),
+        Some(at) if !all.is_empty() => format!("has no backup of {at}; its backups cover {}", all.join(", and ")),
+        _ => "holds no complete backup".to_owned(),
     }
 }

@@ -68,8 +68,7 @@ impl Archive {
                     covered: covered.iter().map(|one| (one.from, one.upto())).collect(),
                 })?;
                 if !database.scan(KeyRange::from(Key::default()), 1).await?.is_empty() {
-                    let why =
-                        "the database has data, which would be mixed with that of the backup: restore into a new one";
+                    let why = "the database is not empty; restore into a new one";
                     return Err(BackupError::NotEmpty(why.to_owned()));
                 }
                 chosen
@@ -110,7 +109,7 @@ fn continued<'a>(covered: &'a [Covered], begun: &Value, at: Option<Hlc>) -> Resu
     let (base, moment) = text.split_once(' ').unwrap_or_default();
     if at.is_some_and(|at| at.to_string() != moment) {
         let why = format!(
-            "a restore to {moment} was interrupted: run it again with that moment, or restore into a new database"
+            "a restore to {moment} was interrupted; run it again for that time, or restore into a new database"
         );
         return Err(BackupError::NotEmpty(why));
     }
@@ -169,7 +168,7 @@ impl Reader {
             object: name_of_index(self.bases[0].begun),
             error: DecodeError::Malformed {
                 expected: "base",
-                reason: format!("no earlier base has the value of {key}"),
+                reason: format!("no earlier backup has the value of {key}"),
             },
         })?;
         Ok(Some((key, value)))

@@ -88,7 +88,7 @@ impl Archive {
                 Err(BackupError::Behind) => coverage = Coverage::read(self).await?,
                 ended => return ended,
             }
-            tracing::warn!("changes came faster than they could be written: a new backup begins");
+            tracing::warn!("the backup fell behind the database's changes; starting a new one");
         }
     }
 

@@ -298,7 +298,7 @@ async fn damage_and_other_clusters_are_refused() {
     .await
     .unwrap();
     let refused = archive.restore(&database().await, None).await.unwrap_err();
-    assert_eq!(refused.to_string(), "InMemory/shop holds no whole backup");
+    assert_eq!(refused.to_string(), "InMemory/shop holds no complete backup");
     archive.backup(&shop).await.unwrap();
     let refused = archive.backup(&database().await).await.unwrap_err();
     assert!(matches!(refused, BackupError::OtherCluster { .. }), "{refused}");

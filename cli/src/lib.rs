@@ -51,16 +51,15 @@ use plimsoll::thunk::Registry;
 
 const EXIT_STATUS: &str = "\
 Exit status:
-  0  done, and all that was checked holds
-  1  the operation failed, or what was checked does not hold
-  2  the arguments cannot be used; nothing was done";
+  0  success, and all checks passed
+  1  the operation or a check failed
+  2  invalid arguments; nothing was done";
 
-/// Works with Plimsoll databases, which are replicated and strictly serializable.
+/// Run and operate Plimsoll, a replicated, strictly serializable database.
 #[derive(Parser)]
 #[command(name = "plimsoll", version, after_help = EXIT_STATUS)]
 struct Arguments {
-    /// Print the result as one JSON object in place of text. Messages go to standard error either
-    /// way.
+    /// Print the result as one JSON object instead of text. Messages still go to standard error.
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
@@ -69,7 +68,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Make the certificates by which the nodes and clients of a cluster know each other.
+    /// Manage the certificates that authenticate a cluster's nodes and clients.
     Certs(CertsArguments),
     Init(InitArguments),
     Serve(ServeArguments),
@@ -92,11 +91,11 @@ enum Command {
     Import(ImportArguments),
     Backup(BackupArguments),
     Restore(RestoreArguments),
-    /// Put a database under load, measure it, and check at the end that it kept its word.
+    /// Benchmark a database under load, then check that its data is consistent.
     Bench(BenchArguments),
-    /// Print a script that completes the arguments of this program in a shell.
+    /// Print a shell completion script.
     Completions(CompletionsArguments),
-    /// Write the manual pages into a folder.
+    /// Write the manual pages into a directory.
     Man(ManArguments),
 }
 

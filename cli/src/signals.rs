@@ -29,5 +29,5 @@ impl End {
 
 /// Begins to wait for a signal.
 pub(crate) fn awaited(kind: SignalKind) -> Result<Signal, Failure> {
-    signal(kind).map_err(|error| Failure::Failed(format!("signals cannot be waited for: {error}")))
+    signal(kind).map_err(|error| Failure::Failed(format!("cannot install the signal handlers: {error}")))
 }

@@ -86,7 +86,7 @@ fn output_that_cannot_be_written_is_a_failure() {
         .output()
         .expect("it was built");
     assert_eq!(output.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("standard output cannot be written"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write to standard output"));
 }
 
 #[test]

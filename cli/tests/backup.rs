@@ -148,7 +148,7 @@ async fn a_database_is_restored_as_it_was_at_any_moment_although_node_and_restor
         killed.kill().await.unwrap();
         let told = again.ask(&[1], &arguments).await;
         // It may have been done before it was killed.
-        assert!(told.status.success() || refused(&told, 1).contains("the database has data"));
+        assert!(told.status.success() || refused(&told, 1).contains("the database is not empty"));
         let found = again.handle(&[1]).await;
         let found = found.scan(KeyRange::from(Key::default()), usize::MAX).await.unwrap();
         let found: BTreeMap<Key, Value> = found.into_iter().collect();

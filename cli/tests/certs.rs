@@ -143,7 +143,7 @@ fn nothing_is_overwritten_and_nothing_is_left_half_made() {
     let out = folder.path().to_str().unwrap();
     let told = refused(&plimsoll(&["certs", "all", "--nodes", "3", "--out", out]), 1);
     assert!(
-        told.contains("node-2/key.pem is there already, and is not overwritten"),
+        told.contains("node-2/key.pem already exists and was not overwritten"),
         "{told}"
     );
     assert_eq!(fs::read_to_string(node.join("key.pem")).unwrap(), "mine");
@@ -164,12 +164,12 @@ fn an_authority_whose_halves_do_not_belong_together_is_refused() {
     let node = |authority: &str| plimsoll(&["certs", "node", "1", "--authority", authority, "--out", &path("n1")]);
     fs::copy(path("two/key.pem"), path("one/key.pem")).unwrap();
     let told = refused(&node(&path("one")), 1);
-    assert!(told.contains("do not belong together"), "{told}");
+    assert!(told.contains("do not match"), "{told}");
     let told = refused(&node(&path("none")), 1);
     assert!(told.contains("none/certificate.pem: cannot be read"), "{told}");
     succeeded(&node(&path("two")));
     let told = refused(&node(&path("n1")), 1);
-    assert!(told.contains("not an authority's"), "{told}");
+    assert!(told.contains("not to an authority"), "{told}");
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn arguments_that_cannot_be_used() {
         (&["certs", "client", "--out", "x"], "--authority"),
         (
             &["certs", "client", "Ann", "--authority", "x", "--out", "y"],
-            "is no name of a client",
+            "is not a valid client name",
         ),
         (
             &[
@@ -290,10 +290,10 @@ fn certificates_end_and_are_shown_renewed_and_revoked() {
         &plimsoll(&["certs", "revoke", &authority, "--authority", &authority]),
         1,
     );
-    assert!(told.contains("an authority is not revoked"), "{told}");
+    assert!(told.contains("an authority cannot be revoked"), "{told}");
     let told = refused(&plimsoll(&["certs", "revoke", "ann", "--authority", &authority]), 1);
     assert!(
-        told.contains("no such folder") && told.contains("is no serial number"),
+        told.contains("no such directory") && told.contains("is not a valid serial number"),
         "{told}"
     );
 }
@@ -341,6 +341,6 @@ fn a_node_keeps_its_hosts_when_it_is_renewed_unless_others_are_given() {
     );
     for host in ["db1:7480", "https://db1", "node-2.0.plimsoll", ""] {
         let told = refused(&renew(&["--host", host]), 2);
-        assert!(told.contains("is no host: give a name such as"), "{told}");
+        assert!(told.contains("is not a valid host; give a name such as"), "{told}");
     }
 }

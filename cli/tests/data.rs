@@ -53,7 +53,7 @@ async fn what_is_put_is_got_and_what_is_deleted_is_gone() {
     for other in [&["put", "b", "-2", "--id", id][..], &["delete", "b", "--id", id]] {
         let (other, why) = failed(&cluster, other).await;
         assert_eq!(other["outcome"], "aborted");
-        assert!(why.contains("used before, for another thunk"), "{why}");
+        assert!(why.contains("for another thunk or other arguments"), "{why}");
     }
     let got = json(&cluster, &["get", "b"]).await;
     assert_eq!((&got["value"], &got["timestamp"]), (&json!("-1"), &put["timestamp"]));
@@ -80,7 +80,7 @@ async fn a_value_is_taken_from_a_file_as_it_is() {
     std::fs::write(&path, vec![0; (1 << 20) + 1]).unwrap();
     let output = cluster.ask(&[1], &["put", "a", "--file", path.to_str().unwrap()]).await;
     let told = refused(&output, 2);
-    assert!(told.contains("more than 1048576 bytes"), "{told}");
+    assert!(told.contains("exceeds the value limit of 1048576 bytes"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -233,9 +233,9 @@ async fn a_transaction_is_read_from_standard_input() {
     );
     assert_eq!(cluster.asked(&[1], &["get", "a"]).await, "a value of words\n");
     for (text, expected) in [
-        ("put a 1\nput b\n", "line 2: `put` lacks its value"),
-        ("fly\n", "line 1: there is no operation `fly`"),
-        ("# nothing\n", "there are no operations"),
+        ("put a 1\nput b\n", "line 2: `put` is missing its value"),
+        ("fly\n", "line 1: unknown operation `fly`"),
+        ("# nothing\n", "no operations were given"),
     ] {
         let told = refused(&run(text), 2);
         assert!(told.contains(expected), "{told}");
@@ -302,7 +302,7 @@ async fn the_end_of_a_transaction_is_told_and_doubt_is_ended() {
     never.replace_range(never.len() - 1.., last);
     assert_eq!(json(&cluster, &["txn-status", &never]).await["outcome"], "none");
     let told = refused(&cluster.ask(&[1], &["trace", &never]).await, 3);
-    assert!(told.contains("has issued"), "{told}");
+    assert!(told.contains("no reachable node issued"), "{told}");
     let resolved = json(&cluster, &["resolve", &never]).await;
     assert_eq!(resolved["outcome"], "cancelled");
     assert_eq!(json(&cluster, &["txn-status", &never]).await["outcome"], "cancelled");
@@ -386,7 +386,7 @@ async fn a_cluster_that_cannot_be_reached_is_told_of() {
     let foreign = other.credentials("client");
     let told = refused(&at(foreign.to_str().unwrap(), &[]), 1);
     assert!(
-        told.contains(": n1 is not talked to: the certificate is signed by none of the authorities"),
+        told.contains(": cannot connect to n1: its certificate is not signed by any authority"),
         "{told}"
     );
     let told = refused(&at("no-such-folder", &[]), 1);
@@ -421,14 +421,14 @@ async fn a_cluster_that_cannot_be_reached_is_told_of() {
     let asked = ["txn-status", "0198f0c0-0000-7000-8000-000000000000"];
     let why = refused(&plimsoll(&[&asked[..], &foreign[1..5]].concat()), 1);
     assert!(
-        why.contains("no node answers") && why.contains("signed by none"),
+        why.contains("no node answers") && why.contains("not signed by any"),
         "{why}"
     );
     let status: Value = serde_json::from_slice(&plimsoll(&foreign).stdout).unwrap();
     let reason = status["nodes"][0]["reason"].as_str().unwrap();
-    assert!(reason.contains("signed by none of the authorities"), "{reason}");
+    assert!(reason.contains("not signed by any authority"), "{reason}");
     assert!(told(&["member", "list"]).contains("no node answers"));
-    assert!(told(&["member", "add", "2"]).contains("no member answers"));
+    assert!(told(&["member", "add", "2"]).contains("no member that could carry out the change answers"));
     let output = plimsoll(&[&["put", "a", "1", "--json"], &nowhere[..]].concat());
     assert_eq!(output.status.code(), Some(1));
     let printed: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -497,7 +497,7 @@ async fn a_watch_prints_what_follows_on_a_scan_and_a_place_that_was_printed() {
     let told = refused(&cluster.ask(&[1], &["watch", "--after", "1.0"]).await, 1);
     assert!(told.contains("scan the range"), "{told}");
     let told = refused(&cluster.ask(&[1], &["watch", "--after", "now"]).await, 2);
-    assert!(told.contains("`now` is no place"), "{told}");
+    assert!(told.contains("`now` is not a valid position"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -570,7 +570,11 @@ async fn a_thunk_is_called_by_its_name_with_arguments_in_json() {
         ("workload.transfer", "{}", "missing field `from`"),
         ("workload.transfer", "{} {}", "missing field `from`"),
         ("workload.transfer@9", transfer, "it has the versions [1]"),
-        ("plimsoll.get", r#"{"keys": []} 5"#, "something follows the arguments"),
+        (
+            "plimsoll.get",
+            r#"{"keys": []} 5"#,
+            "unexpected data after the arguments",
+        ),
     ] {
         let told = refused(&cluster.ask(&[1], &["call", thunk, arguments]).await, 2);
         assert!(told.contains(expected), "{thunk} {arguments}: {told}");

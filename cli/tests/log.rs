@@ -45,7 +45,7 @@ async fn a_transaction_is_followed_over_all_nodes_by_its_id() {
     let all_say_so = async {
         for node in 1..=3 {
             let expected = match node == issuer {
-                true => ["transaction issued", "transaction evaluated", "is answered"].as_slice(),
+                true => ["transaction issued", "transaction evaluated", "transaction answered"].as_slice(),
                 false => &["transaction stored", "transaction evaluated"],
             };
             while said(&cluster, node, &id) != expected {

@@ -73,7 +73,7 @@ async fn a_change_that_waits_for_a_learner_says_how_far_that_is_and_keeps_to_its
     let told = refused(&output, 1);
     assert!(told.contains("waiting until n2 has caught up, which is "), "{told}");
     assert!(
-        told.contains("has not been made within 7 s. n1 may still make it"),
+        told.contains("did not complete within 7 s, but n1 may still complete it"),
         "{told}"
     );
     member.shutdown().await;

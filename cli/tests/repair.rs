@@ -81,6 +81,6 @@ fn a_folder_without_a_replica_is_refused_and_not_made() {
     let folder = tempfile::tempdir().unwrap();
     let missing = folder.path().join("nowhere");
     let told = refused(&plimsoll(&["repair", missing.to_str().unwrap()]), 1);
-    assert!(told.contains("no replica lies here"), "{told}");
+    assert!(told.contains("holds no replica"), "{told}");
     assert!(!missing.exists());
 }

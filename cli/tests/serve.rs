@@ -32,13 +32,13 @@ fn a_folder_that_is_a_file_and_what_is_no_address_are_named_with_what_is_needed(
     };
     let told = refused(&serve("127.0.0.1:0"), 1);
     assert!(
-        told.contains("file: cannot open it: it is a file, and a folder is needed"),
+        told.contains("file: cannot open it: it is a file, not a directory"),
         "{told}"
     );
     assert!(!told.contains("acknowledged"), "{told}");
     let told = refused(&serve("foo"), 2);
     assert!(
-        told.contains("give an address and a port, as in 127.0.0.1:7400"),
+        told.contains("expected an address and a port, as in 127.0.0.1:7400"),
         "{told}"
     );
 }
@@ -59,7 +59,7 @@ fn a_file_that_cannot_be_used_is_refused_with_its_line() {
         ("folder = \"x\"\n", &["listens on all addresses", "PLIMSOLL_ADVERTISE"]),
         (
             "listen = \"127.0.0.1:0\"\n",
-            &["there is no folder", "PLIMSOLL_FOLDER", "--folder"],
+            &["folder is not set", "PLIMSOLL_FOLDER", "--folder"],
         ),
     ] {
         fs::write(path, text).unwrap();
@@ -119,7 +119,7 @@ fn credentials_that_are_no_nodes_and_a_folder_that_is_another_nodes_are_refused(
             credentials,
         ])
     };
-    assert!(refused(&serve("client"), 1).contains("these are the credentials of a client"));
+    assert!(refused(&serve("client"), 1).contains("these are a client's credentials"));
     assert!(refused(&serve("none"), 1).contains("none/certificate.pem: cannot be read"));
     assert!(refused(&serve("authority"), 1).contains("it is an authority's"));
 }
@@ -130,7 +130,10 @@ async fn a_node_says_that_it_serves_and_ends_in_order_when_it_is_told_to() {
     for (signal, node) in [(Signal::TERM, 1), (Signal::INT, 1)] {
         cluster.start(node, &[node]).await;
         let log = cluster.log(node);
-        assert!(log.contains("its folder is ") && log.contains("data-1"), "{log}");
+        assert!(
+            log.contains("its data directory is ") && log.contains("data-1"),
+            "{log}"
+        );
         cluster.asked(&[node], &["put", "a", "1"]).await;
         cluster.signal(node, signal);
         let status = cluster.ended(node).await;
@@ -149,7 +152,7 @@ async fn a_node_says_that_it_serves_and_ends_in_order_when_it_is_told_to() {
         second.to_str().unwrap(),
     ];
     let told = refused(&plimsoll(&arguments), 1);
-    assert!(told.contains("n2 is not started"), "{told}");
+    assert!(told.contains("n2 failed to start"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -192,8 +195,8 @@ async fn a_replica_that_fails_ends_the_process_and_says_why() {
         status = cluster.ended(1) => {
             assert_eq!(status.code(), Some(1));
             let log = cluster.log(1);
-            assert!(log.contains("nothing after it is acknowledged"), "{log}");
-            assert!(log.ends_with("error: n1 has stopped by itself: the log says why\n"), "{log}");
+            assert!(log.contains("no later write is acknowledged"), "{log}");
+            assert!(log.ends_with("error: n1 stopped unexpectedly; see the log\n"), "{log}");
             return;
         }
     }
@@ -216,7 +219,11 @@ async fn a_node_that_nobody_hears_ends_in_order_all_the_same_and_at_once_when_it
         let status = cluster.ended(1).await;
         assert_eq!(status.code(), Some(expected), "{}", cluster.log(1));
     }
-    assert!(cluster.log(1).contains("was told twice to stop"), "{}", cluster.log(1));
+    assert!(
+        cluster.log(1).contains("received a second signal"),
+        "{}",
+        cluster.log(1)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,7 +234,7 @@ async fn a_node_that_was_begun_alone_and_is_given_peers_says_that_they_store_not
     assert!(cluster.ended(1).await.success());
     cluster.start(1, &[1, 2, 3]).await;
     let warned = async {
-        while !cluster.log(1).contains("peers are no members, and store nothing") {
+        while !cluster.log(1).contains("peers are not members and store nothing") {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -271,7 +278,7 @@ async fn a_node_reads_its_credentials_again_when_they_change_and_when_it_is_told
     };
     let began = tokio::time::Instant::now();
     let told = is_refused.await;
-    assert!(told.contains("refuses this certificate, which is revoked"), "{told}");
+    assert!(told.contains("rejects our certificate as revoked"), "{told}");
     assert!(
         began.elapsed() < Duration::from_secs(5),
         "it was told, and does not wait until it looks"
@@ -281,11 +288,11 @@ async fn a_node_reads_its_credentials_again_when_they_change_and_when_it_is_told
     let output = cluster.ask_as("admin", &[1], &["status"]).await;
     let status = succeeded(&output);
     assert!(
-        status.contains("its certificate ends on") && status.contains("within 7 days"),
+        status.contains("its certificate expires on") && status.contains("within 7 days"),
         "{status}"
     );
     let is_warned = async {
-        while !cluster.log(1).contains("its certificate ends soon") {
+        while !cluster.log(1).contains("certificate expires soon") {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -304,7 +311,7 @@ async fn a_node_reads_its_credentials_again_when_they_change_and_when_it_is_told
     let says = async {
         while !cluster
             .log(1)
-            .contains("the credentials cannot be used, and those from before count")
+            .contains("cannot reload the credentials; still using the previous ones")
         {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

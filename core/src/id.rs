@@ -262,9 +262,7 @@ debug_as_displayed!(NodeId Epoch ClusterId StorageId GenesisId TransactionId);
 
 /// A text that is no id of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "`{0}` is no id of a transaction: that is a UUIDv7, a UUID of version 7, such as 019aa5d2-6a31-7c3e-8d60-5a3f0c1b2e4d"
-)]
+#[error("`{0}` is not a valid transaction id; expected a UUIDv7 such as 019aa5d2-6a31-7c3e-8d60-5a3f0c1b2e4d")]
 pub struct NoTransactionId(String);
 
 impl FromStr for TransactionId {

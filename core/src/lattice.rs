@@ -116,7 +116,7 @@ impl Row {
 
 /// The caller tried to merge the rows of two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the rows are of two nodes, {0} and {1}: they have no join")]
+#[error("cannot merge the rows of two different nodes, {0} and {1}")]
 pub struct RowsOfTwoNodes(pub NodeId, pub NodeId);
 
 impl CvRDT for Row {

@@ -30,10 +30,10 @@ pub enum ReadMode {
 #[non_exhaustive]
 pub enum NoReadMode {
     /// The text begins like no mode.
-    #[error("give strict, snapshot, bounded:MS, after:TIMESTAMP or at:HLC")]
+    #[error("expected strict, snapshot, bounded:MS, after:TIMESTAMP or at:HLC")]
     Unknown,
     /// No time follows `bounded:`.
-    #[error("`{0}` is no number of milliseconds")]
+    #[error("`{0}` is not a number of milliseconds")]
     Bounded(String),
     /// No timestamp follows `after:`.
     #[error(transparent)]

@@ -56,7 +56,7 @@ const NAME_BYTES_MAX: usize = 40;
 
 /// A text that is no name of a client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no name of a client: give 1 to 40 of a to z, 0 to 9 and -, with none of the last at either end")]
+#[error("{0:?} is not a valid client name; use 1 to 40 characters from a-z, 0-9 and -, not starting or ending with -")]
 pub struct InvalidName(String);
 
 impl FromStr for ClientName {

@@ -111,7 +111,7 @@ impl fmt::Debug for Hlc {
 
 /// A text that is no bound.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no bound: give one that a read told as `at`, as in 58912345678.3")]
+#[error("`{0}` is not a valid snapshot bound; use the `at` of a read, such as 58912345678.3")]
 pub struct NoBound(String);
 
 /// Reads what `Display` shows, except `max`.
@@ -170,7 +170,7 @@ impl fmt::Debug for Timestamp {
 
 /// A text that is no timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no timestamp: give one that was told before, as in 58912345678.3@n1")]
+#[error("`{0}` is not a valid timestamp; use one that the database returned, such as 58912345678.3@n1")]
 pub struct NoTimestamp(String);
 
 /// Reads what `Display` shows.

@@ -160,8 +160,9 @@ pub enum Abort {
     Malformed(String),
     /// The id is older than outcomes are kept, so it may have taken effect before.
     #[error(
-        "the transaction id was made {age_ms} ms before its timestamp, and outcomes are kept for {window_ms} ms: it may have taken effect before. Use a \
-         new id if it was never submitted, or if its effect is to be found out by a read"
+        "the transaction id has expired: it was created {age_ms} ms before its timestamp, and outcomes are kept for \
+         {window_ms} ms, so it may have taken effect before. If it was submitted before, check its effect with a \
+         read; then use a new id"
     )]
     Expired {
         /// The age of the id at the transaction's timestamp, in milliseconds.
@@ -173,7 +174,8 @@ pub enum Abort {
     /// outcome is not kept. If the client submits it again under the same id once the database's
     /// time is near, it takes effect.
     #[error(
-        "the transaction id was made {ahead_ms} ms after its timestamp, more than {limit_ms}: check the client's clock"
+        "the transaction id was created {ahead_ms} ms after its timestamp, and the limit is {limit_ms} ms; check \
+         the client's clock"
     )]
     FromFuture {
         /// How far it lies ahead, in milliseconds.
@@ -201,7 +203,7 @@ pub enum Abort {
     },
     /// Another transaction came first, to end the doubt about this one: see
     /// [`Resolve`](crate::thunk::Resolve).
-    #[error("the transaction was cancelled by {by}, which resolved it before it came to be evaluated")]
+    #[error("the transaction was cancelled by {by}, which resolved it before it was evaluated")]
     Cancelled {
         /// The id of that transaction.
         by: TransactionId,
@@ -230,9 +232,9 @@ pub enum Abort {
     /// The thunk was evaluated twice over the same snapshot and did not do the same: see
     /// [`Registry::evaluate_twice`](crate::thunk::Registry::evaluate_twice).
     #[error(
-        "thunk {thunk} is not deterministic: evaluated twice over the same snapshot with the same arguments, {what}; replicas would part over it. \
-         Use now() for the time, rng() and uuid() for chance, BTreeMap and BTreeSet in place of HashMap and HashSet, and nothing that \
-         outlasts one evaluation, such as a static"
+        "thunk {thunk} is not deterministic: evaluated twice over the same snapshot with the same arguments, \
+         {what}; replicas would diverge. Use now() for the time, rng() and uuid() for randomness, BTreeMap and \
+         BTreeSet instead of HashMap and HashSet, and no state that outlives an evaluation, such as a static"
     )]
     NotDeterministic {
         /// The thunk that was submitted. The cause may lie in a thunk that it calls.
@@ -251,13 +253,13 @@ pub enum Abort {
     },
     /// No replica could evaluate the transaction, and an operator decided to skip it: see
     /// [`Change::Skip`](crate::protocol::Change::Skip).
-    #[error("the transaction was skipped by an operator, as no replica could evaluate it: it did nothing")]
+    #[error("the transaction was skipped by an operator because no replica could evaluate it; it had no effect")]
     Skipped,
     /// The id belongs to another transaction, which came first. That one has another thunk or other
     /// arguments.
     #[error(
-        "the transaction id was used before, for another thunk or with other arguments, whose end is at {first}: this one did nothing. Make an id \
-         for each transaction, and use it again only to submit the same one again"
+        "the transaction id was already used at {first} for another thunk or other arguments, so this transaction \
+         had no effect. Create a new id for each transaction, and reuse it only to retry the same one"
     )]
     IdTaken {
         /// Where the other transaction took effect or was aborted.

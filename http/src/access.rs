@@ -56,8 +56,8 @@ struct Holder {
 pub enum InvalidTokens {
     /// A line is none.
     #[error(
-        "line {line}: give a role, `reader` or `writer`, its token, and if you like a name and limits, with spaces between them: \
-         `writer 9f86d081884c7d65 shop keys=orders/ thunks=shop.`"
+        "line {line}: expected a role (`reader` or `writer`), a token, and optionally a name and a scope, separated \
+         by spaces: `writer 9f86d081884c7d65 shop keys=orders/ thunks=shop.`"
     )]
     Line {
         /// Which, from 1.
@@ -72,19 +72,22 @@ pub enum InvalidTokens {
         error: InvalidName,
     },
     /// A token is in two lines, which may allow different things.
-    #[error("line {line}: an earlier line has the same token: give each its own")]
+    #[error("line {line}: an earlier line has the same token; tokens must be unique")]
     Twice {
         /// Which, from 1.
         line: usize,
     },
     /// A token is too short.
-    #[error("line {line}: a token has {TOKEN_CHARACTERS_MIN} characters at least, as `openssl rand -hex 16` makes one")]
+    #[error(
+        "line {line}: a token needs at least {TOKEN_CHARACTERS_MIN} characters; create one with `openssl rand -hex \
+         16`"
+    )]
     Short {
         /// Which, from 1.
         line: usize,
     },
     /// There is no token.
-    #[error("there is no token: give lines such as `writer 9f86d081884c7d659a2feaa0c55ad015`")]
+    #[error("the file has no tokens; add lines such as `writer 9f86d081884c7d659a2feaa0c55ad015`")]
     None,
 }
 
@@ -163,23 +166,24 @@ impl Access {
             Self::Open => Ok(()),
             Self::Machine if is_of_machine() => Ok(()),
             Self::Machine => {
-                let why = "without tokens only programs of this machine are served: ask by 127.0.0.1 or localhost, and not from a page of elsewhere";
+                let why = "without tokens, only local programs are served; use the host 127.0.0.1 or localhost, and no \
+                     cross-origin requests";
                 Err(Problem::new(StatusCode::FORBIDDEN, why))
             }
             Self::Closed => {
-                let why =
-                    "data is not served here: the node was started without tokens, at an address that others reach";
+                let why = "the data API is disabled because the node listens on a non-loopback address without tokens; \
+                     start it with --http-tokens";
                 Err(Problem::new(StatusCode::FORBIDDEN, why))
             }
             Self::Tokens(_) => match self.holder(headers).map(|holder| holder.role) {
                 Some(held) if held >= needed => Ok(()),
                 Some(held) => {
-                    let why = format!("this takes the token of a {needed}, and this is one of a {held}");
+                    let why = format!("this request needs a {needed} token, but the token has the role {held}");
                     Err(Problem::new(StatusCode::FORBIDDEN, why))
                 }
                 None => {
-                    let why =
-                        "show a token of this node, as in `Authorization: Bearer 9f86d081884c7d659a2feaa0c55ad015`";
+                    let why = "missing or unknown token; send one of this node's tokens, as in `Authorization: Bearer \
+                         9f86d081884c7d659a2feaa0c55ad015`";
                     Err(Problem::new(StatusCode::UNAUTHORIZED, why))
                 }
             },
@@ -233,7 +237,7 @@ pub(crate) async fn check(
     if let Some(Client { name, .. }) = client {
         door.requests.count(&name, response.status());
         if response.status() == StatusCode::FORBIDDEN {
-            tracing::debug!(client = %name, %method, path, "a request over HTTP is refused: its token does not allow it");
+            tracing::debug!(client = %name, %method, path, "refused an HTTP request that its token does not allow");
         }
     }
     response

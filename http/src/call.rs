@@ -21,7 +21,7 @@ use crate::shown;
 #[non_exhaustive]
 pub enum CallError {
     /// What stands behind the `@` is no version. Nothing happened.
-    #[error("`{version}` is no version of a thunk: give `{name}@1`")]
+    #[error("`{version}` is not a valid thunk version; use a number, as in `{name}@1`")]
     Version {
         /// The thunk's name.
         name: String,
@@ -32,7 +32,7 @@ pub enum CallError {
     #[error(transparent)]
     Format(#[from] FormatError),
     /// Something follows the arguments. Nothing happened.
-    #[error("something follows the arguments: {0}")]
+    #[error("unexpected data after the arguments: {0}")]
     Trailing(String),
     /// The transaction has no output.
     #[error(transparent)]
@@ -221,7 +221,7 @@ pub(crate) async fn trace(Allowed(database): Allowed, Path(id): Path<String>) ->
     let id = transaction_id(&id)?;
     let trace = database.trace(id).await.map_err(SubmitError::from)?;
     let trace = trace.ok_or_else(|| {
-        let reason = format!("no node that answers has issued {id} of late");
+        let reason = format!("no reachable node issued {id} recently");
         Problem::new(StatusCode::NOT_FOUND, reason)
     })?;
     let mut json = shown::trace(&trace);

@@ -93,7 +93,7 @@ pub(crate) async fn put(
     let value = match form.number {
         true => {
             let number = str::from_utf8(&body).ok().and_then(|text| text.trim().parse().ok());
-            Operator::of_number(number.ok_or_else(|| Problem::bad("the body is no whole number of 64 bits"))?)
+            Operator::of_number(number.ok_or_else(|| Problem::bad("the body is not a 64-bit integer"))?)
         }
         false => Value::new(&body),
     };
@@ -136,7 +136,7 @@ pub(crate) async fn scan(
     let form = Form { hex, number };
     let limit = limit.unwrap_or(LIMIT);
     if !(1..=LIMIT_MAX).contains(&limit) {
-        return Err(Problem::bad(format!("`limit` is from 1 to {LIMIT_MAX}")));
+        return Err(Problem::bad(format!("`limit` must be from 1 to {LIMIT_MAX}")));
     }
     let mut scan = Scan::forward(Span { prefix, from, to }.range(form)?, limit);
     if let Some(last) = after {

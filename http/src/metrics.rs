@@ -77,46 +77,44 @@ type Measure = (&'static str, &'static str, fn(&ReplicaStatus) -> Option<f64>);
 const MEASURES: [Measure; 10] = [
     (
         "ready",
-        "Whether the node can do everything for a client: 1, or 0",
+        "Whether the node is healthy and can serve every request (1 or 0)",
         |status| Some(f64::from(status.standing.is_sound())),
     ),
-    ("epoch", "The epoch that the node is in", |status| {
+    ("epoch", "The node's current epoch", |status| {
         Some(status.epoch.number() as f64)
     }),
-    ("members", "How many nodes store data in that epoch", |status| {
+    ("members", "Number of members in the current epoch", |status| {
         Some(status.members.len() as f64)
     }),
-    ("coordinates", "Whether the node issues timestamps: 1, or 0", |status| {
+    ("coordinates", "Whether the node is a coordinator (1 or 0)", |status| {
         Some(f64::from(status.coordinators.contains(&status.node)))
     }),
     (
         "watermark_lag_seconds",
-        "How far the watermark lies behind the time of the cluster",
+        "Lag of the watermark behind cluster time",
         |status| Some(behind_s(status, status.watermark.unix_millis())),
     ),
     (
         "evaluated_lag_seconds",
-        "How far what is evaluated lies behind the time of the cluster",
+        "Lag of evaluation behind cluster time",
         |status| Some(behind_s(status, status.evaluated.unix_millis())),
     ),
     (
         "clock_ahead_seconds",
-        "How far the machine's clock is ahead of the time of the cluster",
+        "Offset of the machine's clock ahead of cluster time",
         |status| Some(status.clock_ahead_ms? as f64 / 1000.0),
     ),
-    (
-        "peers_refused",
-        "How many nodes this one takes nothing from",
-        |status| Some(status.refused.len() as f64),
-    ),
+    ("peers_refused", "Number of peers that this node rejects", |status| {
+        Some(status.refused.len() as f64)
+    }),
     (
         "records_kept_bytes",
-        "Bytes of transactions that the node keeps in memory for nodes that may lack them",
+        "Bytes of transactions kept in memory for peers that may still need them",
         |status| Some(status.records_bytes_kept as f64),
     ),
     (
         "certificate_ends_timestamp_seconds",
-        "When the node's certificate ends, since the Unix epoch",
+        "Expiry time of the node's certificate, since the Unix epoch",
         |status| Some(status.certificate_ends_unix_s? as f64),
     ),
 ];
@@ -133,25 +131,22 @@ type MeasureBy = (
 const MEASURES_BY: [MeasureBy; 6] = [
     (
         "state",
-        "How the node stands, in a word: the one that is 1",
+        "The node's health: the series of its current state is 1",
         "state",
         |status| vec![(shown::word(&status.standing).to_owned(), 1.0)],
     ),
-    (
-        "queue",
-        "How much waits at the node: the name of the queue says what",
-        "queue",
-        |status| in_queues(status, |queue| queue.length),
-    ),
+    ("queue", "Current length of each queue", "queue", |status| {
+        in_queues(status, |queue| queue.length)
+    }),
     (
         "queue_limit",
-        "How much may wait in the queue before the node refuses clients",
+        "Queue length at which the node refuses requests",
         "queue",
         |status| in_queues(status, |queue| queue.limit),
     ),
     (
         "coordinator_lag_seconds",
-        "How far behind the time of the cluster a coordinator's promises lie that a majority holds",
+        "Lag behind cluster time of each coordinator's latest promise that a majority holds",
         "coordinator",
         |status| {
             let reached = status.coordinators_reached.iter();
@@ -161,7 +156,7 @@ const MEASURES_BY: [MeasureBy; 6] = [
     ),
     (
         "table_bytes",
-        "About how many bytes the largest tables have on the node's disk",
+        "Approximate size on disk of the largest tables",
         "table",
         |status| {
             let tables = status.tables.largest(shown::TABLES_SHOWN).into_iter();
@@ -171,7 +166,7 @@ const MEASURES_BY: [MeasureBy; 6] = [
     ),
     (
         "peer_clock_ahead_seconds",
-        "How far another machine's clock is ahead of the time of the cluster, as far as the node knows",
+        "Estimated offset of each peer's clock ahead of cluster time",
         "peer",
         |status| {
             let clocks = status.clocks_ahead_ms.iter();
@@ -187,22 +182,20 @@ type Timing = (&'static str, &'static str, fn(&ReplicaStatus) -> Latencies);
 const TIMINGS: [Timing; 4] = [
     (
         "transaction_seconds",
-        "How long transactions took that were submitted to the node, until their outcome was told",
+        "Latency of transactions submitted to this node, until their outcome was returned",
         |status| status.transactions,
     ),
     (
         "strict_read_seconds",
-        "How long strict reads at the node waited until their snapshot was evaluated",
+        "Time that strict reads waited for their snapshot to be evaluated",
         |status| status.strict_reads,
     ),
-    (
-        "log_sync_seconds",
-        "How long the node's disk took for each sync of the log",
-        |status| status.syncs,
-    ),
+    ("log_sync_seconds", "Duration of each sync of the log", |status| {
+        status.syncs
+    }),
     (
         "flush_seconds",
-        "How long the node took to write versions to its disk, each time",
+        "Duration of each flush of versions to disk",
         |status| status.flushes,
     ),
 ];
@@ -310,7 +303,7 @@ fn text(nodes: &[ReplicaStatus], requests: &Requests) -> String {
             refusals.get_or_create(&labels).inc_by(count);
         }
     }
-    registry.register("refusals", "Calls that the node has refused, by cause", refusals);
+    registry.register("refusals", "Requests that the node refused, by cause", refusals);
     for (name, help, measure) in MEASURES {
         let family = Gauges::default();
         for (status, value) in nodes.iter().filter_map(|status| Some((status, measure(status)?))) {
@@ -330,11 +323,11 @@ fn text(nodes: &[ReplicaStatus], requests: &Requests) -> String {
     for (name, help, durations) in TIMINGS {
         registry.register(name, help, Measured::of(nodes, durations));
     }
-    let help = "How long transactions took that the node issued, until they had passed each stage";
+    let help = "Time until transactions issued by this node passed each stage";
     registry.register("transaction_stage_seconds", help, Measured::by_stage(nodes));
-    let help = "How long requests over HTTP took";
+    let help = "Duration of HTTP requests";
     registry.register("http_request_seconds", help, requests.seconds.clone());
-    let help = "Requests for data over HTTP whose token has a name";
+    let help = "HTTP data requests made with a named token";
     registry.register("http_client_requests", help, requests.by_client.clone());
     let mut text = String::new();
     encode(&mut text, &registry).expect("a string takes everything");

@@ -53,7 +53,7 @@ fn description(registry: &Registry) -> Json {
                 "requestBody": { "required": true, "content": { "application/json": { "schema": arguments } } },
                 "responses": {
                     "200": {
-                        "description": "It took effect",
+                        "description": "The transaction committed",
                         "content": { "application/json": { "schema": committed } },
                     },
                     "default": { "$ref": "#/components/responses/problem" },

@@ -95,16 +95,13 @@ fn of_refusal(refusal: &Refusal) -> StatusCode {
 }
 
 pub(crate) async fn no_such_path(uri: Uri) -> Problem {
-    let reason = format!(
-        "there is nothing at {}: docs/reference/http.md has all paths",
-        uri.path()
-    );
+    let reason = format!("no such path: {}; docs/reference/http.md lists all paths", uri.path());
     Problem::new(StatusCode::NOT_FOUND, reason)
 }
 
 pub(crate) async fn no_such_method(uri: Uri) -> Problem {
     let reason = format!(
-        "{} takes another method: docs/reference/http.md has all paths",
+        "{} does not support this method; docs/reference/http.md lists all paths",
         uri.path()
     );
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, reason)

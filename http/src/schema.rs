@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
     fn within(schemas: &'a mut Schemas, found: &'a mut Json, depth: usize) -> Result<Self, Error> {
         schemas.parts += 1;
         if depth >= DEPTH_MAX || schemas.parts > PARTS_MAX {
-            return Err(Error::custom("it holds itself without end"));
+            return Err(Error::custom("the type is infinitely recursive"));
         }
         let depth = depth + 1;
         Ok(Self { schemas, found, depth })

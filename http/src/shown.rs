@@ -221,20 +221,20 @@ fn in_words(status: &ReplicaStatus) -> String {
     // What is refused by the others says enough by that.
     if !matches!(status.standing, State::Outcast { .. }) {
         for (peer, why) in &status.refused {
-            words += &format!("; it takes nothing from {peer}: {why}");
+            words += &format!("; it rejects {peer}: {why}");
         }
     }
     if let Some(ahead_ms) = status.clock_ahead_ms.filter(|ahead| ahead.abs() > CLOCK_OFF_MS) {
         let (off_ms, way) = (ahead_ms.abs(), if ahead_ms > 0 { "ahead" } else { "behind" });
-        words += &format!("; its machine's clock is {off_ms} ms {way}: set it right");
+        words += &format!("; its machine's clock is {off_ms} ms {way}: correct it");
     }
     if let Some(validity) = certificate(status).filter(|validity| validity.days_left() < WARN_DAYS) {
         let (day, left) = (validity.last_day(), validity.days_left());
         let when = match validity.has_ended() {
-            true => format!("ended on {day}"),
-            false => format!("ends on {day}, within {left} days"),
+            true => format!("expired on {day}"),
+            false => format!("expires on {day}, within {left} days"),
         };
-        words += &format!("; its certificate {when}: renew it by `plimsoll certs renew`");
+        words += &format!("; its certificate {when}: renew it with `plimsoll certs renew`");
     }
     words
 }

@@ -69,11 +69,11 @@ async fn shaken(
     match timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => Some((stream, client)),
         Ok(Err(error)) => {
-            tracing::debug!(%client, %error, "a TLS handshake has failed");
+            tracing::debug!(%client, %error, "TLS handshake failed");
             None
         }
         Err(_) => {
-            tracing::debug!(%client, "a TLS handshake took too long");
+            tracing::debug!(%client, "TLS handshake timed out");
             None
         }
     }

@@ -44,7 +44,7 @@ fn place(text: &str) -> Result<Timestamp, Problem> {
     let found = text.parse().or_else(|_| text.parse().map(Timestamp::last_at));
     found.map_err(|_| {
         Problem::bad(format!(
-            "`{text}` is no place to begin: give the id of an event, a `timestamp` or an `at`"
+            "`{text}` is not a valid start position; use an event id, a `timestamp` or an `at`"
         ))
     })
 }

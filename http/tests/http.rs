@@ -132,13 +132,13 @@ async fn a_value_is_put_got_and_removed_as_it_is() {
     service.asked("PUT", "/v1/kv/n?number=true", "", b"-5").await;
     assert_eq!(service.get("/v1/kv/n?number=true").await.text(), "-5");
     for (path, told) in [
-        ("/v1/kv/a?mode=loose", "give strict, snapshot"),
+        ("/v1/kv/a?mode=loose", "expected strict, snapshot"),
         ("/v1/kv/a?mood=strict", "unknown field"),
         ("/v1/kv/a?hex=true", "two digits for each byte"),
         ("/v1/scan?prefix=a&from=b", "either `prefix`"),
         ("/v1/scan?limit=0", "from 1 to 10000"),
-        ("/v1/watch?after=yesterday", "is no place to begin"),
-        ("/v1/transactions/7", "a UUID of version 7"),
+        ("/v1/watch?after=yesterday", "is not a valid start position"),
+        ("/v1/transactions/7", "expected a UUIDv7"),
     ] {
         let answer = service.get(path).await;
         let reason = answer.json()["reason"].to_string();
@@ -231,7 +231,12 @@ async fn a_thunk_is_called_by_its_name_and_takes_effect_once_under_an_id() {
             404,
             "greet v1 is not registered",
         ),
-        ("/v1/call/greet@x", json!({ "name": "x" }), 400, "is no version"),
+        (
+            "/v1/call/greet@x",
+            json!({ "name": "x" }),
+            400,
+            "is not a valid thunk version",
+        ),
         ("/v1/call/meet", json!({ "name": "x" }), 404, "not registered"),
         (
             "/v1/txn",

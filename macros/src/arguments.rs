@@ -23,12 +23,15 @@ impl Argument {
             FnArg::Receiver(receiver) => {
                 return Err(Error::new(
                     receiver.span(),
-                    "a thunk is a function by itself, and has no `self`",
+                    "a thunk must be a free function, without `self`",
                 ));
             }
         };
         let Pat::Ident(name) = &**pat else {
-            return Err(Error::new(pat.span(), "give this argument a name: it becomes a field"));
+            return Err(Error::new(
+                pat.span(),
+                "this argument needs a plain name, because it becomes a field",
+            ));
         };
         Ok(Self {
             name: name.ident.clone(),
@@ -90,7 +93,7 @@ fn kept(taken: &Type) -> syn::Result<Type> {
         return Ok(taken.clone());
     };
     if reference.mutability.is_some() {
-        let message = "arguments are kept and sent, and cannot be changed: take it by value or by `&`";
+        let message = "a thunk's arguments cannot be `&mut`, because they are serialized; take it by value or by `&`";
         return Err(Error::new(reference.span(), message));
     }
     let (inside, span) = (&*reference.elem, reference.span());

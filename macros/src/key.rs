@@ -9,17 +9,17 @@ use syn::{Data, DeriveInput, Error, Member};
 pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
     let input: DeriveInput = syn::parse2(input)?;
     let Data::Struct(data) = &input.data else {
-        let message = "a key is a struct: of an enum there is no order that stays when it changes";
+        let message = "a key must be a struct, because an enum's order would change with its variants";
         return Err(Error::new(input.ident.span(), message));
     };
     if !input.generics.params.is_empty() {
-        let message = "a key has no parameters: its encoding is for ever";
+        let message = "a key cannot have generic parameters, because its encoding must never change";
         return Err(Error::new(input.generics.span(), message));
     }
     if data.fields.is_empty() {
         return Err(Error::new(
             input.ident.span(),
-            "a key has a field at least: use `()` for a table of one row",
+            "a key needs at least one field; use `()` for a table with one row",
         ));
     }
     let name = &input.ident;

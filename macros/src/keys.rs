@@ -47,7 +47,8 @@ impl Parse for Declared {
                 "scans" => declared.touched.extend(touched(input, How::Scans)?),
                 other => {
                     let message = format!(
-                        "`{other}` is nothing that a thunk has: it has `name = \"..\"`, `version = 1`, `reads(..)`, `writes(..)` and `scans(..)`"
+                        "unknown thunk option `{other}`; expected `name = \"..\"`, `version = 1`, `reads(..)`, \
+                         `writes(..)` or `scans(..)`"
                     );
                     return Err(Error::new(word.span(), message));
                 }

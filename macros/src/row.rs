@@ -31,8 +31,7 @@ impl Parse for Place {
                 }
                 "key" => key = Some((vec![input.parse()?], false)),
                 other => {
-                    let message =
-                        format!("`{other}` is nothing that a row has: it has `table = \"..\"` and `key = ..`");
+                    let message = format!("unknown row option `{other}`; expected `table = \"..\"` or `key = ..`");
                     return Err(Error::new(word.span(), message));
                 }
             }
@@ -40,7 +39,7 @@ impl Parse for Place {
                 input.parse::<Token![,]>()?;
             }
         }
-        let missing = || input.error("a row has `#[row(table = \"..\", key = ..)]`");
+        let missing = || input.error("expected `#[row(table = \"..\", key = ..)]`");
         let (key, is_tuple) = key.ok_or_else(missing)?;
         Ok(Self {
             table: table.ok_or_else(missing)?,
@@ -56,14 +55,14 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
     let name = &input.ident;
     let attribute = input.attrs.iter().find(|attribute| attribute.path().is_ident("row"));
     let attribute = attribute.ok_or_else(|| {
-        let message = "say where its rows are: `#[row(table = \"orders\", key = number)]`";
+        let message = "a row needs a table and a key, as in `#[row(table = \"orders\", key = number)]`";
         Error::new(name.span(), message)
     })?;
     let Place { table, key, is_tuple } = attribute.parse_args()?;
     let Data::Struct(data) = &input.data else {
         return Err(Error::new(
             name.span(),
-            "a row is a struct, which has its key as a field",
+            "a row must be a struct with its key as a field",
         ));
     };
     let type_of = |key: &Ident| -> syn::Result<&Type> {

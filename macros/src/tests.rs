@@ -22,49 +22,49 @@ fn tokens(text: &str) -> TokenStream {
 fn what_is_no_transaction() {
     const SOUND: &str = "fn f(tx: &mut Evaluation<'_>) -> Result<(), Abort> {}";
     for (attribute, function, place, told) in [
-        ("write(a)", SOUND, "write", "`write` is nothing that a thunk has"),
+        ("write(a)", SOUND, "write", "unknown thunk option `write`"),
         ("version = \"2\"", SOUND, "\"2\"", "expected integer literal"),
         (
             "",
             "fn f() -> Result<(), Abort> {}",
             "()",
-            "the first argument is `tx: &mut Evaluation<'_>`",
+            "the first argument must be `tx: &mut Evaluation<'_>`",
         ),
         (
             "",
             "fn f(tx: &mut Evaluation<'_>) {}",
             "f",
-            "returns `Result<T, Abort>`",
+            "must return `Result<T, Abort>`",
         ),
         (
             "",
             "fn f(tx: &mut Evaluation<'_>) -> i64 {}",
             "i64",
-            "returns `Result<T, Abort>`",
+            "must return `Result<T, Abort>`",
         ),
         (
             "",
             "async fn f(tx: &mut Evaluation<'_>) -> Result<(), Abort> {}",
             "async",
-            "waits for nothing",
+            "cannot be `async`",
         ),
         (
             "",
             "fn f<T>(tx: &mut Evaluation<'_>, a: T) -> Result<(), Abort> {}",
             "<T>",
-            "no type parameters",
+            "cannot be generic",
         ),
         (
             "",
             "fn f(tx: &mut Evaluation<'_>, a: &mut i64) -> Result<(), Abort> {}",
             "&mut i64",
-            "cannot be changed",
+            "cannot be `&mut`",
         ),
         (
             "",
             "fn f(tx: &mut Evaluation<'_>, (a, b): (i64, i64)) -> Result<(), Abort> {}",
             "(a, b)",
-            "a name",
+            "a plain name",
         ),
     ] {
         check(
@@ -79,10 +79,10 @@ fn what_is_no_transaction() {
 #[test]
 fn what_is_no_key() {
     for (input, place, told) in [
-        ("enum Way { In, Out }", "Way", "a key is a struct"),
-        ("struct Of<T>(T);", "<T>", "no parameters"),
-        ("struct Nothing;", "Nothing", "a field at least"),
-        ("struct Nothing {}", "Nothing", "a field at least"),
+        ("enum Way { In, Out }", "Way", "a key must be a struct"),
+        ("struct Of<T>(T);", "<T>", "cannot have generic parameters"),
+        ("struct Nothing;", "Nothing", "at least one field"),
+        ("struct Nothing {}", "Nothing", "at least one field"),
     ] {
         check(input, key::expand(tokens(input)), place, told);
     }
@@ -91,7 +91,7 @@ fn what_is_no_key() {
 #[test]
 fn what_is_no_row() {
     for (input, place, told) in [
-        ("struct Order { number: u64 }", "Order", "say where its rows are"),
+        ("struct Order { number: u64 }", "Order", "a row needs a table and a key"),
         (
             "#[row(table = \"orders\")] struct Order { number: u64 }",
             ")",
@@ -100,7 +100,7 @@ fn what_is_no_row() {
         (
             "#[row(name = \"orders\")] struct Order { number: u64 }",
             "name",
-            "`name` is nothing that a row has",
+            "unknown row option `name`",
         ),
         (
             "#[row(table = \"orders\", key = id)] struct Order { number: u64 }",
@@ -110,7 +110,7 @@ fn what_is_no_row() {
         (
             "#[row(table = \"orders\", key = id)] enum Order { New }",
             "Order",
-            "a row is a struct",
+            "a row must be a struct",
         ),
     ] {
         check(input, row::expand(tokens(input)), place, told);

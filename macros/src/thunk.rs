@@ -20,7 +20,7 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
     let evaluation = inputs.next().ok_or_else(|| {
         Error::new(
             sig.paren_token.span.join(),
-            "the first argument is `tx: &mut Evaluation<'_>`",
+            "the first argument must be `tx: &mut Evaluation<'_>`",
         )
     })?;
     let arguments = inputs.map(Argument::new).collect::<syn::Result<Vec<_>>>()?;
@@ -88,13 +88,13 @@ fn check(signature: &Signature) -> syn::Result<()> {
     if let Some(asyncness) = &signature.asyncness {
         return wrong(
             asyncness.span(),
-            "a thunk waits for nothing: every replica evaluates it for itself, and must come to the same",
+            "a thunk cannot be `async`: every replica evaluates it independently and must get the same result",
         );
     }
     if !signature.generics.params.is_empty() {
         return wrong(
             signature.generics.span(),
-            "a thunk has no type parameters: replicas know it by one name",
+            "a thunk cannot be generic, because replicas identify it by one name",
         );
     }
     Ok(())
@@ -102,12 +102,7 @@ fn check(signature: &Signature) -> syn::Result<()> {
 
 /// The type within the `Result` that a function returns.
 fn output_of(signature: &Signature) -> syn::Result<&Type> {
-    let wrong = |span: Span| {
-        Error::new(
-            span,
-            "a thunk returns `Result<T, Abort>`: what its caller gets, or why nothing happened",
-        )
-    };
+    let wrong = |span: Span| Error::new(span, "a thunk must return `Result<T, Abort>`");
     let ReturnType::Type(_, returned) = &signature.output else {
         return Err(wrong(signature.ident.span()));
     };

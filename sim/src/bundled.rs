@@ -28,7 +28,7 @@ pub fn load(name: &str, settings: &[String]) -> Result<Scenario, ScenarioError> 
             problems: vec![Problem {
                 line: None,
                 key: String::new(),
-                message: format!("no bundled scenario has this name, and no file: there are {}", names()),
+                message: format!("no such file or bundled scenario; the bundled ones are {}", names()),
             }],
         }),
     }

@@ -131,7 +131,9 @@ impl Calibration {
         let text = match name {
             BUNDLED => include_str!("../data/two-cores.toml").to_owned(),
             _ => fs::read_to_string(name).map_err(|error| {
-                format!("{name} cannot be read: {error}: name `{BUNDLED}`, or a file of `plimsoll-sim calibrate`")
+                format!(
+                    "{name} cannot be read: {error}; use `{BUNDLED}`, or a file written by `plimsoll-sim calibrate`"
+                )
             })?,
         };
         let calibration: Self = toml::from_str(&text).map_err(|error| format!("{name}: {error}"))?;

@@ -11,7 +11,7 @@ use plimsoll_workload::history::{Entry, History, MicroOperation, Phase, function
 use plimsoll_workload::{Data, WorkloadConfig};
 use serde::Serialize;
 
-/// A checker of another project.
+/// An external history checker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Checker {
     /// EDN in which every operation is a transaction.

@@ -34,10 +34,11 @@ Exit status:
   0   all checks passed
   1   a check failed; the violation and a command that replays it are printed
   2   no check failed, but one could not decide
-  64  the arguments or the scenario cannot be used
+  64  invalid arguments or scenario
   74  a file or standard output could not be written";
 
-/// Runs whole Plimsoll clusters in virtual time, under faults, and checks what their clients saw.
+/// Simulate whole Plimsoll clusters in virtual time, under faults, and check what their clients
+/// saw.
 #[derive(Parser)]
 #[command(name = "plimsoll-sim", version, after_help = EXAMPLES)]
 struct Arguments {
@@ -50,19 +51,18 @@ enum Command {
     /// Run a scenario and print its report.
     #[command(after_help = EXAMPLES)]
     Run(RunArguments),
-    /// Watch a scenario run in a browser, at any speed, and add faults by click.
+    /// Watch a scenario run in a browser, at any speed, and inject faults by clicking.
     Watch(WatchArguments),
-    /// Run a scenario with many seeds and print what they come to together.
+    /// Run a scenario with many seeds and print a summary.
     #[command(after_help = EXAMPLES)]
     Sweep(SweepArguments),
     /// Run scenarios with every combination of some settings, and compare the results.
     #[command(after_help = EXAMPLES)]
     Study(StudyArguments),
-    /// Write what lies on the disks of all nodes while an epoch ends: where the model check can
-    /// begin.
+    /// Dump every node's log during an epoch change, as a starting state for the model checker.
     Logs(LogsArguments),
-    /// Find out in which regions replicas serve given clients soonest, and what the death of a
-    /// region costs.
+    /// Find the replica regions with the lowest latency for given clients, and the cost of losing a
+    /// region.
     Place(PlaceArguments),
     /// Measure what work costs on this machine, and compare predictions with real processes.
     Calibrate(CalibrateArguments),

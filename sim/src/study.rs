@@ -174,7 +174,7 @@ impl FromStr for Variable {
         });
         let values: Vec<String> = values.map(|value| value.trim().to_owned()).collect();
         match values.iter().any(String::is_empty) {
-            true => Err(format!("`{text}` has a value that is empty")),
+            true => Err(format!("`{text}` has an empty value")),
             false => Ok(Self {
                 key: key.trim().to_owned(),
                 values,
@@ -290,8 +290,8 @@ impl Study {
         let lines: Vec<Vec<String>> = std::iter::once(heads).chain(self.cells()).collect();
         let mut text = aligned(&lines);
         let _ = match self.seeds {
-            1 => writeln!(text, "(one seed; give more to see how much is chance)"),
-            seeds => writeln!(text, "(means of {seeds} seeds, with a confidence of 95 %)"),
+            1 => writeln!(text, "(one seed; use more to estimate the variance)"),
+            seeds => writeln!(text, "(means of {seeds} seeds, with 95 % confidence intervals)"),
         };
         if !self.changes.is_empty() {
             let _ = write!(text, "\nagainst the earlier study:\n{}", aligned(&self.change_lines()));

@@ -266,9 +266,16 @@ fn the_logs_of_an_epoch_end_are_written_and_a_step_that_never_comes_is_named() {
     assert_eq!(ended.status, 0, "{}", ended.error);
     let lines: Vec<&str> = ended.out.lines().collect();
     assert!(lines.len() == 3 && lines[0].starts_with("n1: "), "{}", ended.out);
-    assert!(ended.out.contains("on the end of e1 it has promised"), "{}", ended.out);
+    assert!(
+        ended.out.contains("in the change that closes e1 it has promised"),
+        "{}",
+        ended.out
+    );
     assert!(fs::metadata(&file).is_ok_and(|file| file.len() > 0));
-    assert_unusable(&["logs", &scenario, &file, "--step", "1000"], &["no step 1000"]);
+    assert_unusable(
+        &["logs", &scenario, &file, "--step", "1000"],
+        &["never reach step 1000"],
+    );
 }
 
 #[test]
@@ -430,7 +437,7 @@ fn places_for_replicas_are_proposed_and_a_wish_that_cannot_be_is_named() {
     assert!(is_told, "{}", found.out);
     assert_unusable(
         &["place", "--clients", &file, "--replicas", "9"],
-        &[&file, "9 replicas cannot be placed"],
+        &[&file, "cannot place 9 replicas"],
     );
     let file = folder.scenario("client = { eu-west-1 = 2 }");
     assert_unusable(&["place", "--clients", &file], &[&file, "unknown field `client`"]);

@@ -121,7 +121,7 @@ fn the_final_reads_do_not_wait_for_a_dead_region() {
 #[test]
 fn nonsense_is_refused_with_its_key_and_what_to_do() {
     for (setting, says) in [
-        ("world.drain_s=9.9", "world.drain_s: 9.9 s end before the deadline"),
+        ("world.drain_s=9.9", "world.drain_s: 9.9 s is shorter than the deadline"),
         (
             "workload.clients_in.mars=1",
             "clients_in.mars: mars is not in world.regions",
@@ -146,7 +146,7 @@ fn nonsense_is_refused_with_its_key_and_what_to_do() {
             "ap-northeast-1 has no node",
         ),
         ("world.delays_file='none.csv'", "delays_file: none.csv cannot be read"),
-        ("swarm.world=drawn", "a drawn world has its own regions"),
+        ("swarm.world=drawn", "a random world has its own regions"),
     ] {
         let error = load("deployment", &[setting]).unwrap_err().to_string();
         assert!(error.contains(says), "{setting}: {error}");

@@ -155,7 +155,7 @@ fn what_groups_cannot_do_is_refused_with_its_reason() {
         (
             "groups-lan",
             "world.groups.count=3",
-            "n13 is no front and holds no group",
+            "n13 is not a front and holds no group",
         ),
         ("groups-lan", "world.groups.spans=[0.5]", "a sum of 1"),
         ("groups-one-dead", "world.groups.count=5", "4 lists for 5 groups"),

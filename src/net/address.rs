@@ -19,7 +19,7 @@ pub enum Address {
 
 /// A text that is no address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no address: give a host and a port, as in db1.example.org:7400 or [::1]:7400")]
+#[error("{0:?} is not a valid address; give a host and a port, as in db1.example.org:7400 or [::1]:7400")]
 pub struct InvalidAddress(String);
 
 impl FromStr for Address {
@@ -69,7 +69,7 @@ impl Address {
         match usable.len() {
             0 => Err(io::Error::new(
                 io::ErrorKind::AddrNotAvailable,
-                format!("{self} has no address that a socket at {local} can send to"),
+                format!("{self} resolves to no address that a socket bound to {local} can reach"),
             )),
             count => Ok(usable[attempt % count]),
         }

@@ -108,7 +108,7 @@ impl Default for Bounds {
 
 /// A bound that is unusable, or contradicts another one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the bounds of the network are unusable: {0}")]
+#[error("invalid network limits: {0}")]
 pub struct InvalidBounds(pub(super) &'static str);
 
 impl Bounds {
@@ -123,52 +123,55 @@ impl Bounds {
         let rules = [
             (
                 self.connections_per_node_max > 0,
-                "connections_per_node_max is at least 1",
+                "connections_per_node_max must be at least 1",
             ),
-            (self.handshakes_max > 0, "handshakes_max is at least 1"),
+            (self.handshakes_max > 0, "handshakes_max must be at least 1"),
             (
                 self.handshakes_unvalidated_max <= self.handshakes_max,
-                "handshakes_unvalidated_max is at most handshakes_max",
+                "handshakes_unvalidated_max must be at most handshakes_max",
             ),
-            (!self.handshake_time_max.is_zero(), "handshake_time_max is above zero"),
+            (
+                !self.handshake_time_max.is_zero(),
+                "handshake_time_max must be above zero",
+            ),
             (
                 !self.keep_alive.is_zero() && 2 * self.keep_alive <= self.idle_timeout,
-                "keep_alive is above zero and at most half of idle_timeout",
+                "keep_alive must be above zero and at most half of idle_timeout",
             ),
             (
                 self.idle_timeout <= Duration::from_secs(3_600),
-                "idle_timeout is at most an hour",
+                "idle_timeout must be at most an hour",
             ),
-            (self.bulk_streams_max > 0, "bulk_streams_max is at least 1"),
+            (self.bulk_streams_max > 0, "bulk_streams_max must be at least 1"),
             (
                 self.node_window_bytes >= 64 << 10 && self.client_window_bytes >= 64 << 10,
-                "node_window_bytes and client_window_bytes are at least 64 KiB",
+                "node_window_bytes and client_window_bytes must be at least 64 KiB",
             ),
             (
                 self.node_window_bytes <= 1 << 30 && self.client_window_bytes <= 1 << 30,
-                "node_window_bytes and client_window_bytes are at most 1 GiB",
+                "node_window_bytes and client_window_bytes must be at most 1 GiB",
             ),
             (
                 self.frames_waiting_max > 0 && self.bytes_waiting_max > 0,
-                "frames_waiting_max and bytes_waiting_max are at least 1",
+                "frames_waiting_max and bytes_waiting_max must be at least 1",
             ),
             (
                 !self.backoff_min.is_zero() && self.backoff_min <= self.backoff_max,
-                "backoff_min is above zero and at most backoff_max",
+                "backoff_min must be above zero and at most backoff_max",
             ),
             (
                 self.request_bytes_max < LENGTH_MAX && self.answer_bytes_max < LENGTH_MAX,
-                "request_bytes_max and answer_bytes_max are below 4 GiB",
+                "request_bytes_max and answer_bytes_max must be below 4 GiB",
             ),
             (
                 (1..=1 << 20).contains(&self.requests_max),
-                "requests_max lies between 1 and 1,048,576",
+                "requests_max must be between 1 and 1,048,576",
             ),
             (
                 (1..=1 << 20).contains(&self.requests_per_client_max),
-                "requests_per_client_max lies between 1 and 1,048,576",
+                "requests_per_client_max must be between 1 and 1,048,576",
             ),
-            (self.requests_bytes_max > 0, "requests_bytes_max is at least 1"),
+            (self.requests_bytes_max > 0, "requests_bytes_max must be at least 1"),
         ];
         match rules.iter().find(|(is_kept, _)| !is_kept) {
             Some((_, rule)) => Err(InvalidBounds(rule)),

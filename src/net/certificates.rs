@@ -55,22 +55,22 @@ pub struct Issued {
 #[non_exhaustive]
 pub enum IssueError {
     /// The machine has no entropy, or the time of expiry cannot be written in a certificate.
-    #[error("the certificate cannot be made: {0}")]
+    #[error("cannot create the certificate: {0}")]
     NotMade(String),
     /// The given certificate is not that of an authority.
-    #[error("the authority's certificate is unusable: {0}; give the one that was made with the cluster")]
+    #[error("the authority's certificate is unusable: {0}; use the one that was created with the cluster")]
     Certificate(String),
     /// The given key is not that of an authority.
-    #[error("the authority's key is unusable: {0}; give the PKCS #8 PEM that was made with its certificate")]
+    #[error("the authority's key is unusable: {0}; use the PKCS #8 PEM file that was created with its certificate")]
     Key(String),
     /// The text that was to be renewed is no certificate of this cluster.
-    #[error("the certificate is not renewed: {0}")]
+    #[error("cannot renew the certificate: {0}")]
     NotRenewed(String),
     /// The text is no name or address of a host.
-    #[error("{0:?} is no host: give a name such as db1.example.org, or an IP address, without a port")]
+    #[error("{0:?} is not a valid host; give a name such as db1.example.org, or an IP address, without a port")]
     Host(String),
     /// The certificate and the key were not made together.
-    #[error("the authority's certificate and key do not belong together: give the two that were made with the cluster")]
+    #[error("the authority's certificate and key do not match; use the pair that was created with the cluster")]
     Mismatch,
 }
 
@@ -111,10 +111,10 @@ impl Authority {
     pub fn from_pem(certificate: &str, key: &str) -> Result<Self, IssueError> {
         let unusable = |why: String| IssueError::Certificate(why);
         let der = CertificateDer::from_pem_slice(certificate.as_bytes())
-            .map_err(|error| unusable(format!("it is no PEM certificate: {error}")))?;
+            .map_err(|error| unusable(format!("it is not a PEM certificate: {error}")))?;
         let name = Name::read(&der).map_err(unusable)?;
         if name.subject != Subject::Authority {
-            return Err(unusable(format!("it is that of {name}, not an authority's")));
+            return Err(unusable(format!("it belongs to {name}, not to an authority")));
         }
         let key = KeyPair::from_pem(key).map_err(|error| IssueError::Key(error.to_string()))?;
         let parsed = webpki::EndEntityCert::try_from(&der).map_err(|error| unusable(error.to_string()))?;
@@ -252,11 +252,11 @@ impl Authority {
     pub fn renew(&self, certificate: &str, expires: Option<SystemTime>) -> Result<String, IssueError> {
         let unusable = |why: String| IssueError::NotRenewed(why);
         let der = CertificateDer::from_pem_slice(certificate.as_bytes())
-            .map_err(|error| unusable(format!("it is no PEM certificate: {error}")))?;
+            .map_err(|error| unusable(format!("it is not a PEM certificate: {error}")))?;
         let caller = caller_of(self.cluster, &der).map_err(unusable)?;
         let parsed = webpki::EndEntityCert::try_from(&der).map_err(|error| unusable(error.to_string()))?;
         let key = KeptKey::of(&parsed.subject_public_key_info())
-            .ok_or_else(|| unusable("its key is of another kind than those that are made here".to_owned()))?;
+            .ok_or_else(|| unusable("its key type is not supported".to_owned()))?;
         let kept = hosts(&parsed);
         let hosts = if self.hosts.is_empty() { &kept } else { &self.hosts };
         let parameters = self.parameters_of(&caller, hosts, expires)?;

@@ -29,17 +29,17 @@ impl Close {
         let (code, reason): (u32, &[u8]) = match self {
             Self::Done => (0, b"closed by its owner"),
             Self::Refused(Cause::TooManyConnections) => {
-                (TOO_MANY_CLIENTS, b"too many clients: try another node, or later")
+                (TOO_MANY_CLIENTS, b"too many clients; try another node, or retry later")
             }
             Self::Refused(Cause::WrongCluster | Cause::WrongSender) => (2, b"a frame names another sender or cluster"),
             Self::Refused(Cause::MalformedRequest) => (3, b"a request is malformed or too large"),
             Self::Refused(_) => (4, b"a frame is malformed or too large"),
-            Self::Replaced => (5, b"replaced by a later connection of the same node"),
-            Self::AnswersNotRead => (6, b"answers are not read"),
-            Self::GaveWay => (7, b"too many clients: this connection gave way to another"),
+            Self::Replaced => (5, b"replaced by a newer connection from the same node"),
+            Self::AnswersNotRead => (6, b"the client is not reading its responses"),
+            Self::GaveWay => (7, b"too many clients: this connection was evicted for another"),
             Self::Disbelieved => (
                 8,
-                b"the certificate is no longer believed: it is revoked, or its authority is trusted no more",
+                b"the certificate is no longer trusted: it was revoked, or its authority was removed",
             ),
         };
         connection.close(VarInt::from_u32(code), reason);
@@ -69,7 +69,7 @@ impl From<&ConnectionError> for Ended {
             ConnectionError::ApplicationClosed(close) => {
                 Self::Lost(String::from_utf8_lossy(&close.reason).into_owned())
             }
-            ConnectionError::TimedOut => Self::Lost("nothing has been heard of it for too long".to_owned()),
+            ConnectionError::TimedOut => Self::Lost("the connection timed out".to_owned()),
             other => Self::Lost(other.to_string()),
         }
     }

@@ -34,19 +34,19 @@ impl Part {
         match self {
             Self::Certificate => (
                 "the certificate",
-                "give the PEM certificate that was made for this node or client",
+                "use the PEM certificate that was issued for this node or client",
             ),
             Self::Key => (
                 "the private key",
-                "give the PEM key that was made together with the certificate",
+                "use the PEM key that was created with the certificate",
             ),
             Self::Authority => (
                 "the authority's certificate",
-                "give the PEM certificate of the cluster's authority",
+                "use the PEM certificate of the cluster's authority",
             ),
             Self::Revoked => (
                 "the list of revoked certificates",
-                "give the one that `plimsoll certs revoke` writes",
+                "use the file that `plimsoll certs revoke` writes",
             ),
         }
     }
@@ -68,7 +68,7 @@ pub enum CredentialsError {
     },
     /// Other users than the file's owner can read a private key. They may have copied it: if that
     /// matters, make a new one.
-    #[error("{path}: others can read this private key: run `chmod 600 {path}`")]
+    #[error("{path}: other users can read this private key; run `chmod 600 {path}`")]
     Exposed {
         /// The file.
         path: PathBuf,
@@ -85,7 +85,8 @@ pub enum CredentialsError {
     },
     /// The certificate and the authority belong to different clusters.
     #[error(
-        "the certificate is of the cluster {certificate}, but the authority of {authority}: give files of one cluster"
+        "the certificate belongs to cluster {certificate}, but the authority to cluster {authority}; use files of \
+         one cluster"
     )]
     TwoClusters {
         /// The cluster in the certificate's name.
@@ -169,7 +170,7 @@ impl FromStr for Serial {
         let bytes = bytes.filter(|bytes| !bytes.is_empty());
         bytes.map(Self).ok_or_else(|| {
             format!(
-                "{text:?} is no serial number, which has hexadecimal digits in pairs: `plimsoll certs show` prints it"
+                "{text:?} is not a valid serial number (pairs of hexadecimal digits); `plimsoll certs show` prints it"
             )
         })
     }
@@ -290,8 +291,8 @@ impl Credentials {
         };
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|error| {
             let reason = match error {
-                pem::Error::NoItemsFound => "there is no private key in it".to_owned(),
-                other => format!("it is no PEM: {other}"),
+                pem::Error::NoItemsFound => "it contains no private key".to_owned(),
+                other => format!("it is not valid PEM: {other}"),
             };
             unusable(Part::Key, reason)
         })?;
@@ -301,7 +302,7 @@ impl Credentials {
             if trusted.subject != Subject::Authority {
                 return Err(unusable(
                     Part::Authority,
-                    format!("it is that of {trusted}, not an authority's"),
+                    format!("it belongs to {trusted}, not to an authority"),
                 ));
             }
             if trusted.cluster != own.cluster {
@@ -376,9 +377,9 @@ fn text(path: &Path, part: Part) -> Result<String, CredentialsError> {
 /// Reads the certificates in a PEM text; there must be at least one.
 fn certificates(text: &str, part: Part) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    let found = found.map_err(|error| unusable(part, format!("it is no PEM: {error}")))?;
+    let found = found.map_err(|error| unusable(part, format!("it is not valid PEM: {error}")))?;
     if found.is_empty() {
-        return Err(unusable(part, "there is no certificate in it".to_owned()));
+        return Err(unusable(part, "it contains no certificate".to_owned()));
     }
     Ok(found)
 }

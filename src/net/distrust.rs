@@ -33,22 +33,22 @@ impl fmt::Display for Distrust {
         match self {
             Self::Expired(unix_s) => write!(
                 f,
-                "expired on {}: renew it by `plimsoll certs renew`, or set this machine's clock right",
+                "expired on {}; renew it with `plimsoll certs renew`, or correct this machine's clock",
                 day(*unix_s)
             ),
             Self::NotYet(unix_s) => write!(
                 f,
-                "holds from {} on: wait, or set this machine's clock right",
+                "is not valid until {}; wait, or correct this machine's clock",
                 day(*unix_s)
             ),
-            Self::Revoked => f.write_str("is revoked: make a new one with the cluster's authority"),
+            Self::Revoked => f.write_str("is revoked; issue a new one with the cluster's authority"),
             Self::OtherAuthority => f.write_str(
-                "is signed by none of the authorities in authority.pem: use credentials that were made for this cluster",
+                "is not signed by any authority in authority.pem; use credentials that were issued for this cluster",
             ),
-            Self::ForeignName(why) => write!(f, "is none of this cluster's: {why}"),
+            Self::ForeignName(why) => write!(f, "does not belong to this cluster: {why}"),
             Self::OtherNode(found) => write!(
                 f,
-                "is that of {found}, which answers there: check which address belongs to which node"
+                "belongs to {found}, which answers at that address; check which address belongs to which node"
             ),
             Self::Unusable(why) => write!(f, "is unusable: {why}"),
         }
@@ -133,18 +133,20 @@ pub(super) fn refused_by_the_other_end(error: &ConnectionError) -> Option<&'stat
     }
     Some(match crypto_alert(error)? {
         alert::CERTIFICATE_REVOKED => {
-            "it refuses this certificate, which is revoked: make a new one with the cluster's authority"
+            "it rejects our certificate as revoked; issue a new one with the cluster's authority"
         }
         alert::CERTIFICATE_EXPIRED => {
-            "it refuses this certificate, which by its clock does not hold now: renew it by `plimsoll certs renew`"
+            "it rejects our certificate as expired or not yet valid; check the clocks, or renew it with `plimsoll \
+             certs renew`"
         }
         alert::UNKNOWN_AUTHORITY => {
-            "it does not trust the authority of this certificate: use credentials that were made for this cluster"
+            "it does not trust the authority of our certificate; use credentials that were issued for this cluster"
         }
         alert::ACCESS_DENIED => {
-            "it takes the name in this certificate for none of its cluster's: make the credentials anew by `plimsoll certs`"
+            "it does not accept the name in our certificate for its cluster; issue new credentials with `plimsoll \
+             certs`"
         }
-        alert::NO_APPLICATION_PROTOCOL => "it speaks another version: use one release at both ends",
-        _ => "it refuses this certificate: make the credentials anew by `plimsoll certs`",
+        alert::NO_APPLICATION_PROTOCOL => "it uses another protocol version; run the same release at both ends",
+        _ => "it rejects our certificate; issue new credentials with `plimsoll certs`",
     })
 }

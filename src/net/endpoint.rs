@@ -47,7 +47,8 @@ pub enum EndpointError {
     Credentials(String),
     /// The socket cannot be opened.
     #[error(
-        "{address}: the UDP socket cannot be opened: {source}; is the address one of this machine, and the port free?"
+        "{address}: cannot open the UDP socket: {source}; check that the address belongs to this machine and the \
+         port is free"
     )]
     Socket {
         /// The address at which it was to be opened.
@@ -56,7 +57,7 @@ pub enum EndpointError {
         source: Arc<io::Error>,
     },
     /// There is no tokio runtime to run on.
-    #[error("an endpoint is opened from within a tokio runtime")]
+    #[error("an endpoint must be opened within a tokio runtime")]
     NoRuntime,
 }
 
@@ -65,7 +66,7 @@ pub enum EndpointError {
 #[non_exhaustive]
 pub enum ConnectError {
     /// There was no answer in time.
-    #[error("{address}: no answer: does {node} run there, and does UDP get through?")]
+    #[error("{address}: no answer; check that {node} is running there and that UDP is not blocked")]
     NoAnswer {
         /// The node that was called.
         node: NodeId,
@@ -73,7 +74,7 @@ pub enum ConnectError {
         address: SocketAddr,
     },
     /// The machine answers that nothing listens at the port.
-    #[error("{address}: nothing listens there: does {node} run, and is this its address?")]
+    #[error("{address}: nothing listens there; check that {node} is running and that this is its address")]
     NothingListens {
         /// The node that was called.
         node: NodeId,
@@ -82,7 +83,7 @@ pub enum ConnectError {
     },
     /// The certificate that the other end has shown is not believed. Trying again does not help:
     /// the message says what does.
-    #[error("{address}: {node} is not talked to: the certificate {reason}")]
+    #[error("{address}: cannot connect to {node}: its certificate {reason}")]
     NotBelieved {
         /// The node that was called.
         node: NodeId,
@@ -93,7 +94,7 @@ pub enum ConnectError {
     },
     /// The node refuses this end's certificate. Trying again does not help: the message says what
     /// does.
-    #[error("{address}: {node} is not talked to: {reason}")]
+    #[error("{address}: cannot connect to {node}: {reason}")]
     CertificateRefused {
         /// The node that was called.
         node: NodeId,
@@ -123,10 +124,10 @@ pub enum ConnectError {
 pub enum RenewError {
     /// The new credentials belong to another node or client, do not fit together, or are not valid
     /// now.
-    #[error("the new credentials are not used, and the old ones stay: {0}")]
+    #[error("the new credentials were rejected, and the old ones remain in use: {0}")]
     Unusable(String),
     /// All replicas of this database are in this process: there are no certificates.
-    #[error("this database has no network, and shows no certificate")]
+    #[error("this database has no network, so it uses no certificate")]
     NoNetwork,
 }
 
@@ -518,7 +519,10 @@ impl Handshake {
             Ok(caller) => Some((connection, caller)),
             Err(why) => {
                 // The handshake itself refuses such a certificate. This is a second check.
-                tracing::error!(why, "a handshake has let a foreign name pass");
+                tracing::error!(
+                    why,
+                    "a handshake accepted a certificate that does not belong to this cluster"
+                );
                 self.shared.refusals.count(Cause::ForeignName);
                 Close::Refused(Cause::ForeignName).apply(&connection);
                 None
@@ -537,7 +541,7 @@ impl Handshake {
             _ if matches!(error, ConnectionError::LocallyClosed) => return,
             _ => Cause::BrokenHandshake,
         };
-        tracing::debug!(%error, ?cause, "a handshake broke off");
+        tracing::debug!(%error, ?cause, "handshake failed");
         self.shared.refusals.count(cause);
     }
 }
@@ -568,10 +572,10 @@ async fn serve(shared: Arc<Shared>, connection: Connection, caller: Caller, serv
     let address = plain(connection.remote_address());
     tokio::select! {
         error = service::serve_connection(&shared, &connection, &caller, &place.work, &service) => {
-            tracing::debug!(%caller, %address, %error, "a connection has ended");
+            tracing::debug!(%caller, %address, %error, "connection closed");
         }
         distrust = shared.tended.disbelieved(&connection) => {
-            tracing::warn!(%caller, %address, "a connection is closed: its certificate {distrust}");
+            tracing::warn!(%caller, %address, "closing a connection: its certificate {distrust}");
             shared.refusals.count(distrust.cause());
             Close::Disbelieved.apply(&connection);
         }

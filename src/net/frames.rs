@@ -77,7 +77,7 @@ impl Frames {
     }
 
     fn refuse(&self, cause: Cause) {
-        tracing::warn!(from = %self.from, ?cause, "a frame is refused, and its connection closed");
+        tracing::warn!(from = %self.from, ?cause, "rejected a frame and closed its connection");
         self.shared.refusals.count(cause);
         Close::Refused(cause).apply(&self.connection);
     }
@@ -103,7 +103,7 @@ impl Frames {
     fn take(&self, bytes: &[u8]) -> Result<(), Cause> {
         let from = self.from;
         let frame = Frame::decode(bytes).map_err(|error| {
-            tracing::debug!(%from, %error, "a frame is malformed");
+            tracing::debug!(%from, %error, "malformed frame");
             Cause::MalformedFrame
         })?;
         if frame.cluster != self.shared.cluster {
@@ -114,7 +114,7 @@ impl Frames {
         }
         self.presence.on_heard();
         if !self.service.take(from, frame.messages) {
-            tracing::debug!(%from, "a frame is lost: too many wait");
+            tracing::debug!(%from, "dropped a frame: the queue is full");
             self.shared.refusals.count(Cause::InboxFull);
         }
         Ok(())

@@ -113,9 +113,9 @@ impl Name {
             webpki::EndEntityCert::try_from(certificate).map_err(|error| format!("it cannot be read: {error}"))?;
         let names: Vec<&str> = parsed.valid_dns_names().filter(|name| !is_host(name)).collect();
         let name = match names.as_slice() {
-            [name] => Self::parse(name).ok_or_else(|| format!("its name, {name:?}, is none of a Plimsoll cluster's")),
+            [name] => Self::parse(name).ok_or_else(|| format!("its name, {name:?}, is not a Plimsoll name")),
             _ => Err(format!(
-                "it bears {} names that end in .{SUFFIX}, where exactly one is expected",
+                "it has {} names that end in .{SUFFIX}, but must have exactly one",
                 names.len()
             )),
         }?;
@@ -132,7 +132,7 @@ impl Name {
                 client.scope = scope;
             }
             _ if scope == Scope::default() => {}
-            _ => return Err("it limits what a node or an authority may touch, which nothing can".to_owned()),
+            _ => return Err("it has a scope, which only a client's certificate may have".to_owned()),
         }
         Ok(self)
     }
@@ -211,7 +211,7 @@ pub(super) fn limits(scope: &Scope) -> Vec<String> {
 
 /// Adds the limit that a URI names to a scope.
 fn read_limit(mut scope: Scope, uri: &str) -> Result<Scope, String> {
-    let unknown = || format!("it limits its holder by {uri:?}, which this version does not know");
+    let unknown = || format!("it has the scope {uri:?}, which this version does not support");
     let bytes = |digits: &str| {
         let pairs = digits.as_bytes().chunks(2);
         let byte = |pair: &[u8]| match pair {

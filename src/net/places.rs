@@ -165,7 +165,7 @@ impl Places {
                 .collect::<Vec<_>>();
             let number = who_gives_way(&standing, caller).ok_or(Cause::TooManyConnections)?;
             if let Some(guest) = taken.guests.remove(&number) {
-                tracing::info!(leaves = %guest.caller, comes = %caller, "there are too many clients: a connection gives way");
+                tracing::info!(leaves = %guest.caller, comes = %caller, "too many clients: evicting a connection");
                 Close::GaveWay.apply(&guest.connection);
             }
         }

@@ -18,7 +18,7 @@ pub(super) fn bind(address: SocketAddr, own: &Caller) -> io::Result<UdpSocket> {
     if bytes < BUFFER_BYTES && own.is_node() {
         tracing::warn!(
             bytes,
-            "the system limits the buffers of the socket, so packets may be lost under load: on Linux, raise \
+            "the operating system limits the socket buffers, so packets may be lost under load: on Linux, raise \
              net.core.rmem_max and net.core.wmem_max to {BUFFER_BYTES}"
         );
     }

@@ -62,7 +62,7 @@ impl Current {
         }
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider))
             .build()
-            .map_err(|error| format!("others cannot be verified: {error}"))?;
+            .map_err(|error| format!("cannot set up the verification of peers: {error}"))?;
         let shown = CertifiedKey::from_der(credentials.chain.clone(), credentials.key.clone_key(), provider)
             .map_err(|error| format!("the certificate and its private key cannot be used together: {error}"))?;
         Ok(Self {
@@ -98,7 +98,8 @@ impl Tended {
         if credentials.cluster() != self.cluster || credentials.caller() != self.caller {
             let (found, own) = (credentials.caller(), &self.caller);
             return Err(format!(
-                "the certificate is that of {found} in cluster {}, and this is {own} in cluster {}: give that one's",
+                "the certificate belongs to {found} in cluster {}, but this is {own} in cluster {}; use its own \
+                 certificate",
                 credentials.cluster(),
                 self.cluster
             ));
@@ -187,7 +188,7 @@ impl Tended {
         let chain = identity.and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok());
         let chain = chain.unwrap_or_default();
         let Some((certificate, intermediates)) = chain.split_first() else {
-            return Distrust::Unusable("there is none".to_owned());
+            return Distrust::Unusable("no certificate was presented".to_owned());
         };
         loop {
             if let Err(distrust) = self.judge(certificate, intermediates, UnixTime::now()) {
@@ -206,6 +207,6 @@ pub(super) fn caller_of(cluster: ClusterId, certificate: &CertificateDer<'_>) ->
     let name = Name::read(certificate)?;
     match name.subject {
         Subject::Caller(caller) if name.cluster == cluster => Ok(caller),
-        _ => Err(format!("{name} is no caller of the cluster {cluster}")),
+        _ => Err(format!("{name} is not a client of cluster {cluster}")),
     }
 }

@@ -107,7 +107,7 @@ impl ResolvesClientCert for Shown {
 /// Counts a refused certificate. Returns what TLS tells the other end.
 fn refuse(tended: &Tended, distrust: &Distrust) -> Error {
     let cause = distrust.cause();
-    tracing::debug!(?cause, %distrust, "a certificate is refused");
+    tracing::debug!(?cause, %distrust, "rejected a certificate");
     tended.refusals.count(cause);
     distrust.error()
 }
@@ -128,7 +128,7 @@ fn verify_signature(
 
 /// Only TLS 1.3 is used here.
 fn no_tls12() -> Result<HandshakeSignatureValid, Error> {
-    Err(Error::General("TLS 1.2 is not spoken here".to_owned()))
+    Err(Error::General("TLS 1.2 is not supported".to_owned()))
 }
 
 /// Verifies the certificates of callers.

@@ -37,7 +37,7 @@ impl Validity {
                 begins_unix_s,
                 ends_unix_s: not_after.as_secs(),
             }),
-            other => Err(format!("it does not say until when it holds: {other:?}")),
+            other => Err(format!("it has no valid expiry date: {other:?}")),
         }
     }
 

@@ -252,7 +252,7 @@ async fn a_folder_says_how_its_keys_are_placed_if_the_rules_differ() {
     assert!(
         refusal(builder().groups(5))
             .await
-            .contains("was made with `groups(4)`, and not with `groups(5)`")
+            .contains("was created with `groups(4)`, and not with `groups(5)`")
     );
 }
 

@@ -44,8 +44,12 @@ fn an_authority_is_not_made_of_parts_that_do_not_belong_together() {
     assert_eq!(error, IssueError::Mismatch);
     let of_node = one.node(node(1), None).unwrap();
     for (certificate, key, expected) in [
-        (of_node.certificate.as_str(), of_node.key.as_str(), "not an authority's"),
-        ("nothing", &one.key(), "no PEM certificate"),
+        (
+            of_node.certificate.as_str(),
+            of_node.key.as_str(),
+            "not to an authority",
+        ),
+        ("nothing", &one.key(), "not a PEM certificate"),
         (one.certificate(), "nothing", "the authority's key is unusable"),
     ] {
         let error = Authority::from_pem(certificate, key).err().unwrap().to_string();
@@ -69,15 +73,15 @@ fn credentials_that_do_not_fit_say_which_part_and_what_to_do() {
             key,
             key,
             trusted,
-            "the certificate is unusable: there is no certificate in it; give the PEM certificate that",
+            "the certificate is unusable: it contains no certificate; use the PEM certificate that",
         ),
         (
             "",
             key,
             trusted,
-            "the certificate is unusable: there is no certificate in it",
+            "the certificate is unusable: it contains no certificate",
         ),
-        (cut, key, trusted, "the certificate is unusable: it is no PEM"),
+        (cut, key, trusted, "the certificate is unusable: it is not valid PEM"),
         (
             trusted,
             key,
@@ -88,7 +92,7 @@ fn credentials_that_do_not_fit_say_which_part_and_what_to_do() {
             certificate,
             certificate,
             trusted,
-            "the private key is unusable: there is no private key in it; give the PEM key",
+            "the private key is unusable: it contains no private key; use the PEM key",
         ),
         (
             certificate,
@@ -100,9 +104,9 @@ fn credentials_that_do_not_fit_say_which_part_and_what_to_do() {
             certificate,
             key,
             key,
-            "the authority's certificate is unusable: there is no certificate in it",
+            "the authority's certificate is unusable: it contains no certificate",
         ),
-        (certificate, key, elsewhere.certificate(), "give files of one cluster"),
+        (certificate, key, elsewhere.certificate(), "use files of one cluster"),
     ] {
         let error = Credentials::from_pem(certificate, key, trusted)
             .err()
@@ -164,7 +168,7 @@ fn files_are_named_in_errors() {
             set(exposed);
             let error = Credentials::read(&files).err().unwrap().to_string();
             let path = files.key.display();
-            let expected = format!("{path}: others can read this private key: run `chmod 600 {path}`");
+            let expected = format!("{path}: other users can read this private key; run `chmod 600 {path}`");
             assert_eq!(error, expected);
         }
         set(0o600);

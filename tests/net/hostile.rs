@@ -252,7 +252,7 @@ fn a_node_that_answers_in_anothers_place_is_refused_by_its_caller() {
         assert!(
             error
                 .to_string()
-                .contains("the certificate is that of n3, which answers there"),
+                .contains("its certificate belongs to n3, which answers at that address"),
             "{error}"
         );
         assert_eq!(client.refused(), once(|refused| &mut refused.wrong_node));
@@ -470,7 +470,7 @@ fn a_node_that_connects_again_and_again_holds_a_bounded_number() {
         }
         let first = connections[0].closed().await.to_string();
         assert!(
-            first.contains("replaced by a later connection of the same node"),
+            first.contains("replaced by a newer connection from the same node"),
             "{first}"
         );
         let bound = Bounds::default().connections_per_node_max;

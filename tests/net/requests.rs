@@ -134,7 +134,7 @@ fn waiting_requests_fail_when_the_node_goes_away() {
             assert!(error.may_have_happened(), "{error:?}");
             let words = error.to_string();
             assert!(
-                words.starts_with("the connection to n1 ended before it answered: "),
+                words.starts_with("the connection to n1 closed before it answered: "),
                 "{words}"
             );
         }
@@ -317,7 +317,7 @@ fn answers_that_nobody_reads_end_the_connection() {
             sending.write_all(&request).await.unwrap();
         }
         let why = connection.closed().await.to_string();
-        assert!(why.contains("answers are not read"), "{why}");
+        assert!(why.contains("the client is not reading its responses"), "{why}");
     });
 }
 
@@ -385,7 +385,10 @@ fn clients_beyond_those_at_work_hear_that_there_are_too_many_and_nothing_happene
             }
             Err(error) => error.to_string(),
         };
-        assert!(told.contains("n1 has too many clients, and nothing was done"), "{told}");
+        assert!(
+            told.contains("n1 has too many clients and did not take the request"),
+            "{told}"
+        );
         assert_eq!(
             (asked.load(Ordering::Relaxed), site.refused().too_many_connections),
             (1, 1)

@@ -74,17 +74,14 @@ fn a_certificate_that_does_not_hold_is_told_before_anything_is_opened() {
         };
         let why = told(&expired);
         assert!(
-            why.contains("the certificate of writer ann expired on 2001-09-09: renew it by `plimsoll certs renew`"),
+            why.contains("the certificate of writer ann expired on 2001-09-09; renew it with `plimsoll certs renew`"),
             "{why}"
         );
         let other = Authority::new(CLUSTER, None).unwrap();
         let issued = authority.issue(&writer("ann"), None).unwrap();
         let mixed = Credentials::from_pem(&issued.certificate, &issued.key, other.certificate()).unwrap();
         let why = told(&mixed);
-        assert!(
-            why.contains("signed by none of the authorities in authority.pem"),
-            "{why}"
-        );
+        assert!(why.contains("not signed by any authority in authority.pem"), "{why}");
     });
 }
 
@@ -104,21 +101,19 @@ fn what_keeps_a_client_out_is_told_at_once_with_node_and_address() {
             opened.err().expect("it is refused").to_string()
         };
         let why = told(&ours, 2, mapped).await;
-        let expected = format!("{address}: n2 is not talked to: the certificate is that of n1, which answers there");
+        let expected =
+            format!("{address}: cannot connect to n2: its certificate belongs to n1, which answers at that address");
         assert!(why.starts_with(&expected), "{why}");
         let theirs = client(&credentials_of_client(&foreign));
         let why = told(&theirs, 1, address).await;
-        assert!(
-            why.contains("signed by none of the authorities in authority.pem"),
-            "{why}"
-        );
+        assert!(why.contains("not signed by any authority in authority.pem"), "{why}");
         let gone = site.close().await;
         // The system takes a moment to free the port.
         until(|| std::net::UdpSocket::bind(gone).is_ok()).await;
         let why = told(&ours, 1, format!("[::ffff:127.0.0.1]:{}", gone.port()).parse().unwrap()).await;
         assert_eq!(
             why,
-            format!("{gone}: nothing listens there: does n1 run, and is this its address?")
+            format!("{gone}: nothing listens there; check that n1 is running and that this is its address")
         );
     });
 }
@@ -148,7 +143,7 @@ fn a_client_whom_the_node_refuses_hears_why_and_that_nothing_was_seen() {
         let endpoint = client(&credentials);
         let why = refused(&endpoint, &site).await;
         assert!(
-            why.contains("it does not trust the authority of this certificate"),
+            why.contains("it does not trust the authority of our certificate"),
             "{why}"
         );
     });
@@ -178,7 +173,7 @@ fn a_revoked_client_is_thrown_out_and_another_with_the_same_name_is_not() {
         until(|| thrown_out.has_ended()).await;
         assert_eq!(stays.request(vec![2]).await, Ok(vec![2]));
         let why = refused(&lost_endpoint, &site).await;
-        assert!(why.contains("refuses this certificate, which is revoked"), "{why}");
+        assert!(why.contains("rejects our certificate as revoked"), "{why}");
         let error = kept.credentials(&of_node.certificate, &of_node.key, authority.certificate(), "ann\n");
         let error = error.unwrap_err();
         assert!(
@@ -197,7 +192,7 @@ fn an_endpoint_keeps_what_it_had_when_the_new_credentials_are_anothers() {
         assert!(
             error
                 .to_string()
-                .contains("the old ones stay: the certificate is that of n2"),
+                .contains("the old ones remain in use: the certificate belongs to n2"),
             "{error}"
         );
         let client = client(&credentials_of_client(&authority));
@@ -220,5 +215,5 @@ fn a_renewed_certificate_has_the_key_and_the_name_of_the_one_before() {
     assert_ne!(credentials.certificate().serial, before.certificate().serial);
     within(async move { drop(client(&credentials)) });
     let error = new.renew(old.certificate(), None).unwrap_err().to_string();
-    assert!(error.contains("the certificate is not renewed: authority."), "{error}");
+    assert!(error.contains("cannot renew the certificate: authority."), "{error}");
 }

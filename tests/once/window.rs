@@ -64,7 +64,7 @@ async fn a_retry_after_the_window_is_refused_as_expired_and_one_before_is_told_o
         assert!(
             abort(add_one(&database, told.id).await.unwrap_err())
                 .to_string()
-                .contains("was made")
+                .contains("was created")
         );
     }
     // Each replica, once it has come there.

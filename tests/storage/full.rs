@@ -39,7 +39,7 @@ fn assert_is_full(error: &StoreError) {
     assert!(matches!(error, StoreError::Full { .. }), "{error}");
     let text = error.to_string();
     assert!(
-        text.starts_with("simulated disk/") && text.contains("make room"),
+        text.starts_with("simulated disk/") && text.contains("free some disk space"),
         "{text}"
     );
 }

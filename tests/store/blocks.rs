@@ -126,7 +126,7 @@ fn sums_that_are_missing_or_foreign_or_later_are_errors_that_say_so() {
             .to_string()
     };
     let told = open(&|disk, _| disk.remove(SUMS).expect("the medium is sound"));
-    assert!(told.contains("the file is not empty, but has no sums"), "{told}");
+    assert!(told.contains("the file is not empty, but has no checksums"), "{told}");
     let told = open(&|_, sums| sums.write(0, b"something").expect("the medium is sound"));
     assert!(told.contains("versions.redb.sums: the head is damaged"), "{told}");
     let told = open(&|disk, _| {
@@ -141,7 +141,7 @@ fn sums_that_are_missing_or_foreign_or_later_are_errors_that_say_so() {
         sums.write(0, &head).expect("the medium is sound");
     });
     assert!(
-        told.contains("versions.redb.sums: has format 2, but this version knows formats up to 1"),
+        told.contains("versions.redb.sums: has format 2, but this version supports formats up to 1"),
         "{told}"
     );
     let told = open(&|disk, _| disk.remove(NAME).expect("the medium is sound"));
@@ -151,7 +151,7 @@ fn sums_that_are_missing_or_foreign_or_later_are_errors_that_say_so() {
             sums.write(place * BLOCK, &[0; 100]).expect("the medium is sound");
         }
     });
-    assert!(told.contains("neither place"), "{told}");
+    assert!(told.contains("neither header slot"), "{told}");
 }
 
 #[test]

@@ -140,7 +140,7 @@ fn a_folder_is_its_owners_alone_and_refused_where_others_can_read_what_lies_in_i
         let path = folder.0.display();
         assert_eq!(
             refused,
-            format!("{path}: others can read what is stored here: run `chmod 700 {path}`")
+            format!("{path}: other users can read this data directory; run `chmod 700 {path}`")
         );
     }
     set(0o700);

@@ -87,7 +87,7 @@ fn a_footprint_with_too_many_keys_is_refused_and_one_less_is_not() {
     let error = admit_builtin(&get(limit + 1)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the footprint of thunk plimsoll.get v1 names 10001 keys and ranges, more than 10000: split the transaction"
+        "the footprint of thunk plimsoll.get v1 has 10001 keys and ranges, but the limit is 10000; split the transaction"
     );
 }
 
@@ -136,16 +136,19 @@ fn a_thunk_is_registered_twice_or_under_an_unusable_name_and_nothing_changes() {
     let twice = registry.register::<Nothing<0, 1>>().unwrap_err();
     assert_eq!(
         twice.to_string(),
-        "thunk test.nothing v1 is registered already: give one of the two another name, or a changed one the next version"
+        "thunk test.nothing v1 is already registered; rename one of the two or, if the code changed, give it the next version"
     );
     let empty = registry.register::<Nothing<1, 1>>().unwrap_err();
-    assert_eq!(empty.to_string(), "the thunk name \"\" has 0 bytes: a name has 1 to 64");
+    assert_eq!(
+        empty.to_string(),
+        "the thunk name \"\" has 0 bytes, but must have 1 to 64"
+    );
     let long = registry.register::<Nothing<3, 1>>().unwrap_err();
     assert!(matches!(long, RegistryError::Name { bytes: 65, .. }), "{long:?}");
     let reserved = registry.register::<Put>().unwrap_err();
     assert_eq!(
         reserved.to_string(),
-        "the thunk name \"plimsoll.put\" begins with \"plimsoll.\", which is kept for Plimsoll's own: choose another"
+        "the thunk name \"plimsoll.put\" begins with \"plimsoll.\", which is reserved for built-in thunks; choose another"
     );
     assert!(registry.ids().eq(&ids));
     assert!(registry.register::<Nothing<2, 1>>().is_ok(), "64 bytes are allowed");

@@ -13,16 +13,16 @@ use plimsoll::thunk::Registry;
 use crate::command::Failure;
 use crate::command::certs::{AUTHORITY, CERTIFICATE, KEY};
 
-/// Where the cluster is, and who asks.
+/// How to reach the cluster, and with which credentials.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Cluster")]
 pub(crate) struct Access {
-    /// The folder of the credentials to show: certificate.pem, key.pem and authority.pem, as
-    /// `plimsoll certs client` makes them.
+    /// Directory with the client's credentials (certificate.pem, key.pem and authority.pem), as
+    /// created by `plimsoll certs client`.
     #[arg(long, value_name = "DIR", env = "PLIMSOLL_CREDENTIALS", hide_env_values = true)]
     pub(crate) cluster: PathBuf,
-    /// A node and where it is, once for each that may be asked; in the environment separated by
-    /// commas. When one does not answer, another is asked.
+    /// A node to contact, and its address. Repeat the flag, or separate nodes with commas in the
+    /// environment. If one does not answer, another is tried.
     #[arg(
         long = "node",
         value_name = "N=HOST:PORT",
@@ -31,8 +31,8 @@ pub(crate) struct Access {
     )]
     #[arg(required = true, value_delimiter = ',')]
     pub(crate) nodes: Vec<Place>,
-    /// How long to wait for an answer, in seconds. What was submitted goes on after it. Default: 10,
-    /// and for changes of the members what these take, a minute at most.
+    /// Seconds to wait for an answer. A submitted transaction may still commit afterwards. Default:
+    /// 10, or up to a minute for membership changes.
     #[arg(long, value_name = "S", value_parser = crate::command::bench::seconds)]
     pub(crate) deadline: Option<Duration>,
 }
@@ -55,7 +55,7 @@ impl FromStr for Place {
     fn from_str(text: &str) -> Result<Self, String> {
         let (number, address) = text
             .split_once('=')
-            .ok_or("give a node and its address, as in 1=db1.example.org:7400")?;
+            .ok_or("expected a node id and its address, as in 1=db1.example.org:7400")?;
         let number = node_number(number)?;
         let address = address.parse().map_err(|error| format!("{error}"))?;
         Ok(Self { number, address })
@@ -65,14 +65,14 @@ impl FromStr for Place {
 /// Parses an address to listen on.
 pub(crate) fn socket(text: &str) -> Result<SocketAddr, String> {
     let parsed = text.parse();
-    parsed.map_err(|_| "give an address and a port, as in 127.0.0.1:7400 or [::1]:7400".to_owned())
+    parsed.map_err(|_| "expected an address and a port, as in 127.0.0.1:7400 or [::1]:7400".to_owned())
 }
 
 /// Parses the number of a node.
 pub(crate) fn node_number(text: &str) -> Result<u32, String> {
     match text.parse() {
         Ok(number) if number > 0 && number < u32::MAX => Ok(number),
-        _ => Err(format!("`{text}` is no number of a node: nodes are numbered from 1")),
+        _ => Err(format!("`{text}` is not a valid node id; nodes are numbered from 1")),
     }
 }
 
@@ -99,5 +99,5 @@ pub(crate) async fn connect(access: &Access, thunks: &Registry) -> Result<Plimso
     cluster
         .open()
         .await
-        .map_err(|error| Failure::Failed(format!("the cluster cannot be asked: {error}")))
+        .map_err(|error| Failure::Failed(format!("cannot connect to the cluster: {error}")))
 }

@@ -52,7 +52,7 @@ pub(crate) fn from_lines(text: &str, form: Form) -> Result<Operations, String> {
         let word = words.next().unwrap_or_default();
         let parsed = operation(word, &mut words, form).and_then(|operation| match words.next() {
             None => Ok(operation),
-            Some(more) => Err(format!("`{more}` is too much: `{word}` takes a key alone")),
+            Some(more) => Err(format!("unexpected `{more}`: `{word}` takes only a key")),
         });
         operations.push(parsed.map_err(|problem| format!("line {number}: {problem}"))?);
     }
@@ -75,13 +75,13 @@ fn operation<'a>(word: &str, words: &mut impl Iterator<Item = &'a str>, form: Fo
         "absent",
     ];
     if !known.contains(&word) {
-        return Err(format!("there is no operation `{word}`: there are {WORDS}"));
+        return Err(format!("unknown operation `{word}`; the operations are {WORDS}"));
     }
-    let mut next = |what: &str| words.next().ok_or_else(|| format!("`{word}` lacks its {what}"));
+    let mut next = |what: &str| words.next().ok_or_else(|| format!("`{word}` is missing its {what}"));
     let key = form.key(next("key")?)?;
     let number = |text: &str| {
         let number = text.parse().map(Operator::of_number);
-        number.map_err(|_| format!("`{text}` is no whole number of 64 bits"))
+        number.map_err(|_| format!("`{text}` is not a 64-bit integer"))
     };
     let expect = |key: Key, expected| Operation::Expect { key, expected };
     Ok(match word {
@@ -145,16 +145,16 @@ mod tests {
     #[test]
     fn what_is_wrong_is_told_with_its_place() {
         for (text, expected) in [
-            ("put a 1 drop b", "operation 2: there is no operation `drop`"),
-            ("put a", "operation 1: `put` lacks its value"),
-            ("add a x", "operation 1: `x` is no whole number of 64 bits"),
-            ("add a 9223372036854775808", "is no whole number of 64 bits"),
+            ("put a 1 drop b", "operation 2: unknown operation `drop`"),
+            ("put a", "operation 1: `put` is missing its value"),
+            ("add a x", "operation 1: `x` is not a 64-bit integer"),
+            ("add a 9223372036854775808", "is not a 64-bit integer"),
         ] {
             let told = words(text).unwrap_err();
             assert!(told.contains(expected), "{text}: {told}");
         }
         let told = from_lines("get a\nget b c", Form::default()).unwrap_err();
-        assert!(told.contains("line 2: `c` is too much"), "{told}");
+        assert!(told.contains("line 2: unexpected `c`"), "{told}");
         let hex = Form { hex: true };
         assert!(from_lines("get xyz", hex).unwrap_err().contains("is not hexadecimal"));
     }

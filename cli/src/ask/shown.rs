@@ -11,8 +11,7 @@ use serde_json::json;
 /// How bytes are written and read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct Form {
-    /// Keys and values are hexadecimal digits, two for each byte, both those given and those
-    /// printed.
+    /// Read and print keys and values as hexadecimal, two digits per byte.
     #[arg(long)]
     pub(crate) hex: bool,
 }
@@ -61,13 +60,12 @@ impl Form {
     }
 }
 
-/// How what was found is shown.
+/// How values are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct Found {
     #[command(flatten)]
     pub(crate) form: Form,
-    /// Values that were found are printed as numbers where they are numbers: eight bytes, as `add`,
-    /// `min` and `max` store them.
+    /// Print eight-byte values as integers, which is how `add`, `min` and `max` store them.
     #[arg(long)]
     pub(crate) number: bool,
 }

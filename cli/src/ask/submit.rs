@@ -10,11 +10,11 @@ use serde_json::{Map, Value};
 
 use crate::command::Answer;
 
-/// Under which id a transaction is submitted.
+/// The id of a submitted transaction.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Identity {
-    /// The id of the transaction, a UUIDv7 of the last minutes. Submitted again under the same id
-    /// it takes effect once, and the answer is the first outcome. Default: a new one.
+    /// Transaction id, a UUIDv7 created in the last few minutes. Resubmitting with the same id
+    /// takes effect at most once and returns the first outcome. Default: a new id.
     #[arg(long, value_name = "ID")]
     pub(crate) id: Option<TransactionId>,
 }

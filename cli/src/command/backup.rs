@@ -16,53 +16,52 @@ use crate::serve::log::{self, LogFilter, LogForm};
 use crate::signals::End;
 
 const BACKUP: &str = "\
-The database goes on while it is read. The first backup in a place has all entries. Most later ones have what has changed since, and need the earlier ones. With --follow the \
-database can be restored as it was at any moment until the command ends; if the command is killed, at most the last 10 s are lost. Started again within some seconds, it goes \
-on without a gap.
+The database stays available during a backup. The first backup in a location is full. Most later
+ones are incremental and need the earlier ones. With --follow, the database can be restored to any
+point in time until the command exits; if it is killed, at most the last 10 s are lost. Restarted
+within a few seconds, it continues without a gap.
 
-Object stores are s3://BUCKET/PREFIX, gs://BUCKET/PREFIX and az://CONTAINER/PREFIX. The environment has what they need, under the names that their own tools use, such as
-AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT.
+Object stores are s3://BUCKET/PREFIX, gs://BUCKET/PREFIX and az://CONTAINER/PREFIX. They are
+configured by their usual environment variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
+AWS_REGION and AWS_ENDPOINT.
 
 Exit status:
-  0  the backup is whole
-  1  it is not: the message says why; earlier backups in the place stay whole
-  2  the arguments cannot be used; nothing was asked";
+  0  the backup is complete
+  1  it failed, and the message says why; earlier backups in the location are intact
+  2  invalid arguments; nothing was sent";
 
 const RESTORE: &str = "\
-The cluster is a new one, as `plimsoll init` begins it, without data. If the command is interrupted, run it again. The ids of transactions are not part of a backup: none that
-was submitted before may be submitted again.
+The cluster must be new and empty, as `plimsoll init` creates it. If the command is interrupted, run
+it again. A backup does not include transaction ids, so never resubmit an id from before the restore.
 
 Exit status:
-  0  the database is as it was at that moment
-  1  it is not: the message says why
-  2  the arguments cannot be used; nothing was asked";
+  0  the database was restored to that point in time
+  1  it was not, and the message says why
+  2  invalid arguments; nothing was sent";
 
-/// Write the database into a folder or an object store, from which it can be restored, while it is
-/// in use.
+/// Back up a running database to a directory or an object store.
 #[derive(Args)]
 #[command(after_help = BACKUP)]
 pub(crate) struct BackupArguments {
-    /// A folder, which is made if there is none, or an object store, as in s3://bucket/shop; see
-    /// below.
+    /// A directory, created if missing, or an object store such as s3://bucket/shop; see below.
     #[arg(value_name = "PLACE")]
     place: String,
-    /// Go on with what changes until SIGINT or SIGTERM comes, so that the database can be restored
-    /// as it was at any moment.
+    /// Keep backing up changes until SIGINT or SIGTERM, for point-in-time recovery.
     #[arg(long)]
     follow: bool,
     #[command(flatten)]
     access: Access,
 }
 
-/// Write what a backup holds into a new cluster.
+/// Restore a backup into a new cluster.
 #[derive(Args)]
 #[command(after_help = RESTORE)]
 pub(crate) struct RestoreArguments {
-    /// Where the backup is.
+    /// The directory or object store that holds the backup.
     #[arg(value_name = "PLACE")]
     place: String,
-    /// The moment: a time as in 2026-12-24T18:00:00Z, or a bound as `backup` and reads tell it.
-    /// Default: the last one that there is.
+    /// The point in time to restore: a time such as 2026-12-24T18:00:00Z, or a snapshot bound
+    /// printed by `backup` or a read. Default: the latest available.
     #[arg(long, value_name = "TIME", value_parser = moment)]
     at: Option<Hlc>,
     #[command(flatten)]
@@ -74,7 +73,8 @@ fn moment(text: &str) -> Result<Hlc, String> {
         let time = parse_rfc3339(text)
             .ok()
             .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        let time = time.ok_or("give a time in UTC, as in 2026-12-24T18:00:00Z, or a bound, as in 58912345678.3")?;
+        let time =
+            time.ok_or("expected a UTC time such as 2026-12-24T18:00:00Z, or a snapshot bound such as 58912345678.3")?;
         Ok(Hlc::from_unix_millis(time.as_millis() as u64))
     })
 }
@@ -105,7 +105,7 @@ fn failure(error: BackupError) -> Failure {
             let all: Vec<String> = covered.iter().map(|(from, upto)| shown_span(*from, *upto)).collect();
             let all = all.join(", and ");
             Failure::Failed(format!(
-                "{place} has no backup of {} ({at}): it has those {all}",
+                "{place} has no backup of {} ({at}); its backups cover {all}",
                 shown(at)
             ))
         }
@@ -130,7 +130,7 @@ impl Ask for BackupArguments {
         };
         let Backup { entries, from, upto } = taken.map_err(failure)?;
         let text = format!(
-            "{entries} entries read; can be restored as it was at any moment {}\n",
+            "{entries} entries read; can be restored to any point {}\n",
             shown_span(from, upto)
         );
         let json = json!({ "entries": entries, "from": from.to_string(), "to": upto.to_string() });
@@ -145,7 +145,7 @@ fn signalled() -> Result<impl Future<Output = ()>, Failure> {
         signals.next().await;
         tokio::spawn(async move {
             signals.next().await;
-            eprintln!("ended before the backup was whole");
+            eprintln!("interrupted before the backup was complete");
             std::process::exit(FAILED.into());
         });
     })

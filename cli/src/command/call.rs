@@ -11,19 +11,20 @@ use crate::ask::access::Access;
 use crate::ask::submit::Identity;
 
 const ABOUT: &str = "\
-This program knows the built-in thunks and those of `plimsoll bench`. One with thunks of its own is this program as well, by `plimsoll_cli::main_with`.
+This program knows the built-in thunks and those of `plimsoll bench`. To call your own thunks, build
+it with them by using `plimsoll_cli::main_with`.
 
 Exit status:
-  0  it took effect, and its output is printed
-  1  it did not, or its outcome is unknown: the message says which
-  2  the arguments cannot be used; nothing was asked";
+  0  the transaction committed, and its output was printed
+  1  it did not commit, or its outcome is unknown; the message says which
+  2  invalid arguments; nothing was sent";
 
-/// Run a transaction by the name of its thunk, and print its output in JSON.
+/// Run a thunk by name and print its output as JSON.
 #[derive(Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct CallArguments {
-    /// The thunk, as in `bank.transfer` or `bank.transfer@2`; without a version the newest that
-    /// this program has.
+    /// The thunk, such as `bank.transfer` or `bank.transfer@2`. Without a version, the latest that
+    /// this program has is used.
     thunk: String,
     /// Its arguments in JSON, as in `{"from": "ann", "to": "bob", "amount": 30}`.
     arguments: String,

@@ -9,19 +9,19 @@ use serde_json::json;
 use super::{Answer, Failure};
 
 const ABOUT: &str = "\
-Stop the node first. While it runs it gives back most of that room by itself.
+Stop the node first. A running node reclaims most of this space by itself.
 
 Exit status:
   0  done
-  1  the folder is in use, damaged, or cannot be written
-  2  the arguments cannot be used; nothing was done";
+  1  the data directory is in use, damaged or not writable
+  2  invalid arguments; nothing was done";
 
-/// Give back the room that deleted data has left in the folder of a node that does not run.
+/// Reclaim disk space in a stopped node's data directory.
 #[derive(Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct CompactArguments {
-    /// The folder of the node, as `serve` has it.
-    #[arg(value_name = "FOLDER")]
+    /// The node's data directory, as given to `serve`.
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
 

@@ -10,7 +10,7 @@ use super::{Failure, print};
 
 #[derive(clap::Args)]
 pub(crate) struct CompletionsArguments {
-    /// The shell that the script is for.
+    /// The shell to generate the script for.
     shell: Shell,
 }
 

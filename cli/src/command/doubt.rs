@@ -14,23 +14,24 @@ use crate::ask::Ask;
 use crate::ask::access::Access;
 
 const STATUS: &str = "\
-It changes nothing, and a transaction that has no outcome yet may still get one: `plimsoll resolve` ends that.
-Outcomes are kept for 10 minutes of the transaction's id.
+This changes nothing, and a transaction without an outcome may still commit; `plimsoll resolve`
+gives a final answer. Outcomes are kept for 10 minutes from the creation of the transaction id.
 
 Exit status:
-  0  it is told what that node knows
+  0  the node's answer was printed
   1  no node answered
-  2  the arguments cannot be used; nothing was asked";
+  2  invalid arguments; nothing was sent";
 
 const RESOLVE: &str = "\
-Afterwards the transaction has an outcome for ever: its own if it has one, else it is cancelled and never takes effect.
+Afterwards the outcome is final: the transaction keeps the one it has, or else is cancelled and
+will never take effect.
 
 Exit status:
-  0  the doubt has ended, and it is told how
-  1  the doubt remains: try again; or the id is older than outcomes are kept, and whether it took effect is no longer known
-  2  the arguments cannot be used; nothing was asked";
+  0  the transaction is resolved, and its outcome was printed
+  1  it is still in doubt, so retry; or its id has expired, and the outcome is no longer known
+  2  invalid arguments; nothing was sent";
 
-/// Tell what one node knows of a transaction.
+/// Show what one node knows about a transaction.
 #[derive(Args)]
 #[command(after_help = STATUS)]
 pub(crate) struct TxnStatusArguments {
@@ -40,7 +41,7 @@ pub(crate) struct TxnStatusArguments {
     access: Access,
 }
 
-/// End the doubt about a transaction: tell its outcome, or cancel it.
+/// Resolve a transaction in doubt: print its outcome, or cancel it if it has none.
 #[derive(Args)]
 #[command(after_help = RESOLVE)]
 pub(crate) struct ResolveArguments {
@@ -78,7 +79,7 @@ fn told(resolution: &Resolution) -> String {
         Resolution::Committed { effective, .. } => format!("committed at {effective}"),
         Resolution::Aborted { effective, abort } => format!("aborted at {effective}: {abort}"),
         Resolution::Cancelled { effective, by } => {
-            format!("cancelled at {effective} by {by}: it never takes effect")
+            format!("cancelled at {effective} by {by}: it will never take effect")
         }
         Resolution::Expired => EXPIRED.to_owned(),
     }

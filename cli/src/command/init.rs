@@ -11,29 +11,30 @@ use super::{Answer, Failure};
 use crate::ask::access::node_number;
 
 const ABOUT: &str = "\
-Makes DIR/node-N for each of the first nodes: each is the folder of one of them, for `plimsoll serve --folder`; take each to its machine. In it
-stands how the cluster begins: a number that no other cluster has, and who the first members are.
+Creates DIR/node-N for each initial member. Move each one to its machine and pass it to
+`plimsoll serve --folder`. It holds the cluster's genesis: a unique id and the initial members.
 
-Once for a cluster. A node that joins later is started with an empty folder: it asks its peers. A folder that was lost is never made again: the
-others know the node by it.
+Run this once per cluster. A node that joins later starts with an empty data directory and learns
+the rest from its peers. Never recreate a lost data directory, because the other nodes identify the
+node by it; replace the node instead.
 
 Exit status:
-  0  the folders are made
-  1  they are not: one belongs to a cluster already, or cannot be written
-  2  the arguments cannot be used; nothing was done";
+  0  the data directories were created
+  1  one of them already belongs to a cluster, or cannot be written
+  2  invalid arguments; nothing was done";
 
-/// Make the folders with which the first nodes of a new cluster begin.
+/// Create the data directories for the initial members of a new cluster.
 #[derive(Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct InitArguments {
-    /// How many nodes there are at first, numbered from 1: an odd number survives most.
+    /// Number of initial members, numbered from 1. An odd number is best.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=31))]
     #[arg(required_unless_present = "members", conflicts_with = "members")]
     nodes: Option<u32>,
-    /// The numbers of the first nodes, separated by commas, if they are others.
+    /// Ids of the initial members, separated by commas, if they are not 1 to N.
     #[arg(long, value_name = "N,N,..", value_delimiter = ',', value_parser = node_number)]
     members: Vec<u32>,
-    /// Where to make them; made if it is not there.
+    /// Directory to create them in, created if missing.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }

@@ -7,7 +7,7 @@ use super::{Answer, Failure};
 
 #[derive(clap::Args)]
 pub(crate) struct ManArguments {
-    /// The folder, such as /usr/local/share/man/man1; it is made if there is none.
+    /// Output directory, such as /usr/local/share/man/man1; created if missing.
     folder: PathBuf,
 }
 

@@ -21,31 +21,31 @@ use crate::ask::access::{Access, node_number};
 
 const STATUS: &str = "\
 Columns:
-  node         its number
-  epoch        the epoch that it is in: the members change from one to the next
-  members      the nodes that store data in it
-  coordinators the nodes that take transactions in it: the members that were heard of when it began
-  watermark    how far the watermark lies behind the cluster's time: what is younger is not known to be complete
-  evaluated    how far what is evaluated lies behind it
-  state        sound, or why it is not and what to do; whom it refuses; by how much its clock is wrong
-
+  node         the node's id
+  epoch        its current epoch; members and coordinators change only between epochs
+  members      the nodes that store data in that epoch
+  coordinators the nodes that issue timestamps in that epoch
+  watermark    the watermark's lag behind cluster time; newer transactions are not final yet
+  evaluated    the lag of evaluation behind cluster time
+  state        `sound` if healthy, or the problem and what to do; rejected peers; clock offset
 
 Exit status:
-  0  every node that was given or is a member answers and is sound
-  1  one does not, or is not
-  2  the arguments cannot be used; nothing was asked";
+  0  every listed node and every member answers and is healthy
+  1  a node does not answer, or is unhealthy
+  2  invalid arguments; nothing was sent";
 
 const MEMBER: &str = "\
-A node joins that runs as a learner (`plimsoll serve` with an empty folder and a number that nobody had) and has caught up; the command waits for that.
-A node that leaves may be dead. When the command is done, it may be switched off. Its number is never used again.
-A change takes the credentials of an administrator: `admin` of `plimsoll certs all`.
+To join, a node must run as a learner (`plimsoll serve` with an empty data directory and an unused
+id); the command waits until it has caught up. A node may be removed while it is down. Once removed,
+it can be shut down, and its id can never be used again. Changes need administrator credentials,
+such as `admin` from `plimsoll certs all`.
 
 Exit status:
-  0  the members are changed, or listed
-  1  they are not, or nobody knows: the message says which; look at `plimsoll member list`
-  2  the arguments cannot be used; nothing was asked";
+  0  the members were changed or listed
+  1  the change failed, or its outcome is unknown; see the message and `plimsoll member list`
+  2  invalid arguments; nothing was sent";
 
-/// Tell how each node stands.
+/// Show the health of each node.
 #[derive(Args)]
 #[command(after_help = STATUS)]
 pub(crate) struct StatusArguments {
@@ -68,41 +68,41 @@ enum What {
         #[command(flatten)]
         access: Access,
     },
-    /// Make a learner a member.
+    /// Promote a learner to a member.
     Add {
-        /// The number of the learner.
+        /// The learner's id.
         #[arg(value_name = "N", value_parser = node_number)]
         joins: u32,
         #[command(flatten)]
         asked: Asked,
     },
-    /// Take a node out of the members.
+    /// Remove a member from the cluster.
     Remove {
-        /// The number of the member, which may be dead.
+        /// The member's id. It may be down.
         #[arg(value_name = "N", value_parser = node_number)]
         leaves: u32,
         #[command(flatten)]
         asked: Asked,
     },
-    /// Put a learner in the place of a member.
+    /// Replace a member with a learner.
     Replace {
-        /// The number of the member that leaves, which may be dead.
+        /// The id of the member to remove. It may be down.
         #[arg(value_name = "OLD", value_parser = node_number)]
         leaves: u32,
-        /// The number of the learner that takes its place.
+        /// The id of the learner that replaces it.
         #[arg(value_name = "NEW", value_parser = node_number)]
         joins: u32,
         #[command(flatten)]
         asked: Asked,
     },
-    /// Choose which members issue the timestamps.
+    /// Choose which members issue timestamps.
     ///
-    /// A commit waits for a promise of every coordinator. So leave out those that are far from the
-    /// clients, or slow: they pass on what their own clients ask for, which costs these the way to
-    /// a coordinator.
+    /// A commit waits for a promise from every coordinator, so leave out members that are slow or
+    /// far from the clients. Those members forward their own clients' transactions, which adds a
+    /// round trip to a coordinator.
     Coordinators {
-        /// `auto` for all members, a number of nodes, or nodes like n1,n3. Others take their place
-        /// while they are down.
+        /// `auto` for all members, a number of nodes, or a list such as n1,n3. Other members stand
+        /// in while these are down.
         #[arg(value_name = "auto|N|NODES")]
         placement: Placement,
         #[command(flatten)]
@@ -111,21 +111,22 @@ enum What {
 }
 
 const SKIP: &str = "\
-Where every node stands still before one transaction, since its thunk is registered nowhere any more or ends every process that evaluates it, `plimsoll
-status` names the transaction and its place. Skipped, it does nothing, the same on every node, and all others go on. It is skipped only if every member
-says that it has never evaluated it: so no outcome that anybody was told is changed. All members must run.
-It takes the credentials of an administrator: `admin` of `plimsoll certs all`.
+When a transaction blocks every node, because its thunk is no longer registered anywhere or crashes
+every process that evaluates it, `plimsoll status` prints its timestamp. A skipped transaction has
+no effect on any node, and evaluation resumes. It is skipped only if every member confirms that it
+never evaluated it, so no reported outcome changes, and all members must be running. This needs
+administrator credentials, such as `admin` from `plimsoll certs all`.
 
 Exit status:
-  0  it is skipped
-  1  it is not, or nobody knows: the message says which
-  2  the arguments cannot be used; nothing was asked";
+  0  the transaction was skipped
+  1  it was not, or the outcome is unknown; the message says which
+  2  invalid arguments; nothing was sent";
 
-/// Have a transaction passed over that no node can evaluate.
+/// Skip a transaction that no node can evaluate.
 #[derive(Args)]
 #[command(after_help = SKIP)]
 pub(crate) struct SkipArguments {
-    /// The place of the transaction, as `plimsoll status` names it.
+    /// The transaction's timestamp, as printed by `plimsoll status`.
     #[arg(value_name = "PLACE", value_parser = place)]
     record: Timestamp,
     #[command(flatten)]
@@ -133,14 +134,16 @@ pub(crate) struct SkipArguments {
 }
 
 fn place(text: &str) -> Result<Timestamp, String> {
-    text.parse()
-        .map_err(|_| format!("{text} is no place of a transaction, as `plimsoll status` names it: 95932800100.0@n1"))
+    text.parse().map_err(|_| {
+        format!("{text} is not a valid timestamp; use the one that `plimsoll status` prints, such as 95932800100.0@n1")
+    })
 }
 
-/// The node that sees to a change.
+/// The node that carries out a change.
 #[derive(Args)]
 struct Asked {
-    /// The node that sees to the change. Default: the first member that answers and does not leave.
+    /// The node that carries out the change. Default: the first member that answers and is not
+    /// being removed.
     #[arg(long, value_name = "N", value_parser = node_number)]
     at: Option<u32>,
     #[command(flatten)]
@@ -210,7 +213,7 @@ pub(crate) async fn nobody_answers(database: &Plimsoll) -> Failure {
 }
 
 /// The message if no node answers.
-const NOBODY: &str = "no node answers: are they up, and at these addresses?";
+const NOBODY: &str = "no node answers; check that the nodes are running at these addresses";
 
 /// Asks all nodes for their status, including those whose addresses only the others know.
 async fn all(database: &Plimsoll) -> Found {
@@ -273,9 +276,9 @@ fn report(asked: &BTreeSet<u32>, found: &Found) -> Answer {
             unsound.push(match status.standing.is_sound() {
                 true => {
                     let refused: Vec<NodeId> = status.refused.keys().copied().collect();
-                    format!("{} takes nothing from {}", status.node, listed(&refused))
+                    format!("{} rejects {}", status.node, listed(&refused))
                 }
-                false => format!("{} is not sound: {}", status.node, word(&status.standing)),
+                false => format!("{} is unhealthy: {}", status.node, word(&status.standing)),
             });
         }
         lines.push([
@@ -331,7 +334,7 @@ async fn tell_progress(database: &Plimsoll, learner: Option<NodeId>) {
 /// How far a learner is, in words.
 fn progress(learner: NodeId, status: Option<&ReplicaStatus>) -> String {
     let far = match status {
-        None => "which does not answer here".to_owned(),
+        None => "which is not reachable from here".to_owned(),
         Some(status) if status.evaluated == Hlc::ZERO => "which has no data yet".to_owned(),
         Some(status) => {
             let behind_ms = status.now.unix_millis().saturating_sub(status.evaluated.unix_millis());
@@ -369,7 +372,7 @@ impl Asked {
         let numbers: Vec<u32> = members.map(|status| status.node.number()).collect();
         let stays = numbers.iter().find(|number| Some(**number) != leaves);
         stays.or(numbers.first()).copied().ok_or_else(|| {
-            found.nobody("no member answers that could see to the change: give one that is up by --node")
+            found.nobody("no member that could carry out the change answers; give a running one with --node")
         })
     }
 
@@ -384,7 +387,8 @@ impl Asked {
             () = tell_progress(database, learner) => unreachable!("it goes on until the change is made"),
             limit = self.passed() => {
                 let why = format!(
-                    "the {change} has not been made within {} s. n{at} may still make it: see `plimsoll member list`",
+                    "the {change} did not complete within {} s, but n{at} may still complete it; check `plimsoll \
+                     member list`",
                     limit.as_secs_f64()
                 );
                 let json = json!({ "outcome": "unknown", "change": change.to_string(), "reason": why });
@@ -457,7 +461,7 @@ impl Ask for MemberArguments {
 /// majority.
 fn warned(mut answer: Answer, distant: &[Distant]) -> Answer {
     for distant in distant {
-        let warning = format!("{} coordinates, and {distant}\n", distant.node);
+        let warning = format!("{} is a coordinator, but {distant}\n", distant.node);
         answer.text.extend(warning.into_bytes());
     }
     answer.json["distant"] = distant.iter().map(shown::distant).collect();
@@ -553,7 +557,7 @@ mod tests {
         );
         let reason = far["reason"].as_str().unwrap();
         assert!(
-            reason.starts_with("sound; its nearest majority is 150 ms away"),
+            reason.starts_with("sound; its nearest majority is a 150 ms round trip away"),
             "{reason}"
         );
     }

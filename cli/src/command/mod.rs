@@ -72,7 +72,7 @@ pub(crate) fn print(bytes: &[u8]) -> Result<(), Failure> {
     let written = out.write_all(bytes).and_then(|()| out.flush());
     written.map_err(|error| match error.kind() {
         io::ErrorKind::BrokenPipe => Failure::Closed,
-        _ => Failure::Failed(format!("standard output cannot be written: {error}")),
+        _ => Failure::Failed(format!("cannot write to standard output: {error}")),
     })
 }
 

@@ -15,20 +15,20 @@ use crate::ask::shown::{Form, Found};
 /// Which snapshots there are.
 const MODES: &str = "\
 Modes:
-  strict           Sees everything that was answered anywhere before the read began.
-  snapshot         What the node that is asked has evaluated, at once: it may be old, and is never torn.
-  bounded:MS       The same, at most this many milliseconds old by that node's clock.
-  after:TIMESTAMP  The same, not before this timestamp: pass the one of a transaction to see what it wrote.
-  at:HLC           The snapshot at this bound, which a read printed as `at`; snapshots of the last 30 s are kept at least.";
+  strict           Linearizable: sees everything acknowledged anywhere before the read began.
+  snapshot         The node's latest evaluated state, without waiting: consistent, but maybe stale.
+  bounded:MS       Like snapshot, but at most this many milliseconds stale by the node's clock.
+  after:TIMESTAMP  Like snapshot, but not before this timestamp; use it to read your own writes.
+  at:HLC           The snapshot that a read printed as `at`. Snapshots are kept for at least 30 s.";
 
 const EXIT_STATUS_GET: &str = "\
 Exit status:
-  0  there is a value, and it is printed
-  1  it could not be read
-  2  the arguments cannot be used; nothing was asked
-  3  there is none";
+  0  the value was printed
+  1  the read failed
+  2  invalid arguments; nothing was sent
+  3  the key does not exist";
 
-/// At which snapshot to read.
+/// Which snapshot to read.
 #[derive(Args)]
 struct Snapshot {
     /// Which snapshot is read: `strict`, `snapshot`, `bounded:MS`, `after:TIMESTAMP` or `at:HLC`;
@@ -37,10 +37,10 @@ struct Snapshot {
     mode: ReadMode,
 }
 
-/// Of which keys.
+/// Which keys to read.
 #[derive(Args)]
 pub(super) struct Span {
-    /// Only keys that begin with this.
+    /// Only keys with this prefix.
     #[arg(long, value_name = "P", conflicts_with_all = ["from", "to"])]
     prefix: Option<String>,
     /// Only this key and those after it.
@@ -61,7 +61,7 @@ pub(crate) struct GetArguments {
     snapshot: Snapshot,
     #[command(flatten)]
     found: Found,
-    /// Print the bytes of the value and nothing else, no newline either.
+    /// Print only the bytes of the value, without a newline.
     #[arg(long, conflicts_with_all = ["hex", "number", "json"])]
     raw: bool,
     #[command(flatten)]
@@ -74,7 +74,7 @@ pub(crate) struct GetArguments {
 pub(crate) struct ScanArguments {
     #[command(flatten)]
     span: Span,
-    /// How many entries at most, the first ones.
+    /// Maximum number of entries.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
     #[command(flatten)]
@@ -156,7 +156,7 @@ impl Ask for ScanArguments {
             })
             .collect();
         if is_more {
-            eprintln!("there is more: {limit} entries are shown, see --limit and --from");
+            eprintln!("only the first {limit} entries are shown; see --limit and --from");
         }
         Ok(Answer::new(
             text,

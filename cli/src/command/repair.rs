@@ -11,20 +11,21 @@ use serde_json::{Value, json};
 use super::{Answer, Failure};
 
 const ABOUT: &str = "\
-Stop the node first. Damaged versions are dropped if its log is whole: the node makes them again from it. A node that has lost what it had
-acknowledged or voted cannot go on: another one has to take its place, and the command that does it is printed. Nothing is changed then.
+Stop the node first. If its log is intact, damaged versions are dropped, and the node rebuilds them
+from the log. A node that has lost acknowledged writes or votes must be replaced; in that case
+nothing is changed, and the command to replace it is printed.
 
 Exit status:
-  0  the node can be started: nothing was damaged, or it is repaired
-  1  it cannot go on, or the folder cannot be looked at
-  2  the arguments cannot be used; nothing was done";
+  0  the node can be started: nothing was damaged, or it was repaired
+  1  the node must be replaced, or the data directory cannot be read
+  2  invalid arguments; nothing was done";
 
-/// Look for damage in the folder of a node that does not run, and repair what can be.
+/// Check a stopped node's data directory for corruption, and repair it if possible.
 #[derive(Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct RepairArguments {
-    /// The folder of the node, as `serve` has it.
-    #[arg(value_name = "FOLDER")]
+    /// The node's data directory, as given to `serve`.
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
 
@@ -46,7 +47,7 @@ pub(crate) fn run(arguments: &RepairArguments) -> Result<Answer, Failure> {
         Repair::Dropped(error) => {
             let damage = Damage::of(error);
             let text = format!(
-                "{damage}\nThe versions are dropped, and the log is whole: start the node, and it makes them again.\n"
+                "{damage}\nThe damaged versions were dropped, and the log is intact: start the node to rebuild them from it.\n"
             );
             Answer::new(text, shown("repaired", Some(&damage)))
         }
@@ -54,12 +55,11 @@ pub(crate) fn run(arguments: &RepairArguments) -> Result<Answer, Failure> {
             let damage = Damage::of(error);
             let old = number.map_or("OLD".to_owned(), |number| number.to_string());
             let text = format!(
-                "{damage}\nNothing is changed. Start a node in an empty folder, with a number NEW that no node has had, and put it in the place of this \
-                 one:\n\n  plimsoll member replace {old} NEW\n"
+                "{damage}\nNothing was changed. Start a node with an empty data directory and an unused id NEW, and replace this one:\n\n  plimsoll member replace {old} NEW\n"
             );
             let shown = shown("replace", Some(&damage));
             Answer::new(text, shown).failed(format!(
-                "the node of {folder} has lost what others rely on, and cannot go on"
+                "the node in {folder} has lost acknowledged data and must be replaced"
             ))
         }
     })

@@ -9,28 +9,30 @@ use super::{Failure, print};
 use crate::serve::config::{Flags, Settings};
 
 const ABOUT: &str = "\
-Everything can be given by a flag, in the environment or in the file, and counts in this order. The keys of the file (TOML) are those that
-`plimsoll serve --print-config` prints, each with its default and its variable; an unknown one is refused. Folders in the file are meant from where the
-file is. Who this node is stands in its certificate.
+Each setting can be given by a flag, an environment variable or the configuration file, in that
+order of precedence. `plimsoll serve --print-config` prints the file's keys (TOML) with their
+defaults and variables; an unknown key is an error. Relative paths in the file are relative to the
+file. The node's id comes from its certificate.
 
-The node knows the built-in transactions, those of `plimsoll txn`, and the workloads of `plimsoll bench`.
+The node knows the built-in transactions, those of `plimsoll txn`, and the workloads of
+`plimsoll bench`.
 
-When it serves it says so in one line on standard error: its number, its address and its folder. SIGTERM and SIGINT shut it down: it tells the
-others, and ends with status 0.
+Once it is serving, it prints one line to standard error with its id, address and data directory.
+On SIGTERM or SIGINT it notifies the other nodes and shuts down.
 
 Exit status:
-  0  it was told to stop, and has
-  1  it did not start, or its replica has failed: the log says why
-  2  the arguments or the file cannot be used; nothing was started";
+  0  it was shut down by a signal
+  1  it did not start, or its replica failed; see the log
+  2  invalid arguments or configuration file; nothing was started";
 
 /// Run one node of a cluster.
 #[derive(Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct ServeArguments {
-    /// The file of settings.
+    /// The configuration file.
     #[arg(long, value_name = "FILE", env = "PLIMSOLL_CONFIG", hide_env_values = true)]
     config: Option<PathBuf>,
-    /// Print the settings as a file, and start nothing.
+    /// Print the settings as a configuration file, and exit.
     #[arg(long)]
     print_config: bool,
     #[command(flatten)]

@@ -15,15 +15,16 @@ use crate::ask::Ask;
 use crate::ask::access::Access;
 
 const HELP: &str = "\
-Times are counted from the moment at which the node that issued the transaction had it. That node remembers the last 8,192 that it issued.
+Times are measured from when the transaction reached the node that issued it. Each node remembers
+the last 8,192 transactions that it issued.
 
 Exit status:
-  0  the stages are told
+  0  the stages were printed
   1  no node answered
-  2  the arguments cannot be used; nothing was asked
-  3  no node that answered has issued it of late";
+  2  invalid arguments; nothing was sent
+  3  no reachable node issued the transaction recently";
 
-/// Tell where the time of a transaction went, and which node it waited for.
+/// Show where a transaction spent its time, and which node it waited for.
 #[derive(Args)]
 #[command(after_help = HELP)]
 pub(crate) struct TraceArguments {
@@ -46,7 +47,7 @@ impl Ask for TraceArguments {
                 Ok(Answer::new(in_words(&trace), json))
             }
             Ok(None) => Err(Failure::Absent(format!(
-                "no node that answers has issued {} of late: `plimsoll txn-status` tells what became of it",
+                "no reachable node issued {} recently; `plimsoll txn-status` shows its outcome",
                 self.id
             ))),
             Err(_) => Err(nobody_answers(database).await),

@@ -21,12 +21,14 @@ use crate::ask::shown::Form;
 use crate::ask::{Ask, with_database};
 
 const EXPORT: &str = "\
-Each line is an object: {\"key\": \"a\", \"value\": \"1\"}. Bytes that are no text are written as {\"hex\": \"00ff\"}. All lines are of one snapshot, which
-standard error names, and in the order of keys. A snapshot is kept for 30 s at least: what takes longer is for `plimsoll backup`.";
+Each line is an object: {\"key\": \"a\", \"value\": \"1\"}. Bytes that are not text are written as
+{\"hex\": \"00ff\"}. Lines are in key order and come from one snapshot, which is printed to standard
+error. A snapshot is kept for at least 30 s; if an export takes longer, use `plimsoll backup`.";
 
 const IMPORT: &str = "\
-The lines are those of `plimsoll export`. Up to 100 are written as one transaction, and several transactions run at a time, so a key that comes twice may have
-either value. If the import is interrupted, run it again: what is there is written over.";
+The input has the format of `plimsoll export`. Up to 100 lines are written per transaction, and
+several transactions run concurrently, so a key that appears twice may get either value. If the
+import is interrupted, run it again; existing values are overwritten.";
 
 /// How much is printed at a time.
 const PRINT_BYTES: usize = 64 << 10;
@@ -38,7 +40,7 @@ const BYTES_MAX: usize = 256 << 10;
 /// How many of them run at a time.
 const TRANSACTIONS: usize = 16;
 
-/// Print keys and values as lines of JSON.
+/// Print keys and values as JSON Lines.
 #[derive(Args)]
 #[command(after_help = EXPORT)]
 pub(crate) struct ExportArguments {
@@ -50,7 +52,7 @@ pub(crate) struct ExportArguments {
     access: Access,
 }
 
-/// Write keys and values from lines of JSON on standard input.
+/// Write keys and values from JSON Lines on standard input.
 #[derive(Args)]
 #[command(after_help = IMPORT)]
 pub(crate) struct ImportArguments {

@@ -15,25 +15,24 @@ use crate::ask::shown::Found;
 use crate::ask::with_database;
 
 const EXIT_STATUS: &str = "\
-It goes on until it is interrupted, or --count changes were printed.
+Runs until it is interrupted or has printed --count changes.
 
 Exit status:
   0  --count changes were printed
-  1  there are no more to be had: the message says why; if changes are no longer kept, scan and watch after that scan's `at`
-  2  the arguments cannot be used; nothing was asked";
+  1  the watch failed; if the changes are no longer kept, scan and watch after that scan's `at`
+  2  invalid arguments; nothing was sent";
 
-/// Print every change of a range of keys as it is committed, in the order of timestamps.
+/// Print every committed change in a key range, in timestamp order.
 #[derive(Args)]
 #[command(after_help = EXIT_STATUS)]
 pub(crate) struct WatchArguments {
     #[command(flatten)]
     span: Span,
-    /// Begin behind this place: a timestamp that was printed, or the `at` of a scan. It may lie 30
-    /// s back at least, and less after all nodes were started again. Default: now.
+    /// Start after this position: a printed timestamp, or the `at` of a scan. At least the last 30
+    /// s are available, or less after all nodes have restarted. Default: now.
     #[arg(long, value_name = "PLACE", value_parser = place)]
     after: Option<Timestamp>,
-    /// End when at least so many changes were printed; those of one transaction are printed
-    /// together.
+    /// Exit after at least this many changes. The changes of one transaction are printed together.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
     #[command(flatten)]
@@ -46,7 +45,10 @@ pub(crate) struct WatchArguments {
 fn place(text: &str) -> Result<Timestamp, String> {
     let found = text.parse().or_else(|_| text.parse().map(Timestamp::last_at));
     found.map_err(|_| {
-        format!("`{text}` is no place: give a timestamp or an `at` that was printed, as in 58912345678.3@n1 or 58912345678.3")
+        format!(
+            "`{text}` is not a valid position; use a printed timestamp or `at`, such as 58912345678.3@n1 or \
+             58912345678.3"
+        )
     })
 }
 
@@ -65,7 +67,7 @@ impl WatchArguments {
             watch = watch.after(after);
         }
         let begun = watch.begin().await.map_err(failed)?;
-        eprintln!("watches what follows on {}", begun.hlc);
+        eprintln!("watching for changes after {}", begun.hlc);
         let mut printed = 0;
         while self.count.is_none_or(|count| printed < count) {
             let Batch { changes, .. } = self.next(&mut watch, begun).await?;
@@ -83,7 +85,7 @@ impl WatchArguments {
             match watch.next().await {
                 // If the watch has made progress, a node has answered before.
                 Err(error @ (WatchError::Refused(_) | WatchError::Deadline(_))) if watch.resume() != Some(begun) => {
-                    eprintln!("{error}; it is asked again");
+                    eprintln!("{error}; retrying");
                     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
                 }
                 other => return other.map_err(failed),

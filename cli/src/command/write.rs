@@ -20,30 +20,30 @@ use crate::ask::submit::{Identity, submit};
 
 const EXIT_STATUS: &str = "\
 Exit status:
-  0  the transaction took effect
-  1  it did not, or nobody knows: the message says which, and so does `outcome` of --json
-  2  the arguments cannot be used; nothing was submitted";
+  0  the transaction committed
+  1  it did not, or its outcome is unknown; the message and `outcome` in --json say which
+  2  invalid arguments; nothing was submitted";
 
 const OPERATIONS: &str = "\
-Operations, which take effect in this order, all or none; each sees what those before it did:
+Operations run atomically and in order, and each sees the effects of the earlier ones:
   get KEY                read the key
   put KEY VALUE          write the value
-  delete KEY             remove the key; tells whether there was something
-  add KEY N              add the number to the one that is there (nothing counts as 0); tells the sum
-  min KEY N, max KEY N   keep the smaller, the larger of the two numbers; tells which
-  append KEY BYTES       append to the bytes that are there
-  union KEY ELEMENT      add an element to the set that is there
-  expect KEY VALUE       refuse the whole transaction unless this value is there
-  expect-number KEY N    the same of a number
-  absent KEY             refuse it unless nothing is there
+  delete KEY             remove the key; prints whether it existed
+  add KEY N              add N to the stored number (0 if absent); prints the sum
+  min KEY N, max KEY N   keep the smaller or the larger number; prints the result
+  append KEY BYTES       append to the stored bytes
+  union KEY ELEMENT      add an element to the stored set
+  expect KEY VALUE       abort the transaction unless the key has this value
+  expect-number KEY N    abort the transaction unless the key has this number
+  absent KEY             abort the transaction if the key exists
 
-Without arguments the operations are read from standard input, one on each line. There a value goes to the end of its line, and lines that are
-empty or begin with # are passed over.
+Without arguments, operations are read from standard input, one per line. There a value extends to
+the end of its line, and lines that are empty or begin with # are ignored.
 
-A number is stored in eight bytes, not as text: `put c 7` and then `add c 1` is refused, and so is `expect c 7` of a counter.
-What one transaction cannot do: scan a range (its keys must be known before it runs; see `plimsoll scan`), branch, or compute
-a value from what it read: for that write a thunk, which is a function in a program that links the library. One transaction has at
-most 1 MiB and 10,000 keys.";
+A number is stored in eight bytes, not as text, so `add c 1` after `put c 7` aborts, as does
+`expect c 7` on a counter. This command cannot scan a range (see `plimsoll scan`), branch, or
+compute a value from what it read; for that, write a thunk, a function in a program that links the
+library. A transaction is limited to 1 MiB and 10,000 keys.";
 
 /// Write one key.
 #[derive(Args)]
@@ -54,7 +54,7 @@ pub(crate) struct PutArguments {
     /// The value.
     #[arg(allow_negative_numbers = true, required_unless_present = "file")]
     value: Option<String>,
-    /// Take the value from a file, its bytes as they are; `-`: from standard input.
+    /// Read the value from a file, byte for byte; `-` is standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -89,8 +89,7 @@ pub(crate) struct TxnArguments {
     operations: Vec<String>,
     #[command(flatten)]
     found: Found,
-    /// Tell what it would do at a snapshot that sees everything answered before, and submit
-    /// nothing.
+    /// Show what the transaction would do at a strict snapshot, without submitting it.
     #[arg(long, conflicts_with = "id")]
     dry_run: bool,
     #[command(flatten)]
@@ -135,7 +134,7 @@ fn read(source: impl Read, name: &str) -> Result<plimsoll::key::Value, Failure> 
     read.map_err(|error| Failure::Usage(format!("{name}: {error}")))?;
     match bytes.len() > VALUE_BYTES_MAX {
         true => Err(Failure::Usage(format!(
-            "{name} has more than {VALUE_BYTES_MAX} bytes, and a value has not: split it over several keys"
+            "{name} exceeds the value limit of {VALUE_BYTES_MAX} bytes; split it over several keys"
         ))),
         false => Ok(plimsoll::key::Value::new(bytes)),
     }
@@ -171,7 +170,7 @@ impl TxnArguments {
         };
         let script = script.map_err(Failure::Usage)?;
         match script.operations.is_empty() {
-            true => Err(Failure::Usage("there are no operations: give at least one".to_owned())),
+            true => Err(Failure::Usage("no operations were given; give at least one".to_owned())),
             false => Ok(script),
         }
     }
@@ -267,13 +266,14 @@ fn standard_input() -> Result<String, Failure> {
     const BYTES_MAX: u64 = 4 * RECORD_BYTES_MAX as u64;
     let mut text = String::new();
     if std::io::stdin().is_terminal() {
-        eprintln!("one operation on each line, then the end of the input (Ctrl-D):");
+        eprintln!("enter one operation per line, then Ctrl-D:");
     }
     let read = std::io::stdin().lock().take(BYTES_MAX).read_to_string(&mut text);
     match read {
         Ok(bytes) if (bytes as u64) < BYTES_MAX => Ok(text),
         Ok(_) => Err(Failure::Usage(format!(
-            "standard input has {BYTES_MAX} bytes or more, and one transaction at most {RECORD_BYTES_MAX}: split it"
+            "standard input has {BYTES_MAX} bytes or more, but a transaction is limited to {RECORD_BYTES_MAX}; \
+             split it"
         ))),
         Err(error) => Err(Failure::Usage(format!("standard input cannot be read: {error}"))),
     }

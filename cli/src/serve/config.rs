@@ -25,64 +25,68 @@ use crate::command::Failure;
 const KEYS: [(&str, &str, &str); 18] = [
     (
         "folder",
-        "none, must be given",
-        "Where this node keeps its files: as `plimsoll init` made it, or empty for a node that joins.",
+        "none, required",
+        "The node's data directory: created by `plimsoll init`, or empty for a joining node.",
     ),
     (
         "credentials",
-        "none, must be given",
-        "The folder of certificate.pem, key.pem and authority.pem; who this node is stands there.",
+        "none, required",
+        "The directory of certificate.pem, key.pem and authority.pem. The certificate sets the node's id.",
     ),
     (
         "listen",
         "0.0.0.0:7400",
-        "The address and port (UDP) where nodes and clients reach this one; port 0 is any.",
+        "The UDP address and port to listen on for nodes and clients; port 0 picks a free one.",
     ),
     (
         "advertise",
-        "that of listen",
-        "Where the others are told that this node is. Must be given where it listens on all addresses.",
+        "the value of listen",
+        "The address at which others reach this node. Required when listening on all addresses.",
     ),
     (
         "peers",
         "none",
-        "Where the other nodes are, each by its number; further ones are learnt from them.",
+        "The addresses of other nodes, by id. Further nodes are discovered through them.",
     ),
     (
         "profile",
         "lan",
-        "The time constants, but for those below: lan or wan. The same on all nodes.",
+        "The timing profile, lan or wan, which the keys below override. Must be the same on all nodes.",
     ),
     (
         "tick",
         "1ms in lan, 2ms in wan",
-        "How often a node under load sends to each other one. A commit waits for a tick or two.",
+        "The interval between a busy node's messages to each peer. A commit waits for a tick or two.",
     ),
-    ("idle_tick", "100ms", "How often an idle node does."),
+    (
+        "idle_tick",
+        "100ms",
+        "The interval between an idle node's messages to each peer.",
+    ),
     (
         "suspect_after",
         "500ms in lan, 2s in wan",
-        "The longest silence of a node before the others go on without it.",
+        "The failure detection timeout: how long a node may be silent before the others continue without it.",
     ),
     (
         "clock_offset_max",
         "500ms",
-        "How far the clocks of sound machines may be apart. It must be the same on all nodes.",
+        "The maximum clock offset between healthy machines. Must be the same on all nodes.",
     ),
     (
         "deadline_ms",
         "10000",
-        "How long a call within this process waits for its answer, in milliseconds.",
+        "The timeout for calls within this process, in milliseconds.",
     ),
     (
         "cache_mb",
         "an eighth of the machine's memory",
-        "How much of what is on disk is kept in memory for reads, in MiB.",
+        "The size of the read cache, in MiB.",
     ),
     (
         "evaluation_threads",
-        "as many as the machine has processors, 2 to 8",
-        "How many threads evaluate transactions at most. More than one do only while transactions take long.",
+        "the number of processors, from 2 to 8",
+        "The maximum number of evaluation threads. More than one is used only for slow transactions.",
     ),
     (
         "http",
@@ -92,37 +96,45 @@ const KEYS: [(&str, &str, &str); 18] = [
     (
         "https",
         "none",
-        "The same over TLS, with the certificate of this node. It must name the hosts that clients ask: `plimsoll certs renew --host`.",
+        "The address and port for HTTPS, with this node's certificate, which must list the host names that clients \
+         use: `plimsoll certs renew --host`.",
     ),
     (
         "http_tokens",
         "none",
-        "The file of the tokens for data over HTTP: a role, a token, and perhaps a name and limits on each line. Without it only an address that no other machine reaches has data.",
+        "The file of tokens for the HTTP data API: on each line a role, a token, and optionally a name and a scope. \
+         Without it, data is served only on loopback addresses.",
     ),
-    ("log", "human", "The form of the log on standard error: human or json."),
+    (
+        "log",
+        "human",
+        "The format of the log on standard error: human or json.",
+    ),
     (
         "log_level",
         "info",
-        "What is logged: off, error, warn, info, debug or trace, and behind it other levels for targets: info,plimsoll::transaction=trace.",
+        "The log level: off, error, warn, info, debug or trace, optionally followed by levels per target: \
+         info,plimsoll::transaction=trace.",
     ),
 ];
 
-/// Where a node is started from; each is also a key of the file, with `_` for `-`.
+/// A node's settings. Each is also a key of the configuration file, with `_` for `-`.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Flags {
-    /// Where this node keeps its files.
+    /// The node's data directory.
     #[arg(long, value_name = "DIR", env = "PLIMSOLL_FOLDER", hide_env_values = true)]
     folder: Option<PathBuf>,
-    /// The folder of certificate.pem, key.pem and authority.pem.
+    /// Directory of certificate.pem, key.pem and authority.pem.
     #[arg(long, value_name = "DIR", env = "PLIMSOLL_CREDENTIALS", hide_env_values = true)]
     credentials: Option<PathBuf>,
-    /// The address and port where others reach this node. Default: 0.0.0.0:7400
+    /// UDP address and port to listen on. Default: 0.0.0.0:7400
     #[arg(long, value_name = "ADDRESS:PORT", env = "PLIMSOLL_LISTEN", hide_env_values = true, value_parser = socket)]
     listen: Option<SocketAddr>,
-    /// Where the others are told that this node is. Default: that of --listen
+    /// Address at which others reach this node. Default: the value of --listen
     #[arg(long, value_name = "HOST:PORT", env = "PLIMSOLL_ADVERTISE", hide_env_values = true)]
     advertise: Option<Address>,
-    /// Another node and where it is, once for each; in the environment separated by commas.
+    /// Another node and its address. Repeat the flag, or separate nodes with commas in the
+    /// environment.
     #[arg(
         long = "peer",
         value_name = "N=HOST:PORT",
@@ -131,49 +143,47 @@ pub(crate) struct Flags {
     )]
     #[arg(value_delimiter = ',')]
     peers: Option<Vec<Place>>,
-    /// The time constants. Default: lan
+    /// Timing profile. Default: lan
     #[arg(long, value_enum, env = "PLIMSOLL_PROFILE", hide_env_values = true)]
     profile: Option<ProfileName>,
-    /// How often a node under load sends to each other one, as in 2ms. Default: that of the profile
+    /// Interval between a busy node's messages to each peer, such as 2ms. Default: from the profile
     #[arg(long, value_name = "TIME", env = "PLIMSOLL_TICK", hide_env_values = true)]
     tick: Option<Span>,
-    /// How often an idle node does. Default: 100ms
+    /// Interval between an idle node's messages to each peer. Default: 100ms
     #[arg(long, value_name = "TIME", env = "PLIMSOLL_IDLE_TICK", hide_env_values = true)]
     idle_tick: Option<Span>,
-    /// The longest silence of a node before the others go on without it. Default: that of the
-    /// profile
+    /// Failure detection timeout: how long a node may be silent before the others continue without
+    /// it. Default: from the profile
     #[arg(long, value_name = "TIME", env = "PLIMSOLL_SUSPECT_AFTER", hide_env_values = true)]
     suspect_after: Option<Span>,
-    /// How far the clocks of sound machines may be apart; the same on all nodes. Default: 500ms
+    /// Maximum clock offset between healthy machines; must be the same on all nodes. Default: 500ms
     #[arg(long, value_name = "TIME", env = "PLIMSOLL_CLOCK_OFFSET_MAX", hide_env_values = true)]
     clock_offset_max: Option<Span>,
-    /// How long a call within this process waits for its answer, in milliseconds. Default: 10000
+    /// Timeout for calls within this process, in milliseconds. Default: 10000
     #[arg(long, value_name = "MS", env = "PLIMSOLL_DEADLINE_MS", hide_env_values = true)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     deadline_ms: Option<u64>,
-    /// How much of what is on disk is kept in memory for reads, in MiB. Default: an eighth of the
-    /// machine's memory
+    /// Size of the read cache, in MiB. Default: an eighth of the machine's memory
     #[arg(long, value_name = "MB", env = "PLIMSOLL_CACHE_MB", hide_env_values = true)]
     cache_mb: Option<u32>,
-    /// How many threads evaluate transactions at most. Default: as many as the machine has
-    /// processors, 2 to 8
+    /// Maximum number of evaluation threads. Default: the number of processors, from 2 to 8
     #[arg(long, value_name = "N", env = "PLIMSOLL_EVALUATION_THREADS", hide_env_values = true)]
     evaluation_threads: Option<NonZeroUsize>,
     /// The address and port for HTTP: health, metrics, and data in JSON. Default: none
     #[arg(long, value_name = "ADDRESS:PORT", env = "PLIMSOLL_HTTP", hide_env_values = true, value_parser = socket)]
     http: Option<SocketAddr>,
-    /// The same over TLS, with the certificate of this node. Default: none
+    /// The address and port for HTTPS, with this node's certificate. Default: none
     #[arg(long, value_name = "ADDRESS:PORT", env = "PLIMSOLL_HTTPS", hide_env_values = true, value_parser = socket)]
     https: Option<SocketAddr>,
-    /// The file of the tokens for data over HTTP: lines such as `writer 9f86d081884c7d65`. Default:
-    /// none, and data at loopback addresses only
+    /// File of tokens for the HTTP data API, with lines such as `writer 9f86d081884c7d65`. Default:
+    /// none, and data is served only on loopback addresses
     #[arg(long, value_name = "FILE", env = "PLIMSOLL_HTTP_TOKENS", hide_env_values = true)]
     http_tokens: Option<PathBuf>,
-    /// The form of the log on standard error. Default: human
+    /// Format of the log on standard error. Default: human
     #[arg(long, value_enum, env = "PLIMSOLL_LOG", hide_env_values = true)]
     log: Option<LogForm>,
-    /// What is logged: off, error, warn, info, debug or trace, and behind it other levels for
-    /// targets, as in info,plimsoll::transaction=trace. Default: info
+    /// Log level: off, error, warn, info, debug or trace, optionally followed by levels per target,
+    /// as in info,plimsoll::transaction=trace. Default: info
     #[arg(long, value_name = "LEVEL", env = "PLIMSOLL_LOG_LEVEL", hide_env_values = true)]
     log_level: Option<LogFilter>,
 }
@@ -225,7 +235,7 @@ impl<'de> Deserialize<'de> for Number {
             type Value = Number;
 
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("the number of a node, from 1")
+                f.write_str("a node id, 1 or higher")
             }
 
             fn visit_i64<E: Error>(self, number: i64) -> Result<Number, E> {
@@ -241,7 +251,7 @@ impl<'de> Deserialize<'de> for Number {
     }
 }
 
-/// Time constants that there are.
+/// The timing profiles.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ProfileName {
@@ -431,7 +441,8 @@ impl Settings {
         match constants.validate() {
             Ok(()) => Ok(constants),
             Err(error) => Err(Failure::Usage(format!(
-                "{error}: see `tick`, `idle_tick`, `suspect_after` and `clock_offset_max`, each a flag, a variable or a key of the file"
+                "{error}: see `tick`, `idle_tick`, `suspect_after` and `clock_offset_max`, which can be set by \
+                 flag, environment variable or configuration file"
             ))),
         }
     }
@@ -470,14 +481,15 @@ impl Settings {
         let lacks = |key: &str, flag: &str| {
             let variable = key.to_uppercase();
             Failure::Usage(format!(
-                "there is no {key}: give `{key}` in the file, PLIMSOLL_{variable}, or {flag}"
+                "{key} is not set; set `{key}` in the configuration file, PLIMSOLL_{variable}, or {flag}"
             ))
         };
         if self.advertise.is_none() && self.listen.ip().is_unspecified() {
             let listen = self.listen;
             return Err(Failure::Usage(format!(
-                "the node listens on all addresses ({listen}), so nobody can be told where it is: give `advertise` in the file, \
-                 PLIMSOLL_ADVERTISE, or --advertise with an address by which the others reach it"
+                "the node listens on all addresses ({listen}), so it needs an address to advertise; set `advertise` \
+                 in the configuration file, PLIMSOLL_ADVERTISE, or --advertise to an address at which the others \
+                 reach it"
             )));
         }
         let (profile, http) = (self.constants()?, self.http()?);
@@ -532,13 +544,17 @@ mod tests {
             ("members = [1]", "line 1", "unknown field `members`"),
             ("peers = { 0 = \"db2:7400\" }", "line 1", "nodes are numbered from 1"),
             ("listen = \"here\"", "line 1", "invalid socket address"),
-            ("log = \"human\"\nadvertise = \"db1\"", "line 2", "is no address"),
-            ("peers = { x = \"db2:7400\" }", "line 1", "`x` is no number of a node"),
-            ("[peers]\n2 = \"db2\"", "line 2", "is no address"),
+            (
+                "log = \"human\"\nadvertise = \"db1\"",
+                "line 2",
+                "is not a valid address",
+            ),
+            ("peers = { x = \"db2:7400\" }", "line 1", "`x` is not a valid node id"),
+            ("[peers]\n2 = \"db2\"", "line 2", "is not a valid address"),
             ("profile = \"moon\"", "line 1", "unknown variant `moon`"),
             ("deadline_ms = 0", "line 1", "nonzero"),
             ("tick = 5", "line 1", "expected a string"),
-            ("\ntick = \"5\"", "line 2", "a whole number and a unit"),
+            ("\ntick = \"5\"", "line 2", "an integer and a unit"),
         ] {
             let told = settings(text, Flags::default()).unwrap_err();
             assert!(told.contains(line) && told.contains(what), "{text}: {told}");
@@ -626,7 +642,7 @@ mod tests {
             ..Flags::default()
         };
         let told = settings("", flags).unwrap().http().unwrap_err().to_string();
-        assert!(told.contains("tokens: line 2: give a role"), "{told}");
+        assert!(told.contains("tokens: line 2: expected a role"), "{told}");
     }
 
     #[test]
@@ -635,8 +651,8 @@ mod tests {
             let settings = settings(text, Flags::default()).unwrap();
             settings.complete().unwrap_err().to_string()
         };
-        assert!(told("").contains("give `advertise`"));
-        assert!(told("listen = '127.0.0.1:0'").contains("there is no folder"));
-        assert!(told("listen = '127.0.0.1:0'\nfolder = 'x'").contains("there is no credentials"));
+        assert!(told("").contains("set `advertise`"));
+        assert!(told("listen = '127.0.0.1:0'").contains("folder is not set"));
+        assert!(told("listen = '127.0.0.1:0'\nfolder = 'x'").contains("credentials is not set"));
     }
 }

@@ -34,8 +34,9 @@ pub(super) async fn listen(config: &Config, certificate: &Certificate) -> Result
     if certificate.hosts.is_empty() && config.http.iter().any(|end| end.is_tls) {
         let folder = config.credentials.display();
         return Err(Failure::Failed(format!(
-            "HTTPS needs a certificate that names the host, and that in {folder} names none: run `plimsoll certs renew {folder} \
-             --authority DIR --host NAME`, with each name or IP address by which clients reach this node"
+            "HTTPS needs a certificate that names the host, but the one in {folder} names none; run `plimsoll certs \
+             renew {folder} --authority DIR --host NAME`, with each name or IP address by which clients reach this \
+             node"
         )));
     }
     let mut open = Vec::new();
@@ -48,12 +49,12 @@ pub(super) async fn listen(config: &Config, certificate: &Certificate) -> Result
         if !is_tls && !address.ip().is_loopback() && matches!(access, Access::Tokens(_)) {
             tracing::warn!(
                 %address,
-                "HTTP is not encrypted, so tokens and data can be read on the way: use --https, or a proxy with TLS"
+                "HTTP is not encrypted, so tokens and data can be intercepted; use --https, or a TLS proxy"
             );
         }
         let listener = TcpListener::bind(address).await;
         let listener = listener.and_then(|listener| Ok((listener.local_addr()?, listener)));
-        let failed = |error| Failure::Failed(format!("HTTP cannot be answered at {address}: {error}"));
+        let failed = |error| Failure::Failed(format!("cannot serve HTTP at {address}: {error}"));
         let (address, listener) = listener.map_err(failed)?;
         open.push(Open {
             listener,

@@ -14,11 +14,11 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::command::Failure;
 
-/// What the log looks like.
+/// The log format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum LogForm {
-    /// Lines for a reader.
+    /// Human-readable lines.
     #[default]
     Human,
     /// One JSON object on each line.
@@ -57,8 +57,8 @@ impl FromStr for LogFilter {
         match text.parse() {
             Ok(targets) if is_filter => Ok(Self(targets)),
             _ => Err(format!(
-                "{text:?} is no level: give off, error, warn, info, debug or trace, and behind it other levels for \
-                 targets, as in info,plimsoll::transaction=trace"
+                "{text:?} is not a valid log level; use off, error, warn, info, debug or trace, optionally followed \
+                 by levels per target, as in info,plimsoll::transaction=trace"
             )),
         }
     }
@@ -80,7 +80,7 @@ pub(crate) fn begin(filter: &LogFilter, form: LogForm) -> Result<(), Failure> {
         LogForm::Human => log.with(to.with_ansi(std::io::stderr().is_terminal())).try_init(),
         LogForm::Json => log.with(to.json()).try_init(),
     };
-    set.map_err(|error| Failure::Failed(format!("the log cannot be set up: {error}")))
+    set.map_err(|error| Failure::Failed(format!("cannot set up logging: {error}")))
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub(crate) fn run(config: Config, thunks: Registry) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::Failed(format!("the threads of the network cannot be started: {error}")))?;
+        .map_err(|error| Failure::Failed(format!("cannot start the network threads: {error}")))?;
     runtime.block_on(serve(config, thunks))
 }
 
@@ -53,8 +53,7 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
     let credentials = credentials(&config.credentials)?;
     let Caller::Node(own) = credentials.caller() else {
         let folder = config.credentials.display();
-        let what =
-            format!("{folder}: these are the credentials of a client: a node needs its own, see `plimsoll certs node`");
+        let what = format!("{folder}: these are a client's credentials; a node needs its own (`plimsoll certs node`)");
         return Err(Failure::Failed(what));
     };
     let ends = http::listen(&config, credentials.certificate()).await?;
@@ -77,7 +76,7 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
         node = node.peer(*number, address.clone());
     }
     let database = tokio::select! {
-        opened = node.open() => opened.map_err(|error| Failure::Failed(format!("{own} is not started: {error}")))?,
+        opened = node.open() => opened.map_err(|error| Failure::Failed(format!("{own} failed to start: {error}")))?,
         () = signals.end.next() => return Ok(()),
     };
     let urls: Vec<String> = ends.iter().map(ToString::to_string).collect();
@@ -85,25 +84,26 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
     tokio::select! {
         ended = http::answer(ends, &database) => {
             let why = ended.err().map_or_else(String::new, |error| format!(": {error}"));
-            return Err(Failure::Failed(format!("{own} cannot answer HTTP any more{why}")));
+            return Err(Failure::Failed(format!("{own} stopped serving HTTP{why}")));
         }
         () = tended::tend(&database, &config.credentials, &mut signals.hangup) => {}
         () = database.stopped() => {
-            return Err(Failure::Failed(format!("{own} has stopped by itself: the log says why")));
+            return Err(Failure::Failed(format!("{own} stopped unexpectedly; see the log")));
         }
         () = signals.end.next() => {}
     }
     tracing::info!(node = %own, "shutting down");
     tokio::select! {
         () = database.shutdown() => Ok(()),
-        () = signals.end.next() => Err(Failure::Failed(format!("{own} was told twice to stop, and did not wait for the others"))),
+        () = signals.end.next() => Err(Failure::Failed(format!("{own} received a second signal and stopped without waiting for the other nodes"))),
     }
 }
 
 /// Prints one line at every log level, because scripts that start nodes wait for it.
 async fn say_that_it_serves(database: &Plimsoll, own: NodeId, config: &Config, http: &[String]) -> Result<(), Failure> {
     let members = database.members().await;
-    let members = members.map_err(|error| Failure::Failed(format!("{own} has stopped at once: {error}")))?;
+    let members =
+        members.map_err(|error| Failure::Failed(format!("{own} stopped without a clean shutdown: {error}")))?;
     let address = members.addresses.get(&own).map(ToString::to_string);
     let address = address.unwrap_or_else(|| config.listen.to_string());
     let folder = config.folder.display().to_string();
@@ -114,7 +114,7 @@ async fn say_that_it_serves(database: &Plimsoll, own: NodeId, config: &Config, h
                 false => format!(", and it answers {}", http.join(" ")),
             };
             // In one piece, so that a program that reads along gets the whole line.
-            let line = format!("{own} serves at {address}, its folder is {folder}{http}");
+            let line = format!("{own} serves at {address}, its data directory is {folder}{http}");
             eprintln!("{line}");
         }
         LogForm::Json => {
@@ -132,7 +132,8 @@ async fn say_that_it_serves(database: &Plimsoll, own: NodeId, config: &Config, h
         tracing::warn!(
             members = names(&members.members),
             peers = names(&outside),
-            "peers are no members, and store nothing: `plimsoll member add N` makes members of nodes that run with an empty folder"
+            "some peers are not members and store nothing; start each with an empty data directory and add it with \
+             `plimsoll member add N`"
         );
     }
     Ok(())

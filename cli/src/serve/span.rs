@@ -22,7 +22,7 @@ impl FromStr for Span {
         match us.and_then(|(number, us)| number.checked_mul(*us)) {
             Some(us) => Ok(Self(Duration::from_micros(us))),
             None => Err(format!(
-                "{text:?} is no length of time: give a whole number and a unit, us, ms, s or min, as in 5ms"
+                "{text:?} is not a valid duration; use an integer and a unit (us, ms, s or min), as in 5ms"
             )),
         }
     }

@@ -38,10 +38,10 @@ pub(super) async fn tend(database: &Plimsoll, folder: &Path, hangup: &mut Signal
         match renewed {
             Ok(credentials) => {
                 let ends = credentials.certificate().validity.last_day();
-                tracing::info!(%folder, %ends, "the credentials were read again, and count from now on");
+                tracing::info!(%folder, %ends, "reloaded the credentials");
             }
             Err(error) => {
-                tracing::error!(%folder, error, "the credentials cannot be used, and those from before count")
+                tracing::error!(%folder, error, "cannot reload the credentials; still using the previous ones")
             }
         }
     }

@@ -24,7 +24,8 @@ pub enum NotSubmitted {
     NoFootprint(#[from] FootprintError),
     /// The footprint names too many keys.
     #[error(
-        "the footprint of thunk {thunk} names {count} keys and ranges, more than {FOOTPRINT_KEYS_MAX}: split the transaction"
+        "the footprint of thunk {thunk} has {count} keys and ranges, but the limit is {FOOTPRINT_KEYS_MAX}; split \
+         the transaction"
     )]
     FootprintTooLarge {
         /// The thunk.

@@ -39,14 +39,15 @@ impl fmt::Display for Distant {
         let (best, least) = self.best;
         write!(
             f,
-            "its nearest majority is {} ms away, there and back, and that of {best} {} ms: no commit there takes less",
+            "its nearest majority is a {} ms round trip away, which is the lowest possible commit latency there \
+             ({best}: {} ms)",
             self.round_trip.as_millis(),
             least.as_millis(),
         )?;
         match self.delays {
             Some((node, longer)) => write!(
                 f,
-                "; while it has clients, one at {node} takes {} ms longer than without it",
+                "; while it has clients, commits at {node} take {} ms longer than they would without it",
                 longer.as_millis()
             ),
             None => Ok(()),
@@ -173,9 +174,8 @@ mod tests {
     #[test]
     fn a_coordinator_far_from_all_others_is_named_with_what_it_costs() {
         let [a, b, c] = nodes([1, 2, 3]);
-        let far =
-            "n3: its nearest majority is 150 ms away, there and back, and that of n1 60 ms: no commit there takes less";
-        let delays = "; while it has clients, one at n2 takes 15 ms longer than without it";
+        let far = "n3: its nearest majority is a 150 ms round trip away, which is the lowest possible commit latency there (n1: 60 ms)";
+        let delays = "; while it has clients, commits at n2 take 15 ms longer than they would without it";
         assert_eq!(told([60, 150, 150], &[a, b, c]), [format!("{far}{delays}")]);
         assert_eq!(told([60, 150, 150], &[a, b]), [""; 0], "it is a member only");
         assert_eq!(told([60, 150, 150], &[c]), [far]);

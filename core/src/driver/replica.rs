@@ -303,7 +303,7 @@ impl<C: Caller> Driver<C> {
             let (id, thunk) = transaction
                 .map(|transaction| (transaction.id, transaction.submitted_thunk()))
                 .unzip();
-            tracing::warn!(%node, ?id, ?thunk, ?lasts, "one transaction is evaluated for long, and those that may read what it writes wait");
+            tracing::warn!(%node, ?id, ?thunk, ?lasts, "a transaction is taking long to evaluate and blocks those that may read its writes");
         }
         if let Input::Report(Report::Groups(news)) = input {
             return self.step_host(observer, now, HostInput::News(news), effects);
@@ -653,7 +653,7 @@ impl<C: Caller> Driver<C> {
             protocol::Effect::Halt { why } => self.halt(why),
             protocol::Effect::Quarantine(divergence) => {
                 let node = self.node.id();
-                tracing::error!(%node, ?divergence, "is quarantined: its state differs from that of a majority");
+                tracing::error!(%node, ?divergence, "quarantined: this replica diverged from the majority and has stopped serving");
                 Effect::Work(Work::Dump(divergence))
             }
         });

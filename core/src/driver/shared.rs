@@ -60,7 +60,7 @@ const PAUSES: [u32; 7] = [1, 2, 4, 8, 16, 32, 64];
 
 /// The panic message after the worker has panicked with the state. So no other thread sees a state
 /// that is half changed.
-const WHOLE: &str = "the worker has panicked with the state, and the replica stops";
+const WHOLE: &str = "the worker panicked while holding the state, so the replica stops";
 
 impl<S> Shared<S> {
     pub(super) fn new(state: S, pipeline: Arc<Pipeline>) -> Arc<Self> {

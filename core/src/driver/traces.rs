@@ -79,11 +79,11 @@ impl Traces {
         } = trace;
         tracing::trace!(
             target: LOG_TARGET, node = %at.node, %id, %at, logged_us, replicated_us, ordered_us, evaluated_us, ?waited_for,
-            "is answered"
+            "transaction answered"
         );
         if is_logged {
             self.logged_at = Some(now);
-            tracing::warn!(%id, %at, ?trace, "a transaction was slow");
+            tracing::warn!(%id, %at, ?trace, "slow transaction");
         }
         if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();

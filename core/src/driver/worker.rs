@@ -302,11 +302,11 @@ impl<S: ReplicaState> Worker<S> {
         let ended = self.shared.write().end_flush(flushed);
         match ended {
             Ok(report) => {
-                tracing::debug!(node = %self.node, ?report, "has flushed");
+                tracing::debug!(node = %self.node, ?report, "the replica has flushed");
                 self.note_table_sizes();
             }
             Err(error @ StoreError::Full { .. }) => {
-                tracing::warn!(node = %self.node, %error, "cannot flush: it will be tried again");
+                tracing::warn!(node = %self.node, %error, "flush failed; will retry");
             }
             Err(error) => return Err(error),
         }

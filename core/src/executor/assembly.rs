@@ -44,8 +44,8 @@ pub struct Progress {
 pub enum ChunkError {
     /// The piece belongs to another checkpoint.
     #[error(
-        "a piece of the checkpoint at {} with hash {:016x}, but the one at {} with hash {:016x} is being received: \
-         ask for that one, or begin anew", found.bound, found.hash, expected.bound, expected.hash
+        "received a chunk of the checkpoint at {} (hash {:016x}) while receiving the one at {} (hash {:016x}); \
+         request that one, or restart the transfer", found.bound, found.hash, expected.bound, expected.hash
     )]
     OtherCheckpoint {
         /// The heading of the checkpoint that is being received.
@@ -54,7 +54,7 @@ pub enum ChunkError {
         found: Box<Heading>,
     },
     /// Earlier pieces are missing.
-    #[error("the piece begins with entry {found}, but {expected} comes next: ask for what is missing first")]
+    #[error("the chunk starts at entry {found}, but entry {expected} is next; request the missing entries first")]
     Gap {
         /// The entry that comes next.
         expected: u64,
@@ -62,13 +62,13 @@ pub enum ChunkError {
         found: u64,
     },
     /// The content of the piece is not possible.
-    #[error("the piece is none of a checkpoint: {reason}; ask another replica")]
+    #[error("invalid checkpoint chunk: {reason}; ask another replica")]
     Malformed {
         /// What is wrong with it.
         reason: &'static str,
     },
     /// Not all pieces are there.
-    #[error("{received} entries are there of {entries}: the rest is missing")]
+    #[error("incomplete checkpoint: received {received} of {entries} entries")]
     Incomplete {
         /// How many entries were received.
         received: u64,
@@ -76,7 +76,7 @@ pub enum ChunkError {
         entries: u64,
     },
     /// The pieces do not make the checkpoint that they name.
-    #[error("the pieces have the hash {computed:016x}, but the checkpoint has {expected:016x}: begin anew")]
+    #[error("corrupt checkpoint: the chunks hash to {computed:016x}, expected {expected:016x}; restart the transfer")]
     Damaged {
         /// The hash in the heading.
         expected: u64,
@@ -194,10 +194,10 @@ impl<V: Versions> Assembly<V> {
         let malformed = |reason| Err(ChunkError::Malformed { reason });
         let received = self.next.first;
         if chunk.end() > chunk.heading.entries {
-            return malformed("it has more entries than the whole");
+            return malformed("it has more entries than the whole checkpoint");
         }
         if chunk.entries.is_empty() && received < chunk.heading.entries {
-            return malformed("it has no entries, and is not all");
+            return malformed("it is empty, but the checkpoint is not");
         }
         if chunk.first > received {
             return Err(ChunkError::Gap {
@@ -256,9 +256,7 @@ fn check_entry(entry: &Entry, heading: &Heading) -> Result<(), &'static str> {
         }
         Entry::Outcome { ended, .. } => match &ended.outcome {
             Outcome::Committed(output) if output.as_bytes().len() > OUTPUT_BYTES_MAX => Err("an output is too large"),
-            Outcome::Aborted(abort) if *abort != abort.clone().within_bounds() => {
-                Err("the wording of an abort is too long")
-            }
+            Outcome::Aborted(abort) if *abort != abort.clone().within_bounds() => Err("an abort message is too long"),
             Outcome::Committed(_) | Outcome::Aborted(_) => Ok(()),
         },
         Entry::Version { .. } => Ok(()),

@@ -162,7 +162,7 @@ impl<V: Versions> SnapshotIntake<V> {
                 None => self.complete(assembly),
             },
             Err(error) => {
-                tracing::warn!(%error, "a piece of a snapshot is of no use");
+                tracing::warn!(%error, "ignoring an unusable snapshot chunk");
                 self.refuse()
             }
         })
@@ -176,7 +176,7 @@ impl<V: Versions> SnapshotIntake<V> {
                 ChunkTaken::Complete { bound }
             }
             Err(error @ ChunkError::Damaged { .. }) => {
-                tracing::warn!(%error, "a snapshot is thrown away");
+                tracing::warn!(%error, "discarding a received snapshot");
                 self.refuse()
             }
             Err(error) => unreachable!("all pieces are there: {error}"),

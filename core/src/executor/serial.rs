@@ -106,7 +106,7 @@ pub enum SnapshotError {
     },
     /// The versions can no longer be read; [`History::failure`](crate::store::History::failure)
     /// says why.
-    #[error("the store of this node has failed: ask another one")]
+    #[error("this node's store has failed; ask another node")]
     Failed,
 }
 

@@ -64,10 +64,10 @@ impl<K, V, I> Table<K, V, I> {
 #[non_exhaustive]
 pub enum GroupsError {
     /// There are no groups, or too many.
-    #[error("{0} groups: a database has 1 to {GROUPS_MAX}")]
+    #[error("a database needs 1 to {GROUPS_MAX} groups, not {0}")]
     Count(u32),
     /// A rule names a group that does not exist.
-    #[error("the keys from {start} on are placed in group {group}: name one of the groups 1 to {count}")]
+    #[error("the keys from {start} are placed in group {group}, which does not exist; the groups are 1 to {count}")]
     NoGroup {
         /// The start of the rule's range.
         start: Key,
@@ -77,10 +77,10 @@ pub enum GroupsError {
         count: u32,
     },
     /// A rule has no keys or no buckets.
-    #[error("the rule for the keys from {0} on is empty: give it a range with keys, and at least one bucket")]
+    #[error("the placement rule for the keys from {0} is empty; give it a non-empty range and at least one bucket")]
     Empty(Key),
     /// The members of a group are missing, too many, or named twice.
-    #[error("group {0} needs 1 to {MEMBERS_MAX} members, each named once")]
+    #[error("group {0} needs 1 to {MEMBERS_MAX} distinct members")]
     Members(u32),
 }
 

@@ -84,27 +84,21 @@ impl Recent {
         } = divergence;
         let mut text = String::new();
         // Writing into a string cannot fail.
-        let _ = writeln!(text, "{node} has evaluated something else than a majority.");
-        let _ = writeln!(
-            text,
-            "It agreed with one at {agreed} for the last time, as far as it knows."
-        );
+        let _ = writeln!(text, "{node} diverged from the majority.");
+        let _ = writeln!(text, "Its last known agreement with a majority was at {agreed}.");
         let _ = writeln!(text, "At {} its digest is {:016x}.", own.boundary, own.value);
         let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
-        let _ = writeln!(text, "That of {} is {:016x}.", peers.join(", "), majority.value);
+        let _ = writeln!(text, "The digest of {} is {:016x}.", peers.join(", "), majority.value);
         let within = |timestamp: &Timestamp| timestamp.hlc > *agreed && timestamp.hlc <= own.boundary;
         let suspects = self.records.iter().filter(|(timestamp, ..)| within(timestamp));
         let count = suspects.clone().count();
-        let _ = writeln!(text, "{count} transactions between the two are held:");
+        let _ = writeln!(text, "{count} suspect transactions lie between the two:");
         if self.records.front().is_none_or(|(first, ..)| first.hlc > *agreed) {
-            let _ = writeln!(
-                text,
-                "(There may have been others before them, which are held no more.)"
-            );
+            let _ = writeln!(text, "(There may be earlier ones, which are no longer in memory.)");
         }
         for (shown, (timestamp, record, _)) in suspects.enumerate() {
             if text.len() > DUMP_BYTES_MAX {
-                let _ = writeln!(text, "\n{} more are left out.", count - shown);
+                let _ = writeln!(text, "\n{} more are omitted.", count - shown);
                 break;
             }
             let transaction = &record.transaction;
@@ -206,7 +200,10 @@ mod tests {
             dump.contains("0000000000000abc") && dump.contains("0000000000000def"),
             "{dump}"
         );
-        assert!(dump.contains("n2, n3") && !dump.contains("held no more"), "{dump}");
+        assert!(
+            dump.contains("n2, n3") && !dump.contains("no longer in memory"),
+            "{dump}"
+        );
     }
 
     #[test]
@@ -219,7 +216,7 @@ mod tests {
         assert!(recent.bytes <= RECENT_BYTES_MAX, "{}", recent.bytes);
         let dump = recent.dump(NodeId::new(1), &divergence(0, 15_000), |_| None);
         assert!(dump.len() < DUMP_BYTES_MAX + 5 * SHOWN_BYTES_MAX, "{}", dump.len());
-        assert!(dump.contains("held no more") && dump.contains("are left out"));
+        assert!(dump.contains("no longer in memory") && dump.contains("are omitted"));
         recent.note(&batch([], 60_000, 0), at(60_000));
         assert_eq!(
             (recent.records.len(), recent.bytes),

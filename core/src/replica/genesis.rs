@@ -42,9 +42,12 @@ impl Genesis {
     ///
     /// The file is damaged, or the medium fails.
     pub fn load(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
-        load_sealed(disk, FILE, "it is no genesis", |(id, members): (_, Vec<NodeId>)| {
-            Self::new(id, members).ok()
-        })
+        load_sealed(
+            disk,
+            FILE,
+            "it is not a genesis file",
+            |(id, members): (_, Vec<NodeId>)| Self::new(id, members).ok(),
+        )
     }
 
     /// Writes the beginning to `disk`, durably. It replaces an earlier one.

@@ -46,8 +46,8 @@ impl Identity {
             place: "the whole file".to_owned(),
             reason: reason.to_owned(),
         };
-        if file.len().map_err(failed("look at"))? != BYTES as u64 {
-            return Err(damaged("it has not the length of an identity"));
+        if file.len().map_err(failed("inspect"))? != BYTES as u64 {
+            return Err(damaged("it has the wrong length for an identity file"));
         }
         let mut bytes = [0; BYTES];
         file.read(0, &mut bytes).map_err(failed("read"))?;
@@ -58,7 +58,7 @@ impl Identity {
             u128::from_le_bytes(wide)
         };
         if bytes[..8] != MAGIC || xxh3_64(&bytes[..BYTES - 8]).to_le_bytes() != bytes[BYTES - 8..] {
-            return Err(damaged("its checksum is not that of its bytes"));
+            return Err(damaged("checksum mismatch"));
         }
         if word(8) > FORMAT {
             return Err(StoreError::Future {
@@ -100,7 +100,7 @@ fn write_whole(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), StoreErr
     file.write(0, bytes).map_err(failed("write"))?;
     file.sync().map_err(failed("sync"))?;
     disk.rename(&new, name).map_err(failed("rename"))?;
-    disk.sync().map_err(failed("sync the folder of"))
+    disk.sync().map_err(failed("sync the directory of"))
 }
 
 /// Writes a small file that is the same at all nodes: a mark of its kind, the content, a checksum.
@@ -127,7 +127,7 @@ pub(super) fn load_sealed<C: Decode<()>, T>(
         return Ok(None);
     }
     let file = disk.open(name).map_err(failed("open"))?;
-    let mut bytes = vec![0; file.len().map_err(failed("look at"))? as usize];
+    let mut bytes = vec![0; file.len().map_err(failed("inspect"))? as usize];
     file.read(0, &mut bytes).map_err(failed("read"))?;
     let content = bytes.split_last_chunk::<8>();
     let content = content.filter(|(content, sum)| xxh3_64(content).to_le_bytes() == **sum);
@@ -136,7 +136,7 @@ pub(super) fn load_sealed<C: Decode<()>, T>(
     let damaged = || StoreError::Damaged {
         file: format!("{}/{name}", disk.path()),
         place: "the whole file".to_owned(),
-        reason: format!("{fault}; that of every other node of the cluster is the same, and can be copied"),
+        reason: format!("{fault}; this file is the same on every node, so copy it from another one"),
     };
     decoded.and_then(check).map(Some).ok_or_else(damaged)
 }

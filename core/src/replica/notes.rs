@@ -66,7 +66,7 @@ impl Notes {
             Ok((file, found)) => Self::after(Some(file), found),
             Err(error) => {
                 let folder = disk.path();
-                tracing::warn!(%folder, %error, "a transaction that ends the process will not be recognised: its note cannot be kept");
+                tracing::warn!(%folder, %error, "cannot create the crash marker, so a poison transaction will not be detected");
                 Self::default()
             }
         }
@@ -232,7 +232,7 @@ impl Notes {
         self.note.under_way = under_way;
         let Some(file) = &self.file else { return };
         if let Err(error) = self.note.write(&**file) {
-            tracing::warn!(%error, "what is evaluated cannot be noted any more");
+            tracing::warn!(%error, "cannot update the crash marker, so a poison transaction will not be detected");
             self.file = None;
         }
     }

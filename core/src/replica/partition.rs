@@ -33,7 +33,7 @@ impl Partition {
     ///
     /// The file is damaged, or the medium fails.
     pub fn load(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
-        load_sealed(disk, FILE, "it names no groups", Some)
+        load_sealed(disk, FILE, "it is not a valid group map", Some)
     }
 
     /// Writes it to `disk`, durably.

@@ -336,7 +336,7 @@ impl DiskState {
             file: format!("{}/{}", self.disk.path(), NAMES[self.current]),
             place: "the bound of the last flush".to_owned(),
             reason: format!(
-                "it is {flushed}, but the front of the log was dropped up to {needed}, and is nowhere else"
+                "it is {flushed}, but the log was truncated up to {needed}, so the transactions in between are lost"
             ),
         })
     }
@@ -358,7 +358,7 @@ impl DiskState {
         let failed = |action| move |error| StoreError::of_medium(disk, SECOND, action, error);
         if disk.names().map_err(failed("list"))?.iter().any(|name| name == SECOND) {
             disk.remove(SECOND).map_err(failed("remove"))?;
-            disk.sync().map_err(failed("sync the folder of"))?;
+            disk.sync().map_err(failed("sync the directory of"))?;
         }
         Ok(())
     }
@@ -372,7 +372,7 @@ impl DiskState {
         } else {
             disk.remove(SECOND).map_err(failed("remove"))?;
         }
-        disk.sync().map_err(failed("sync the folder of"))?;
+        disk.sync().map_err(failed("sync the directory of"))?;
         self.current = 1 - self.current;
         Ok(())
     }

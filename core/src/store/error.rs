@@ -13,7 +13,7 @@ use super::disk::Disk;
 pub enum StoreError {
     /// The medium failed. It is not known whether the last writes are there. Stop the node, check
     /// the medium, and open the store again.
-    #[error("{file}: cannot {action}: {source}; nothing after it is acknowledged")]
+    #[error("{file}: cannot {action}: {source}; no later write is acknowledged")]
     Medium {
         /// The file.
         file: String,
@@ -34,7 +34,7 @@ pub enum StoreError {
     },
     /// There is no space. What was durable before still is, and the store can be opened again when
     /// there is space.
-    #[error("{file}: the medium is full: make room, and it goes on")]
+    #[error("{file}: the disk is full; free some disk space, and writes resume")]
     Full {
         /// The file that had to grow.
         file: String,
@@ -43,7 +43,8 @@ pub enum StoreError {
     /// `Plimsoll::repair` repairs the store or says why the node has to
     /// be replaced.
     #[error(
-        "{file}: {place} is damaged: {reason}; stop the node and run `plimsoll repair {}`, which mends it or says how to replace the node",
+        "{file}: {place} is damaged: {reason}; stop the node and run `plimsoll repair {}`, which repairs it or says \
+         how to replace the node",
         folder_of(file)
     )]
     Damaged {
@@ -55,7 +56,9 @@ pub enum StoreError {
         reason: String,
     },
     /// A later version of this software wrote the file. Nothing was changed. Use that version.
-    #[error("{file}: has format {found}, but this version knows formats up to {known}: use the version that wrote it")]
+    #[error(
+        "{file}: has format {found}, but this version supports formats up to {known}; use the version that wrote it"
+    )]
     Future {
         /// The file.
         file: String,
@@ -65,7 +68,7 @@ pub enum StoreError {
         known: u32,
     },
     /// A process has the folder open. Nothing was changed.
-    #[error("{folder}: {} has this store open: stop it first, or use another folder", if *is_own { "this process" } else { "another process" })]
+    #[error("{folder}: {} has this store open; stop it first, or use another data directory", if *is_own { "this process" } else { "another process" })]
     InUse {
         /// The folder.
         folder: String,
@@ -73,13 +76,13 @@ pub enum StoreError {
         is_own: bool,
     },
     /// Other users than the owner can read the folder, and so all data. Nothing was changed.
-    #[error("{folder}: others can read what is stored here: run `chmod 700 {folder}`")]
+    #[error("{folder}: other users can read this data directory; run `chmod 700 {folder}`")]
     Exposed {
         /// The folder.
         folder: String,
     },
     /// The store belongs to another node, storage or cluster. Nothing was changed.
-    #[error("{folder}: belongs to {found}, not to {expected}: use the folder of this node")]
+    #[error("{folder}: belongs to {found}, not to {expected}; use this node's own data directory")]
     Foreign {
         /// The folder.
         folder: String,

@@ -109,8 +109,8 @@ use crate::time::Hlc;
 /// assert!(!ORDERS.prefix((4,)).contains(&ORDERS.key(order)));
 /// ```
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no key of a table",
-    label = "no type of keys",
+    message = "`{Self}` cannot be the key of a table",
+    label = "not a key type",
     note = "use an integer, a float, `bool`, `String`, `Vec<u8>`, `[u8; N]`, `Uuid`, `Option` of a key or a tuple of up to six keys; or write \
             `#[derive(TableKey)]` on a struct of such keys"
 )]

@@ -114,6 +114,7 @@ type Older<V> = fn(&Value) -> Result<V, DecodeError>;
 #[non_exhaustive]
 pub enum RowError {
     /// The key belongs to another table, or is a raw key.
+    // prose: keep, because this text is part of logged outcomes.
     #[error("the key {key} is none of table {table}")]
     OtherTable {
         /// The table.
@@ -122,6 +123,7 @@ pub enum RowError {
         key: Key,
     },
     /// The key is not of the table's key type.
+    // prose: keep, because this text is part of logged outcomes.
     #[error("the key {key} is none of its type, from byte {at} on: {error}")]
     Key {
         /// The table.
@@ -134,6 +136,7 @@ pub enum RowError {
         error: KeyError,
     },
     /// The value is not of the table's value type.
+    // prose: keep, because this text is part of logged outcomes.
     #[error(
         "the value at {key} is none of its type: {error}; the type of a table's values never changes: use the one that wrote it, or \
          another table"

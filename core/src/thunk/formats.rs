@@ -15,7 +15,7 @@ pub enum FormatError {
     #[error(transparent)]
     UnknownThunk(#[from] UnknownThunk),
     /// The given arguments are no value of the thunk's type.
-    #[error("these are no arguments of thunk {thunk}: {error}")]
+    #[error("invalid arguments for thunk {thunk}: {error}")]
     Arguments {
         /// The thunk.
         thunk: ThunkId,

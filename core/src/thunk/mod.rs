@@ -103,8 +103,8 @@ use crate::transaction::{Abort, Footprint};
 /// }
 /// ```
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no transaction: it does not implement `Thunk`",
-    label = "this is no thunk",
+    message = "`{Self}` is not a transaction: it does not implement `Thunk`",
+    label = "not a thunk",
     note = "implement `plimsoll::thunk::Thunk` for it, with NAME, VERSION, Output, footprint() and evaluate(), and derive `Serialize` and `Deserialize`; \
             or use a built-in one, such as `plimsoll::thunk::Put`"
 )]

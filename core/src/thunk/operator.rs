@@ -47,6 +47,7 @@ pub enum Operator {
 #[non_exhaustive]
 pub enum OperatorError {
     /// A number was expected.
+    // prose: keep, because this text is part of logged outcomes.
     #[error("{bytes} bytes are no number of eight bytes")]
     NotANumber {
         /// How many bytes were found.

@@ -71,10 +71,10 @@ impl<'a> Invocation<'a> {
 #[non_exhaustive]
 pub enum RegistryError {
     /// A thunk with this name and version is registered already.
-    #[error("thunk {0} is registered already: give one of the two another name, or a changed one the next version")]
+    #[error("thunk {0} is already registered; rename one of the two or, if the code changed, give it the next version")]
     Twice(ThunkId),
     /// The name is empty or too long.
-    #[error("the thunk name {name:?} has {bytes} bytes: a name has 1 to {THUNK_NAME_BYTES_MAX}")]
+    #[error("the thunk name {name:?} has {bytes} bytes, but must have 1 to {THUNK_NAME_BYTES_MAX}")]
     Name {
         /// The name.
         name: String,
@@ -83,16 +83,15 @@ pub enum RegistryError {
     },
     /// The name is reserved for Plimsoll.
     #[error(
-        "the thunk name {name:?} begins with {RESERVED_PREFIX:?}, which is kept for Plimsoll's own: choose another"
+        "the thunk name {name:?} begins with {RESERVED_PREFIX:?}, which is reserved for built-in thunks; choose \
+         another"
     )]
     Reserved {
         /// The name.
         name: String,
     },
     /// The registry has [`THUNKS_MAX`] thunks, which is as many as nodes can tell each other of.
-    #[error(
-        "{THUNKS_MAX} thunks are registered, which is the limit: leave out versions that no client submits any more"
-    )]
+    #[error("the limit of {THUNKS_MAX} registered thunks is reached; drop versions that no client submits any more")]
     TooMany,
 }
 

@@ -29,11 +29,11 @@ pub enum Class {
     Boot,
     /// A disk is gone: another node takes the place of the one that had it.
     Replace,
-    /// A folder is emptied, and its node started again under the same number.
+    /// A data directory is emptied, and its node started again under the same number.
     Wipe,
-    /// A folder is replaced by an older copy of itself, and its node started again.
+    /// A data directory is replaced by an older copy of itself, and its node started again.
     Restore,
-    /// A node runs twice: once with its folder, once with a copy of it.
+    /// A node runs twice: from its data directory and from a copy of it.
     Copy,
 }
 

@@ -106,7 +106,7 @@ struct GapArguments {
     /// The binary of the product. Default: `plimsoll` beside this program.
     #[arg(long, value_name = "FILE", env = "PLIMSOLL_BINARY")]
     program: Option<PathBuf>,
-    /// Keep the folders and logs of the nodes.
+    /// Keep the nodes' data directories and logs.
     #[arg(long)]
     keep: bool,
     /// Further arguments of `plimsoll serve`, for every node.
@@ -179,7 +179,7 @@ struct RunArguments {
     /// The binary of the product. Default: `plimsoll` beside this program.
     #[arg(long, value_name = "FILE", env = "PLIMSOLL_BINARY")]
     program: Option<PathBuf>,
-    /// Keep the folders and logs of the nodes also when nothing has failed.
+    /// Keep the nodes' data directories and logs even if nothing failed.
     #[arg(long)]
     keep: bool,
     /// Further arguments of `plimsoll serve`, for every node.

@@ -48,7 +48,7 @@ impl Observer {
             };
             if Instant::now() >= until {
                 return Err(Trouble::Violation(format!(
-                    "n{node} is not sound within {patience:?}: {why}"
+                    "n{node} is not healthy within {patience:?}: {why}"
                 )));
             }
             sleep(LOOK_PAUSE).await;

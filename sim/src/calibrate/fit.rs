@@ -85,7 +85,7 @@ type Target = (Effort, f64);
 fn targets_of(trial: &Trial, measured: &Measured, predicted: &Predicted) -> Result<Vec<(Thread, Target)>, String> {
     let commits = measured.figures.commits_per_s * trial.measured_ms as f64 / 1e3;
     if commits < 1.0 {
-        return Err(format!("\"{}\" has committed nothing: measure again", name_of(trial)));
+        return Err(format!("\"{}\" committed nothing; measure again", name_of(trial)));
     }
     let targets = predicted.threads.iter().filter_map(|one| {
         let used = match one.node {

@@ -127,8 +127,7 @@ pub fn table(rows: &[Row]) -> String {
         let good = cells.iter().filter(|(_, is_good)| *is_good).count();
         let _ = writeln!(text, "  {name}: {good} of {}", cells.len());
     }
-    text + "! beyond that; docs/guide/simulator.md has the known reasons\n\
-        ? beyond that, and the real runs differ from each other by more as well\n"
+    text + "! outside that range; docs/guide/simulator.md has the known reasons\n? outside that range, but the real runs also differ from each other by more\n"
 }
 
 #[cfg(test)]

@@ -12,9 +12,9 @@ use serde::de::DeserializeOwned;
 use super::{NOT_WRITTEN, PASSED, UNUSABLE, print, write_file};
 
 const HELP: &str = "\
-Measuring needs Linux, a machine without other work, and the programs plimsoll-nemesis and plimsoll. In Plimsoll's repository:
+Measuring needs Linux, an otherwise idle machine, and the programs plimsoll-nemesis and plimsoll. In Plimsoll's repository:
   cargo build --release -p plimsoll-sim -p plimsoll-cli -p plimsoll-nemesis
-The disk that is measured is that of the folder for temporary files (TMPDIR).
+The measured disk is the one that holds the temporary directory (TMPDIR).
 
 Examples:
   plimsoll-sim calibrate --out mine.toml
@@ -27,25 +27,25 @@ pub(crate) struct CalibrateArguments {
     /// Write the calibration to this file.
     #[arg(long, value_name = "FILE", default_value = "calibration.toml")]
     out: PathBuf,
-    /// Also measure other trials on three and five nodes, and print them beside their predictions.
+    /// Also measure other trials on three and five nodes, and compare them with their predictions.
     #[arg(long)]
     validate: bool,
-    /// Validate this calibration, and make none: a file, or `two-cores`.
+    /// Validate this calibration instead of making one: a file, or `two-cores`.
     #[arg(long, value_name = "NAME", requires = "validate", conflicts_with = "out")]
     calibration: Option<String>,
     /// Validate only the trials whose names contain this text.
     #[arg(long, value_name = "TEXT", requires = "validate")]
     only: Option<String>,
-    /// Keep the measurements in this file. What it has already is not measured again.
+    /// Cache measurements in this file. Trials that it already has are not measured again.
     #[arg(long, value_name = "FILE")]
     measurements: Option<PathBuf>,
-    /// How often each trial is measured.
+    /// Number of times to measure each trial.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// With how many seeds each trial is predicted.
+    /// Number of seeds with which to predict each trial.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     runs: u8,
-    /// The program that measures. Default: `plimsoll-nemesis` beside this one.
+    /// The measuring program. Default: `plimsoll-nemesis` in this program's directory.
     #[arg(long, value_name = "FILE")]
     nemesis: Option<PathBuf>,
 }
@@ -83,7 +83,7 @@ fn run(arguments: &CalibrateArguments) -> Result<(), Failure> {
     let calibration = match given {
         Some(given) => given,
         None => {
-            eprintln!("fitting the prices");
+            eprintln!("fitting the cost model");
             let text = fit(&measurements, jobs).map_err(unusable)?.to_toml();
             write_file(&arguments.out, &text).map_err(not_written)?;
             eprintln!("wrote {}", arguments.out.display());
@@ -108,7 +108,7 @@ fn chosen(arguments: &CalibrateArguments) -> Result<Vec<Trial>, String> {
     trials.retain(|trial| arguments.validate && name_of(trial).contains(only));
     match trials.is_empty() && arguments.validate {
         true => Err(format!(
-            "--only {only}: no trial has this in its name:\n{}",
+            "--only {only}: no trial name contains this text:\n{}",
             names.join("\n")
         )),
         false => Ok(trials),
@@ -149,7 +149,7 @@ fn json(value: &impl serde::Serialize) -> String {
 
 fn read(path: &Path) -> Result<Measurements, String> {
     let text = fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
-    serde_json::from_str(&text).map_err(|error| format!("holds no measurements: {error}: name a new file"))
+    serde_json::from_str(&text).map_err(|error| format!("is not a measurements file: {error}; choose a new file"))
 }
 
 /// Lets the nemesis measure a trial, or the machine itself.
@@ -165,5 +165,5 @@ fn ask<T: DeserializeOwned>(nemesis: &Path, trial: Option<&Trial>) -> Result<T, 
     if !ended.status.success() {
         return Err(format!("{name} has failed: {}", String::from_utf8_lossy(&ended.stderr)));
     }
-    serde_json::from_slice(&ended.stdout).map_err(|error| format!("{name} is of another version: {error}"))
+    serde_json::from_slice(&ended.stdout).map_err(|error| format!("{name} is from another version: {error}"))
 }

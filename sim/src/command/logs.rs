@@ -16,16 +16,16 @@ use super::{NOT_WRITTEN, PASSED, UNUSABLE, print};
 pub(crate) struct LogsArguments {
     /// A scenario file, or the bare name of a bundled scenario.
     scenario: String,
-    /// The file to write: the log entries of each node, by its number.
+    /// Output file: the log entries of each node, by node id.
     file: PathBuf,
-    /// The seed of all draws.
+    /// The random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// When: as a vote on the end of an epoch, or a decree, has become durable for the so-many-th
-    /// time, at any node.
+    /// When to capture: the Nth time that a vote on an epoch change, or a decree, becomes durable
+    /// on any node.
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     step: u32,
-    /// Set a key of the scenario, whatever the file says; may be given several times.
+    /// Override a key of the scenario; may be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
 }
@@ -64,7 +64,7 @@ fn simulate(arguments: &LogsArguments) -> Result<Vec<Vec<LogEntry>>, String> {
         ScenarioError { file, problems }.to_string()
     })?;
     logs.ok_or_else(|| {
-        format!("with seed {seed} there is no step {step} of an epoch's end, or a disk was lost before it")
+        format!("with seed {seed}, the epoch changes never reach step {step}, or a disk is lost before it")
     })
 }
 
@@ -85,7 +85,7 @@ fn in_words(log: &[LogEntry]) -> String {
         let accepted = acceptor.accepted.as_ref();
         let accepted = accepted.map_or_else(|| "nothing".to_owned(), |(ballot, _)| ballot.to_string());
         let promised = acceptor.promised;
-        format!("; on the end of {epoch} it has promised {promised} and accepted {accepted}")
+        format!("; in the change that closes {epoch} it has promised {promised} and accepted {accepted}")
     });
     let entries = log.len();
     let decrees = decrees.len();

@@ -29,10 +29,10 @@ pub(crate) const NOT_WRITTEN: u8 = 74;
 /// What the command line changes in a scenario.
 #[derive(clap::Args)]
 pub(crate) struct Settings {
-    /// Set a key of the scenario, whatever the file says; may be given several times.
+    /// Override a key of the scenario; may be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Plant this bug in every node, to see a check fail: it sets faults.bug.
+    /// Plant this bug in every node to see a check fail (sets faults.bug).
     #[arg(long, value_name = "NAME")]
     bug: Option<String>,
 }
@@ -45,16 +45,16 @@ impl Settings {
     }
 }
 
-/// What all commands of many runs take.
+/// Options of the commands that run many simulations.
 #[derive(clap::Args)]
 pub(crate) struct ManyRuns {
-    /// How many runs are made side by side; as many as there are processors if not given.
+    /// Number of simulations to run in parallel. Default: the number of processors.
     #[arg(long)]
     jobs: Option<usize>,
     /// Write the results as JSON to this file.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Write the results as a page, which needs no network, to this file.
+    /// Write the results to this file as a self-contained HTML page.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 }

@@ -15,12 +15,12 @@ const FILE: &str = "\
 The file, in TOML:
   delays = \"aws\"                                     # the table of measured delays, or \"gcp\"
   clients = { us-east-1 = 60, eu-west-1 = 40 }       # regions with their shares of the transactions
-  prices = { us-east-1 = 140, eu-west-1 = 155 }      # may be left out: a node in a month; other regions are not considered
-  regions = [\"us-east-1\", \"eu-west-1\"]               # may be left out: where replicas may be
-  rtt_ms = { eu-west-1 = { office = 12 } }           # may be left out: round trips that go before the table
-  present = { us-east-1 = 2, eu-west-1 = 1 }         # may be left out: the nodes of today, to compare with
+  prices = { us-east-1 = 140, eu-west-1 = 155 }      # optional: monthly price of a node; other regions are not considered
+  regions = [\"us-east-1\", \"eu-west-1\"]               # optional: where replicas may be
+  rtt_ms = { eu-west-1 = { office = 12 } }           # optional: round trips that override the table
+  present = { us-east-1 = 2, eu-west-1 = 1 }         # optional: the current nodes, to compare with
 
-With --html the best proposal and the present nodes are also simulated: whole, and with each region dead.";
+With --html the best proposal and the present nodes are also simulated: healthy, and with each region down.";
 
 #[derive(clap::Args)]
 #[command(after_help = FILE)]
@@ -28,13 +28,13 @@ pub(crate) struct PlaceArguments {
     /// A file that says where the clients are.
     #[arg(long, value_name = "FILE")]
     clients: PathBuf,
-    /// How many replicas there are to be, each in a region of its own: 1 to 7.
+    /// Number of replicas, 1 to 7, each in its own region.
     #[arg(long, value_name = "N", default_value_t = 3)]
     replicas: usize,
-    /// What is to be low.
+    /// The latency to minimize.
     #[arg(long, value_enum, default_value_t = Aim::Mean)]
     by: Aim,
-    /// How many proposals are shown.
+    /// Number of proposals to show.
     #[arg(long, value_name = "N", default_value_t = 3)]
     show: usize,
     #[command(flatten)]
@@ -150,6 +150,6 @@ fn table(proposals: &[Proposal]) -> String {
         }
         text.push('\n');
     }
-    text.push_str("(the least that the delays allow; a tick and a sync come on top, 2 ms or so)\n");
+    text.push_str("(lower bounds from network delays; a tick and a sync add about 2 ms)\n");
     text
 }

@@ -23,31 +23,30 @@ const EVENTS_SHOWN_MAX: usize = 20;
 pub(crate) struct RunArguments {
     /// A scenario file, or the bare name of a bundled scenario.
     scenario: String,
-    /// The seed of all draws: the same scenario and seed give the same run.
+    /// The random seed. The same scenario and seed give the same simulation.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Write the report as JSON to this file.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Write the report as a page with pictures, which needs no network, to this file.
+    /// Write the report to this file as a self-contained HTML page with charts.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// What the space-time diagram of the page shows: a moment (12.5s), an operation by the number
-    /// of its entry in the history (1234), or a transaction by its id. If not given: the first
-    /// violation, or else the slowest transaction.
+    /// Where to centre the page's space-time diagram: a time (12.5s), the index of a history entry
+    /// (1234), or a transaction id. Default: the first violation, or else the slowest transaction.
     #[arg(long, value_name = "WHAT", requires = "html")]
     around: Option<Around>,
-    /// Write what the clients saw to this file: EDN for .edn, lines of JSON for .json, .jsonl and
+    /// Write the clients' history to this file: EDN for .edn, JSON Lines for .json, .jsonl and
     /// .ndjson.
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
     /// Write the history in the form that this checker reads, without snapshot reads.
     #[arg(long, value_name = "CHECKER", requires = "history")]
     history_for: Option<Checker>,
-    /// Write what the nodes log to standard error: error, warn, info, debug or trace.
+    /// Print the nodes' logs to standard error at this level: error, warn, info, debug or trace.
     #[arg(long, value_name = "LEVEL")]
     log: Option<tracing::Level>,
-    /// Run it twice and compare: two runs of one seed must be the same.
+    /// Run the seed twice and check that both traces are identical.
     #[arg(long)]
     twice: bool,
     #[command(flatten)]

@@ -14,11 +14,10 @@ pub(crate) struct StudyArguments {
     /// Scenario files, or bare names of bundled scenarios. Several are compared with each other.
     #[arg(required = true, value_name = "SCENARIO")]
     scenarios: Vec<String>,
-    /// A key of the scenario with the values that it takes; may be given several times. Every
-    /// combination is run.
+    /// A scenario key and the values to try; may be repeated. Every combination is run.
     #[arg(long = "vary", value_name = "KEY=VALUE,VALUE")]
     variables: Vec<Variable>,
-    /// The seeds with which each combination is run: from A up to, and without, B.
+    /// The seeds for each combination, from A up to but excluding B.
     #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "1..6")]
     seeds: (u64, u64),
     /// Compare the results with this JSON of an earlier study, for example of another build.
@@ -26,7 +25,7 @@ pub(crate) struct StudyArguments {
     against: Option<PathBuf>,
     #[command(flatten)]
     runs: ManyRuns,
-    /// Set a key of all scenarios, whatever the file says; may be given several times.
+    /// Override a key of all scenarios; may be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
 }

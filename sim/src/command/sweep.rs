@@ -20,13 +20,13 @@ const SHRUNK_MAX: usize = 3;
 pub(crate) struct SweepArguments {
     /// A scenario file, or the bare name of a bundled scenario.
     scenario: String,
-    /// The seeds: from A up to, and without, B.
+    /// The seeds, from A up to but excluding B.
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     seeds: (u64, u64),
     #[command(flatten)]
     runs: ManyRuns,
-    /// Write the first failures, made as small as they get, as scenario files into this folder.
-    #[arg(long, value_name = "FOLDER")]
+    /// Shrink the first failures, and write them to this directory as scenario files.
+    #[arg(long, value_name = "DIR")]
     shrink_to: Option<PathBuf>,
     #[command(flatten)]
     settings: Settings,
@@ -39,12 +39,12 @@ pub(super) fn seeds(text: &str) -> Result<(u64, u64), String> {
         .ok_or("seeds are given as A..B, for example 1..51")?;
     let number = |part: &str| {
         part.parse::<u64>()
-            .map_err(|error| format!("`{part}` is no seed: {error}"))
+            .map_err(|error| format!("`{part}` is not a valid seed: {error}"))
     };
     let (first, end) = (number(first)?, number(end)?);
     match first < end {
         true => Ok((first, end)),
-        false => Err(format!("there is no seed from {first} up to {end}")),
+        false => Err(format!("the seed range {first}..{end} is empty")),
     }
 }
 

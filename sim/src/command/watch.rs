@@ -11,13 +11,13 @@ use super::{NOT_WRITTEN, UNUSABLE, print};
 pub(crate) struct WatchArguments {
     /// A scenario file, or the bare name of a bundled scenario.
     scenario: String,
-    /// The seed of all draws: the run is the one that `run` makes with it.
+    /// The random seed. The simulation is the same as that of `run` with this seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The port on 127.0.0.1 at which the page is served; any free one if not given.
+    /// The port on 127.0.0.1 at which to serve the page. Default: any free port.
     #[arg(long)]
     port: Option<u16>,
-    /// Set a key of the scenario, whatever the file says; may be given several times.
+    /// Override a key of the scenario; may be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
 }
@@ -39,11 +39,11 @@ fn prepare(arguments: &WatchArguments) -> Result<(Session, TcpListener), String>
     let scenario = bundled::load(&arguments.scenario, &arguments.settings).map_err(|error| error.to_string())?;
     let session = Session::new(&arguments.scenario, &scenario, arguments.seed)?;
     let port = arguments.port.unwrap_or(0);
-    let unusable = |error| format!("port {port} cannot be used: {error}; name another one with --port");
+    let unusable = |error| format!("port {port} cannot be used: {error}; choose another with --port");
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(unusable)?;
     let address = listener.local_addr().map_err(unusable)?;
     print(&format!(
-        "Open http://{address}/ in a browser. Ctrl-C ends the simulation.\n"
+        "Open http://{address}/ in a browser. Ctrl-C stops the simulation.\n"
     ))?;
     Ok((session, listener))
 }

@@ -77,7 +77,7 @@ impl Failed {
         let faults = match (self.faults_drawn, self.faults.count()) {
             (0, _) => "The cluster had no faults.".to_owned(),
             (drawn, 0) => {
-                format!("It fails without any of the {drawn} faults of machines and links that the seed had.")
+                format!("It fails without any of the seed's {drawn} machine and network faults.")
             }
             (drawn, left) => format!("Of the {drawn} faults of the seed, {left} are left."),
         };
@@ -104,7 +104,7 @@ impl fmt::Display for Failed {
             writeln!(f, "\n{name}: {why}")?;
         }
         match (self.faults_drawn, self.faults.count()) {
-            (0, _) => writeln!(f, "\nno fault was drawn")?,
+            (0, _) => writeln!(f, "\nthe seed has no faults")?,
             (drawn, 0) => writeln!(f, "\nit fails without any of the {drawn} faults of the seed")?,
             (drawn, left) => {
                 writeln!(f, "\nof the {drawn} faults of the seed {left} are needed:")?;
@@ -143,7 +143,7 @@ pub(super) fn seed_asked_for() -> Option<u64> {
     let text = std::env::var(SEED_VARIABLE).ok()?;
     match text.trim().parse() {
         Ok(seed) => Some(seed),
-        Err(_) => panic!("{SEED_VARIABLE} is {text:?}: set it to one seed, a number, or not at all"),
+        Err(_) => panic!("{SEED_VARIABLE} is {text:?}; set it to one seed (a number), or unset it"),
     }
 }
 

@@ -563,8 +563,8 @@ fn in_words(problems: &[Problem]) -> String {
 fn differs(first: &SeedRun, second: &SeedRun) -> Option<String> {
     (first.trace_hash != second.trace_hash).then(|| {
         format!(
-            "two runs of this seed differ (traces {:016x} and {:016x}): a thunk, or a closure of the workload, depends on more than its \
-             arguments, its reads and the random numbers that it is given",
+            "two runs of this seed differ (traces {:016x} and {:016x}): a thunk, or a workload closure, depends on \
+             more than its arguments, its reads and the random numbers that it is given",
             first.trace_hash, second.trace_hash
         )
     })

@@ -182,7 +182,7 @@ impl Replay<'_> {
                     evaluated.get(at) == Some(id) || self.home(*id).is_some_and(|home| home != replica.group);
                 if at.hlc > replica.start && at.hlc <= replica.end && !is_there && misplaced.len() < NAMED_MAX {
                     misplaced.push(format!(
-                        "a client was told that {} took effect, and {} has evaluated {} there",
+                        "a client was told that {} took effect, but {} evaluated {} at that timestamp",
                         self.told(*at, *id),
                         replica.node,
                         evaluated.get(at).map_or("nothing".to_owned(), ToString::to_string)
@@ -198,7 +198,7 @@ impl Replay<'_> {
         let Effects { outcome, writes, cost } = match self.seen.submitted.get(&id) {
             None => {
                 note(&mut result.unexplained, || {
-                    format!("{id} was evaluated at {at}, and no client has submitted it")
+                    format!("{id} was evaluated at {at}, but no client submitted it")
                 });
                 return;
             }
@@ -264,7 +264,7 @@ impl Replay<'_> {
                 let text = || {
                     let submitted = self.submitted(*id);
                     format!(
-                        "the client of {submitted} was told: {}; replayed in the order of timestamps it comes to: {}",
+                        "the client of {submitted} was told: {}; a serial replay in timestamp order gives: {}",
                         self.reply(*id, reply),
                         replayed.map_or("nothing".to_owned(), |(at, outcome)| self.outcome(*id, *at, outcome))
                     )
@@ -346,7 +346,7 @@ fn compare(sight: &Sight, entries: &Entries, unexplained: &mut Vec<String>) {
     };
     note(unexplained, || {
         format!(
-            "{} at {:.3} s found {} at the key {key}; replayed in the order of timestamps there is {}",
+            "{} at {:.3} s found {} at the key {key}; a serial replay in timestamp order gives {}",
             sight.whose,
             seconds(sight.at),
             shown(&sight.entries),

@@ -201,7 +201,7 @@ fn of_replay(outcomes: &Outcomes) -> [(String, Verdict); 2] {
     let explained = match outcomes.unplaced {
         0 => fail_if_any("unexplained", outcomes.unexplained.clone(), 0),
         size => Verdict::Unknown {
-            why: "all replicas came by snapshots to what some transactions did, so their places are not known"
+            why: "every replica caught up past some transactions from a snapshot, so their timestamps are unknown"
                 .to_owned(),
             size,
         },

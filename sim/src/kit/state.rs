@@ -76,8 +76,12 @@ impl<'a> State<'a> {
 }
 
 fn decoded<T: DeserializeOwned>(key: &Key, value: &Value) -> Result<T, String> {
-    codec::decode_value(value)
-        .map_err(|error| format!("the value at {key} is no {}: {error}", std::any::type_name::<T>()))
+    codec::decode_value(value).map_err(|error| {
+        format!(
+            "the value at {key} is not a valid {}: {error}",
+            std::any::type_name::<T>()
+        )
+    })
 }
 
 fn within<'a>(

@@ -38,7 +38,7 @@ pub(super) fn write(
         let (process, phase, told) = (entry.process, entry.phase.name(), told(replay, entry));
         let _ = writeln!(text, "{seconds:>11.6} s  process {process:<3} {phase:<6} {told}");
     }
-    text.push_str("\nthe transactions in the order of their timestamps, and what they come to one after the other:\n");
+    text.push_str("\nthe transactions in timestamp order, with their results in a serial replay:\n");
     for (at, id) in &outcomes.order {
         let outcome = outcomes
             .outcomes

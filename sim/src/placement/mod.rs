@@ -98,9 +98,9 @@ pub struct Asked {
 pub enum Aim {
     /// The mean commit latency of all transactions.
     Mean,
-    /// The commit latency of the region that waits longest.
+    /// The commit latency of the slowest region.
     Longest,
-    /// The mean while the most costly region to lose is dead.
+    /// The mean commit latency during the worst single-region outage.
     #[value(name = "dead")]
     Broken,
 }
@@ -135,7 +135,7 @@ pub fn propose(wish: &Wish, replicas: usize, aim: Aim, count: usize) -> Result<V
     if replicas == 0 || replicas > REPLICAS_MAX.min(map.places.len()) {
         let (most, regions) = (REPLICAS_MAX.min(map.places.len()), map.places.len());
         return Err(format!(
-            "{replicas} replicas cannot be placed: 1 to {most} can, one in each of {regions} regions"
+            "cannot place {replicas} replicas: with {regions} regions and one replica in each, choose 1 to {most}"
         ));
     }
     let mut best: Vec<Proposal> = Vec::new();
@@ -174,7 +174,9 @@ impl<'a> Map<'a> {
     fn of(wish: &'a Wish) -> Result<Self, String> {
         let total: f64 = wish.clients.values().sum();
         if wish.clients.is_empty() || !wish.clients.values().all(|share| *share > 0.0 && share.is_finite()) {
-            return Err("clients: name each region with its share of the transactions, above 0".to_owned());
+            return Err(
+                "clients: list each region with its share of the transactions, which must be above 0".to_owned(),
+            );
         }
         let table = wish.delays.map(|table| Delays::of(table).regions()).unwrap_or_default();
         let given = wish.rtt_ms.iter().flat_map(|(from, row)| row.keys().chain([from]));
@@ -372,8 +374,8 @@ mod tests {
             ("clients = { us-east-1 = 1 }", 1, "0 regions"),
             ("clients = { mars = 1 }\ndelays = 'aws'", 1, "no delay between mars and"),
             ("clients = { us-east-1 = 0 }\ndelays = 'aws'", 1, "above 0"),
-            ("clients = { us-east-1 = 1 }\ndelays = 'aws'", 8, "1 to 7 can"),
-            (priced, 4, "one in each of 3 regions"),
+            ("clients = { us-east-1 = 1 }\ndelays = 'aws'", 8, "choose 1 to 7"),
+            (priced, 4, "with 3 regions and one replica in each"),
         ] {
             let error = propose(&wish(text), replicas, Aim::Mean, 1).unwrap_err();
             assert!(error.contains(told), "{error}");

@@ -69,7 +69,7 @@ pub fn try_out(wish: &Wish, proposal: &Proposal, jobs: usize) -> Result<Vec<Tria
     let counts = || wish.present.values();
     if counts().any(|count| !(1..=PRESENT_MAX).contains(count)) || counts().sum::<usize>() > PRESENT_MAX {
         return Err(format!(
-            "present: name regions with 1 node or more, and {PRESENT_MAX} nodes at most in all"
+            "present: list regions with at least 1 node each, and at most {PRESENT_MAX} nodes in total"
         ));
     }
     let proposed = proposal.replicas.iter().map(|region| (region.clone(), 1)).collect();

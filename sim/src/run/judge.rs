@@ -159,7 +159,7 @@ fn settled(scenario: &Scenario, ending: &Ending) -> Verdict {
     if let Some(cut) = cut_for_ever(scenario) {
         return Verdict::Unknown {
             why: format!(
-                "the links from {} to {} stay cut, so replicas may never come together; set until_s to see whether they do",
+                "the links from {} to {} stay cut, so replicas may never converge; set until_s to see whether they do",
                 cut.from, cut.to
             ),
             size: awaited.len(),
@@ -177,7 +177,7 @@ fn final_reads(unanswered: Option<usize>) -> Verdict {
     match unanswered {
         Some(0) => Verdict::Pass,
         Some(size) => Verdict::Unknown {
-            why: "final reads were not answered, so what they would have shown is not judged".to_owned(),
+            why: "the final reads were not answered, so the final state was not checked".to_owned(),
             size,
         },
         None => Verdict::Unknown {
@@ -209,7 +209,8 @@ fn kept(expected: &ThroughputConfig, scenario: &Scenario, recorder: &Recorder) -
     let least = expected.share * before;
     let slow = (after < least).then(|| {
         format!(
-            "{after:.1} transactions a second, where at least {least:.1} were asked for: {before:.1} were there before"
+            "throughput is {after:.1} transactions a second, but at least {least:.1} are required; it was \
+             {before:.1} before"
         )
     });
     fail_if_any("slow", slow.into_iter().collect(), 0)
@@ -226,7 +227,10 @@ fn waited(expected: &GapConfig, scenario: &Scenario, recorder: &Recorder) -> Ver
         };
         let (gap_ms, at_s) = longest_gap(scenario, recorder, region);
         (gap_ms > max_ms).then(|| {
-            format!("{name}: nothing was committed for {gap_ms:.1} ms from {at_s:.3} s on, where at most {max_ms} ms were asked for")
+            format!(
+                "{name}: nothing was committed for {gap_ms:.1} ms from {at_s:.3} s on, but at most {max_ms} ms are \
+                 allowed"
+            )
         })
     });
     fail_if_any("gap", gaps.collect(), 0)
@@ -261,8 +265,9 @@ pub(super) fn longest_gap(scenario: &Scenario, recorder: &Recorder, region: usiz
 fn doubt(unknown_max: f64, recorder: &Recorder) -> Verdict {
     let (unknown, submitted) = (recorder.counts.unknown(), recorder.counts.submitted.max(1));
     let share = unknown as f64 / submitted as f64;
-    let many = (share > unknown_max)
-        .then(|| format!("{unknown} of {submitted} ends are unknown, more than a share of {unknown_max}"));
+    let many = (share > unknown_max).then(|| {
+        format!("{unknown} of {submitted} outcomes are unknown, more than the allowed share of {unknown_max}")
+    });
     fail_if_any("doubtful", many.into_iter().collect(), 0)
 }
 
@@ -271,7 +276,7 @@ fn work(recorder: &Recorder) -> Verdict {
         return Verdict::Pass;
     }
     Verdict::Unknown {
-        why: "nothing was committed and nothing read: there was nothing to judge".to_owned(),
+        why: "nothing was committed or read, so there was nothing to check".to_owned(),
         size: recorder.history.entries.len(),
     }
 }

@@ -45,7 +45,7 @@ fn parse(text: &str) -> Result<GivenDelays, (usize, String)> {
     if head.len() < 2 {
         return Err((
             first,
-            "name the regions with commas between, as in from,west,east".to_owned(),
+            "the first line must list the regions, separated by commas, as in from,west,east".to_owned(),
         ));
     }
     if let Some(twice) = (2..head.len()).find(|column| head[1..*column].contains(&head[*column])) {
@@ -57,7 +57,11 @@ fn parse(text: &str) -> Result<GivenDelays, (usize, String)> {
         if row.len() != head.len() {
             return Err((
                 number,
-                format!("{} cells, and the first line has {}", row.len(), head.len()),
+                format!(
+                    "this line has {} cells, but the first line has {}",
+                    row.len(),
+                    head.len()
+                ),
             ));
         }
         let filled = head.iter().zip(&row).skip(1).filter(|(_, cell)| !cell.is_empty());
@@ -65,7 +69,7 @@ fn parse(text: &str) -> Result<GivenDelays, (usize, String)> {
             Ok(rtt_ms) if rtt_ms.is_finite() && rtt_ms >= 0.0 => Ok(((*to).to_owned(), rtt_ms)),
             _ => Err((
                 number,
-                format!("`{cell}` is no round trip to {to}: write milliseconds, as in 70.5"),
+                format!("`{cell}` is not a valid round-trip time to {to}; write milliseconds, as in 70.5"),
             )),
         });
         if matrix
@@ -95,12 +99,12 @@ mod tests {
     #[test]
     fn a_mistake_is_named_with_its_line() {
         for (text, line, part) in [
-            ("", 1, "name the regions"),
-            ("from;a;b", 1, "with commas"),
+            ("", 1, "must list the regions"),
+            ("from;a;b", 1, "separated by commas"),
             (",a,a", 1, "a has two columns"),
-            (",a,b\n\na,1", 3, "2 cells, and the first line has 3"),
-            (",a,b\na,1,20ms", 2, "`20ms` is no round trip to b"),
-            (",a,b\na,-1,2", 2, "`-1` is no round trip"),
+            (",a,b\n\na,1", 3, "2 cells, but the first line has 3"),
+            (",a,b\na,1,20ms", 2, "`20ms` is not a valid round-trip time to b"),
+            (",a,b\na,-1,2", 2, "`-1` is not a valid round-trip time"),
             (",a,b\na,1,2\na,1,2", 3, "a has two lines"),
         ] {
             let error = parse(text).unwrap_err();

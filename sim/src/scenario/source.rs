@@ -55,18 +55,21 @@ pub(super) fn line_at(text: &str, byte: usize) -> usize {
 pub(super) fn set(table: &mut Table, setting: &str) -> Result<(), String> {
     let Some((path, text)) = setting.split_once('=') else {
         return Err(format!(
-            "`{setting}` is no setting: write key=value, as in faults.loss=0.2"
+            "`{setting}` is not a valid setting; write key=value, as in faults.loss=0.2"
         ));
     };
     let (path, text) = (path.trim(), text.trim());
     let value = parse_value(text).ok_or_else(|| {
-        format!("`{text}` is no value for {path}: write it as in the file, as in 0.2, \"aws\" or {{ zipf = {{ theta = 0.9 }} }}")
+        format!(
+            "`{text}` is not a valid value for {path}; write it as in the file, as in 0.2, \"aws\" or {{ zipf = {{ \
+             theta = 0.9 }} }}"
+        )
     })?;
     let mut parts: Vec<&str> = path.split('.').map(str::trim).collect();
     let last = parts.pop().filter(|_| !parts.iter().any(|part| part.is_empty()));
     let Some(last) = last.filter(|last| !last.is_empty()) else {
         return Err(format!(
-            "`{path}` is no key: write it with dots between, as in faults.loss"
+            "`{path}` is not a valid key; separate its parts with dots, as in faults.loss"
         ));
     };
     let mut here = table;
@@ -128,9 +131,9 @@ mod tests {
         let mut table: Table = toml::from_str("[world]\nload_s = 60").unwrap();
         for (setting, part) in [
             ("world", "write key=value"),
-            ("world.load_s=", "is no value for world.load_s"),
-            ("world.load_s=1\nx=2", "is no value for world.load_s"),
-            ("world..load_s=1", "is no key"),
+            ("world.load_s=", "is not a valid value for world.load_s"),
+            ("world.load_s=1\nx=2", "is not a valid value for world.load_s"),
+            ("world..load_s=1", "is not a valid key"),
             ("world.load_s.x=1", "world.load_s is integer, not a table"),
         ] {
             let error = set(&mut table, setting).unwrap_err();

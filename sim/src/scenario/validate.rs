@@ -153,10 +153,13 @@ fn check_workload(scenario: &Scenario, problems: &mut Problems) {
     let is_quiet = |region: &String| workload.is_quiet(region);
     let regions = &scenario.world.regions;
     if workload.roaming_clients == 0 && !regions.is_empty() && regions.iter().all(is_quiet) {
-        problems.add("workload.quiet_regions", "one region must have clients");
+        problems.add("workload.quiet_regions", "at least one region must have clients");
     }
     if workload.operations_max == 0 {
-        problems.add("workload.operations_max", "a transaction has at least 1 operation");
+        problems.add(
+            "workload.operations_max",
+            "a transaction must have at least 1 operation",
+        );
     }
     let mut reads = 0.0;
     for (key, share) in [
@@ -171,9 +174,7 @@ fn check_workload(scenario: &Scenario, problems: &mut Problems) {
         if reads > 1.0 + 1e-9 {
             problems.add(
                 key,
-                format!(
-                    "with it {reads} of the calls are reads, more than all calls: the shares together must be at most 1"
-                ),
+                format!("the shares of reads add up to {reads}, but must be at most 1"),
             );
             break;
         }
@@ -189,10 +190,7 @@ fn check_workload(scenario: &Scenario, problems: &mut Problems) {
         if pursued > 1.0 + 1e-9 {
             problems.add(
                 key,
-                format!(
-                    "with it clients would pursue {pursued} of the unknown ends, more than there are: \
-                     retry, resolve and status together must be at most 1"
-                ),
+                format!("retry, resolve and status add up to {pursued}, but must be at most 1"),
             );
             break;
         }
@@ -237,10 +235,7 @@ fn check_workload(scenario: &Scenario, problems: &mut Problems) {
         }
     }
     if workload.kind == WorkloadKind::Transfer && workload.keys == 1 {
-        problems.add(
-            "workload.keys",
-            "a transfer takes from one account and gives to another: there must be 2",
-        );
+        problems.add("workload.keys", "a transfer needs at least 2 accounts");
     }
     if problems.0.is_empty()
         && let Err(error) = scripts(&workload.parts()[0].1)
@@ -258,17 +253,14 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
     if faults.reorder > 0.0 && faults.reorder_extra_ms == 0.0 {
         problems.add(
             "faults.reorder",
-            "a frame that is held back for no time is not overtaken: set faults.reorder_extra_ms",
+            "reordering needs a delay: set faults.reorder_extra_ms",
         );
     }
     check_window("faults", faults.from_s, faults.until_s, problems);
     problems.share("faults.late", faults.late);
     problems.millis("faults.late_ms_max", faults.late_ms_max);
     if faults.late > 0.0 && faults.late_ms_max == 0.0 {
-        problems.add(
-            "faults.late",
-            "a frame that comes again at once is not late: set faults.late_ms_max",
-        );
+        problems.add("faults.late", "late duplicates need a delay: set faults.late_ms_max");
     }
     let places = Places::of_nodes(&scenario.world);
     for (number, cut) in faults.cut.iter().enumerate() {
@@ -279,7 +271,7 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
         if cut.from == cut.to {
             problems.add(
                 format!("{key}.to"),
-                format!("a cut lies between two places, and {} is both", cut.to),
+                format!("a cut needs two different ends, but both are {}", cut.to),
             );
         }
     }
@@ -295,7 +287,7 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
             if loss.begins_anew {
                 problems.add(
                     format!("{key}.begins_anew"),
-                    "a cluster begins with an empty disk, and not with a copy",
+                    "a new cluster must start from an empty disk, not from a copy",
                 );
             }
         }
@@ -326,8 +318,8 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
         let key = format!("{key}.for_s");
         match (disk.fault, disk.for_s) {
             (DiskFault::Full, Some(for_s)) => problems.seconds(key, for_s),
-            (DiskFault::Full, None) => problems.add(key, "missing: for how long the disk is full, in seconds"),
-            (_, Some(_)) => problems.add(key, "only a disk that is full has a duration"),
+            (DiskFault::Full, None) => problems.add(key, "missing: how long the disk stays full, in seconds"),
+            (_, Some(_)) => problems.add(key, "only a full disk has a duration"),
             (_, None) => {}
         }
     }
@@ -369,7 +361,7 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
         }
         let is_of_members = change.joins.is_some() || change.leaves.is_some();
         match &change.coordinators {
-            Some(_) if is_of_members => problems.add(&key, "`coordinators` is a change of its own"),
+            Some(_) if is_of_members => problems.add(&key, "`coordinators` cannot be combined with another change"),
             Some(wish) => {
                 if let Err(error) = wish.parse::<Placement>() {
                     problems.add(format!("{key}.coordinators"), error.to_string());
@@ -429,7 +421,7 @@ fn check_crash(key: &str, crash: &CrashConfig, places: &Places<'_>, problems: &m
     if triggers > 1 {
         problems.add(
             key,
-            "a crash is at a sync, at a frame or after a resignation: name one of them",
+            "a crash happens at a sync, at a frame or after a resignation: set only one of them",
         );
     }
     if crash.at_sync == Some(0) || crash.at_send == Some(0) {
@@ -476,7 +468,7 @@ impl<'a> Places<'a> {
             Place::Region(region) if self.barred.contains(&region) => {
                 problems.add(
                     key,
-                    format!("{region} has no node, and faults happen to nodes: name another place"),
+                    format!("{region} has no node, and faults apply only to nodes: choose another region or a node"),
                 );
             }
             Place::Node(number) if *number == 0 || *number as usize > self.nodes => {
@@ -514,12 +506,12 @@ fn lay_out(world: &WorldConfig, problems: &mut Problems) -> Option<Topology> {
 
 fn check_regions(world: &WorldConfig, problems: &mut Problems) {
     if world.regions.is_empty() {
-        problems.add("world.regions", "a world has at least one region");
+        problems.add("world.regions", "a world must have at least one region");
     }
     for (place, region) in world.regions.iter().enumerate() {
         let key = format!("world.regions.{place}");
         if world.regions[..place].contains(region) {
-            problems.add(&key, format!("{region} is named twice"));
+            problems.add(&key, format!("{region} is listed twice"));
         }
         let is_explicit =
             world.rtt_ms.contains_key(region) || world.rtt_ms.values().any(|row| row.contains_key(region));
@@ -560,7 +552,7 @@ fn place_nodes(world: &WorldConfig, problems: &mut Problems) -> Vec<usize> {
         if world.nodes_per_region.is_some() {
             problems.add(
                 "world.nodes_per_region",
-                "the nodes are given one by one in world.node as well: keep one of the two",
+                "world.node also lists the nodes: keep one of the two",
             );
         }
         for (place, node) in world.node.iter().enumerate() {
@@ -584,7 +576,7 @@ fn place_nodes(world: &WorldConfig, problems: &mut Problems) -> Vec<usize> {
         };
         problems.add(
             key,
-            format!("{} nodes are more than a cluster's {nodes_max}", nodes.len()),
+            format!("{} nodes exceed a cluster's limit of {nodes_max}", nodes.len()),
         );
     }
     nodes

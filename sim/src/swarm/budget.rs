@@ -100,12 +100,12 @@ impl Ledger {
         let load_s = scenario.world.load_s;
         for (key, chance) in chances {
             if chance > CHANCE_MAX {
-                return Err(problem(key, format!("{chance} is more than {CHANCE_MAX}")));
+                return Err(problem(key, format!("{chance} exceeds the limit of {CHANCE_MAX}")));
             }
             if chance > 0.0 && faults.until_s.is_none_or(|until_s| until_s > load_s) {
                 return Err(problem(
                     "faults.until_s",
-                    format!("{key} goes on after the load, at {load_s} s"),
+                    format!("{key} continues after the load ends at {load_s} s"),
                 ));
             }
         }

@@ -49,7 +49,7 @@ fn the_budget_refuses_what_is_too_much() {
     assert_eq!(refused(&[mixed, pause]), "at 5.500 s 3 of 5 members are impaired");
     assert_eq!(
         refused(&["faults.crash=[]", "faults.loss=0.9"]),
-        "0.9 is more than 0.25"
+        "0.9 exceeds the limit of 0.25"
     );
     let cut = "faults.cut=[{from=1,to=2},{from=2,to=3},{from=4,to=3}]";
     assert_eq!(

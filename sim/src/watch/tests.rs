@@ -85,7 +85,7 @@ fn one_node_of_a_dead_region_starts_again_and_impossible_clicks_change_nothing()
         (deed(0, "crash"), "n1 is down"),
         (deed(2, "restart"), "n3 is running"),
         (deed(6, "pause"), "only 6 nodes"),
-        (json!({ "click": { "link": [1, 1] } }), "two places"),
+        (json!({ "click": { "link": [1, 1] } }), "two different ends"),
         (json!({ "click": "heal" }), "no link is cut"),
         (json!("undo"), "no click"),
     ] {

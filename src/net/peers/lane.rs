@@ -153,7 +153,7 @@ impl Lane {
             drop(shared);
             match connected {
                 Ok(connection) => {
-                    tracing::info!(peer = %self.peer, %target, "is connected");
+                    tracing::info!(peer = %self.peer, %target, "connected to a peer");
                     add(&self.counters.connections, 1);
                     let began = Instant::now();
                     self.counters.is_connected.store(true, Ordering::Relaxed);
@@ -164,7 +164,7 @@ impl Lane {
                     self.counters.is_connected.store(false, Ordering::Relaxed);
                     Close::Done.apply(&connection);
                     match end {
-                        End::Lost(why) => tracing::info!(peer = %self.peer, why, "the connection is lost"),
+                        End::Lost(why) => tracing::info!(peer = %self.peer, why, "lost the connection to a peer"),
                         End::Gone => self.tell_gone(&target),
                         End::Moved => {}
                         End::Unwanted => return,
@@ -177,7 +177,7 @@ impl Lane {
                 }
                 Err(Failed::Closed) => return,
                 Err(Failed::Unreachable { why, is_gone }) => {
-                    tracing::debug!(peer = %self.peer, %target, why, "cannot be reached");
+                    tracing::debug!(peer = %self.peer, %target, why, "cannot reach a peer");
                     // A peer that is still heard has only moved.
                     if is_gone && self.presence.is_silent() {
                         (self.gone)(self.peer);
@@ -203,7 +203,7 @@ impl Lane {
         };
         let local = shared.local_address().map_err(|error| unreachable(&error))?;
         let resolving = timeout(shared.bounds.handshake_time_max, target.resolve(local, attempt)).await;
-        let resolved = resolving.map_err(|_| unreachable(&"its name is not resolved in time"))?;
+        let resolved = resolving.map_err(|_| unreachable(&"resolving its name timed out"))?;
         let resolved = resolved.map_err(|error| unreachable(&error))?;
         let connecting = shared.connect_unless_nothing_listens(self.peer, resolved);
         connecting.await.map_err(|error| match error {
@@ -329,7 +329,7 @@ impl Lane {
     }
 
     fn tell_gone(&self, target: &Address) {
-        tracing::info!(peer = %self.peer, %target, "the connection is lost: nothing listens there any more");
+        tracing::info!(peer = %self.peer, %target, "lost the connection to a peer: nothing listens at its address any more");
         (self.gone)(self.peer);
     }
 
@@ -344,7 +344,7 @@ impl Lane {
                 self.encode(&[hello, first].concat(), out) + self.encode(&[hello, second].concat(), out)
             }
             Err(error) => {
-                tracing::error!(peer = %self.peer, %error, "a message cannot be sent");
+                tracing::error!(peer = %self.peer, %error, "cannot send a message");
                 add(&self.counters.dropped_oversized, 1);
                 0
             }

@@ -165,7 +165,7 @@ impl Peers {
         match lane {
             Some(lane) => lane.send(messages),
             None => {
-                tracing::debug!(%to, "a frame is dropped: the node has no address");
+                tracing::debug!(%to, "dropped a frame: the node's address is unknown");
                 self.unaddressed.fetch_add(1, Ordering::Relaxed);
             }
         }

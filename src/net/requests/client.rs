@@ -36,13 +36,13 @@ pub enum RequestError {
     },
     /// Too many requests are under way on this connection. Nothing was sent. Try again when one has
     /// been answered.
-    #[error("{limit} requests are under way on this connection, and no more may be: wait for an answer")]
+    #[error("this connection already has the maximum of {limit} requests in flight; wait for a response")]
     Overloaded {
         /// The limit.
         limit: usize,
     },
     /// The connection had ended before. Nothing was sent. Connect again, to this node or another.
-    #[error("the connection to {node} had ended before the request was sent: {reason}; connect again")]
+    #[error("the connection to {node} closed before the request was sent: {reason}; reconnect")]
     Closed {
         /// The node that was to be asked.
         node: NodeId,
@@ -51,7 +51,7 @@ pub enum RequestError {
     },
     /// The node refuses this end's certificate, and has seen no request. Trying again does not
     /// help: the reason says what does.
-    #[error("{node} is not talked to: {reason}")]
+    #[error("cannot connect to {node}: {reason}")]
     Refused {
         /// The node that was to be asked.
         node: NodeId,
@@ -60,14 +60,16 @@ pub enum RequestError {
     },
     /// The node has no place for another client, and has seen no request. Try another node, or try
     /// later.
-    #[error("{node} has too many clients, and nothing was done: try another node, or later")]
+    #[error("{node} has too many clients and did not take the request; try another node, or retry later")]
     TooManyClients {
         /// The node that was to be asked.
         node: NodeId,
     },
     /// The connection ended before there was an answer. The node may have worked on the request or
     /// not.
-    #[error("the connection to {node} ended before it answered: {reason}; whether it took the request is not known")]
+    #[error(
+        "the connection to {node} closed before it answered: {reason}; the request may or may not have been executed"
+    )]
     Lost {
         /// The node that was asked.
         node: NodeId,
@@ -75,13 +77,13 @@ pub enum RequestError {
         reason: String,
     },
     /// The node has worked on the request, but its answer is larger than the limit.
-    #[error("{node} has an answer that is larger than it sends: ask for less at a time")]
+    #[error("the response from {node} exceeds its size limit; request less at a time")]
     AnswerTooLarge {
         /// The node that was asked.
         node: NodeId,
     },
     /// The node failed while it worked on the request.
-    #[error("{node} failed while it worked on the request: its own log says why")]
+    #[error("{node} failed while handling the request; see its log")]
     Failed {
         /// The node that was asked.
         node: NodeId,
@@ -298,7 +300,7 @@ async fn write_requests(connection: Connection, mut stream: SendStream, mut to_s
         }
         if let Err(error) = stream.write_all(&out).await {
             // The reader tells the waiting callers, also if the node gave up only this stream.
-            tracing::debug!(%error, "requests cannot be sent");
+            tracing::debug!(%error, "cannot send requests");
             return Close::Done.apply(&connection);
         }
         if out.capacity() > 4 * WRITE_BYTES {
@@ -332,7 +334,7 @@ impl Reader {
         loop {
             match stream.read_chunk(READ_BYTES, true).await {
                 Ok(Some(chunk)) => buffer.extend_from_slice(&chunk.bytes),
-                Ok(None) => return Ended::Lost("the node has ended it".to_owned()),
+                Ok(None) => return Ended::Lost("the node closed it".to_owned()),
                 Err(quinn::ReadError::ConnectionLost(error)) => return Ended::from(&error),
                 Err(error) => return Ended::Lost(error.to_string()),
             }
@@ -341,7 +343,7 @@ impl Reader {
                     Ok(Some(parcel)) => self.hand_out(parcel),
                     Ok(None) => break,
                     Err(_) => {
-                        let why = "the node sends what is no answer, or a larger one than is taken";
+                        let why = "the node sent an invalid or oversized response";
                         return Ended::Lost(why.to_owned());
                     }
                 }
@@ -362,7 +364,7 @@ impl Reader {
         match self.calls.state().waiting.remove(&parcel.number) {
             // The caller may have given up.
             Some(caller) => drop(caller.send(reply)),
-            None => tracing::debug!(%node, number = parcel.number, "an answer that nobody has asked for"),
+            None => tracing::debug!(%node, number = parcel.number, "ignoring an unexpected response"),
         }
     }
 }

@@ -111,7 +111,7 @@ impl Duty {
     fn answer(mut self, answer: AnswerBytes) {
         let bytes = answer.bytes.len();
         if bytes > self.bytes_max {
-            tracing::warn!(bytes, limit = self.bytes_max, "an answer is too large");
+            tracing::warn!(bytes, limit = self.bytes_max, "a response exceeds the size limit");
             self.hand_over(Kind::AnswerTooLarge, Vec::new().into());
         } else {
             self.hand_over(Kind::Answer, answer);
@@ -167,7 +167,7 @@ pub(in crate::net) async fn serve(
             }
         }
         Err(Malformed) => {
-            tracing::warn!(%caller, "a request is refused, and its connection closed");
+            tracing::warn!(%caller, "rejected a request and closed its connection");
             shared.refusals.count(Cause::MalformedRequest);
             Close::Refused(Cause::MalformedRequest).apply(connection);
         }

@@ -63,7 +63,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             let (role, name) = (caller.role(), caller.name());
             tracing::warn!(target: ADMINISTRATION, %role, name, ?request, %needed, "refused");
         }
-        _ => tracing::debug!(%caller, %needed, "a request is refused"),
+        _ => tracing::debug!(%caller, %needed, "refused a request"),
     }
     Err(Refusal::NotAllowed {
         name: caller.name(),
@@ -92,7 +92,7 @@ pub(crate) fn check_transaction(caller: &Caller, transaction: &Transaction) -> R
     let footprint = &transaction.footprint;
     let keys = footprint.reads.iter().chain(&footprint.writes);
     check_touched(caller, keys, footprint.ranges.iter())?;
-    let malformed = |_| out_of_scope(caller, "what it does not name in full".to_owned());
+    let malformed = |_| out_of_scope(caller, "keys in arguments that cannot be decoded".to_owned());
     let thunk = &transaction.thunk;
     if *thunk == ThunkId::of::<Reserve>() {
         // The reserved keys are in the arguments, because reserving neither reads nor writes them.

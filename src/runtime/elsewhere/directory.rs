@@ -96,7 +96,7 @@ impl Directory {
         };
         read(&bytes).unwrap_or_else(|why| {
             let path = path.display();
-            tracing::warn!(%path, why, "the addresses that were kept are left aside: those of the configuration count");
+            tracing::warn!(%path, why, "ignoring the saved peer addresses and using the configured ones");
             Self::default()
         })
     }
@@ -122,7 +122,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Directory, String> {
     match u32::from_le_bytes(*format) {
         FORMAT => decode_plain(directory).map_err(|error| error.to_string()),
         format => Err(format!(
-            "it has format {format}, and this version knows format {FORMAT}"
+            "it has format {format}, but this version supports format {FORMAT}"
         )),
     }
 }
@@ -198,7 +198,7 @@ mod tests {
         assert_eq!(read(&bytes), Err("it is damaged".to_owned()));
         let mut later = 2_u32.to_le_bytes().to_vec();
         later.extend(xxh3_64(&later).to_le_bytes());
-        let why = "it has format 2, and this version knows format 1";
+        let why = "it has format 2, but this version supports format 1";
         assert_eq!(read(&later), Err(why.to_owned()));
         fs::remove_dir_all(&folder).unwrap();
     }

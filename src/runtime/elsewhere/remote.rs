@@ -162,11 +162,11 @@ impl Remote {
         };
         match connection.request(encode(request)).await {
             Ok(bytes) => decode(&bytes).map_err(|error| {
-                tracing::error!(%node, error, "its answer is none: is it of another version?");
+                tracing::error!(%node, error, "invalid response from a node; check that the versions match");
                 NoResponse::Unknown
             }),
             Err(RequestError::Overloaded { limit }) => Err(NoResponse::Refused(Refusal::Overloaded {
-                what: "requests are under way on the connection".into(),
+                what: "requests are in flight on the connection".into(),
                 limit,
             })),
             Err(error @ (RequestError::Refused { .. } | RequestError::TooManyClients { .. })) => {
@@ -179,7 +179,7 @@ impl Remote {
             })),
             Err(RequestError::AnswerTooLarge { .. }) if request.is_read() => {
                 Err(NoResponse::Refused(Refusal::TooLarge {
-                    what: format!("the answer has more bytes than {node} sends"),
+                    what: format!("the response exceeds the size limit of {node}"),
                     limit: FRAME_BYTES_MAX,
                 }))
             }
@@ -230,13 +230,14 @@ impl Remote {
             Err(error) => return Err(unreachable(error.to_string())),
         };
         let Ok(Response::Genesis(found, _)) = decode(&answer) else {
-            let why = "it does not say to which cluster it belongs: is it of another version?";
+            let why = "it did not report its cluster; check that the versions match";
             return Err(unreachable(why.to_owned()));
         };
         let own = *self.common.cluster.get_or_init(|| found);
         if own != found {
             return Err(unreachable(format!(
-                "it belongs to another cluster, with genesis {found}, than the node that answered first, with {own}: leave one of them out"
+                "it belongs to another cluster (genesis {found}) than the first node that answered (genesis {own}); \
+                 list only nodes of one cluster"
             )));
         }
         self.connection.lock().await.was_there = true;
@@ -279,7 +280,8 @@ impl Remote {
             }
             Ok(Err(error)) => format!("{address}: {error}"),
             Err(_) => format!(
-                "{address} has not answered within {CONNECT_PATIENCE:?}: does {node} run there, and does UDP get through?"
+                "{address} did not answer within {CONNECT_PATIENCE:?}; check that {node} is running there and that \
+                 UDP is not blocked"
             ),
         };
         Err(current.fail(Refusal::Unreachable { node, reason }))

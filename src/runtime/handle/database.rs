@@ -552,7 +552,7 @@ impl Plimsoll {
             Err(_) => false,
         };
         if !have_resigned {
-            tracing::warn!("not every replica has resigned in time: is a majority there?");
+            tracing::warn!("not every replica handed over in time during shutdown; a majority may be unreachable");
         }
         for replica in replicas.iter() {
             let _ = replica.inbox.send(Event::Stop).await;

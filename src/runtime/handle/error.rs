@@ -20,12 +20,10 @@ use crate::transaction::{Abort, ThunkId};
 #[non_exhaustive]
 pub enum Unavailable {
     /// All replicas have stopped.
-    #[error("every replica of this database has stopped: open it again")]
+    #[error("every replica of this database has stopped; reopen it")]
     Stopped,
     /// The call was made outside of a tokio runtime, whose timer it needs.
-    #[error(
-        "there is no tokio runtime here, whose timer this call needs: call it within one, as below `#[tokio::main]` or by `Runtime::block_on`"
-    )]
+    #[error("this call needs a tokio runtime for its timer; call it under `#[tokio::main]` or `Runtime::block_on`")]
     NoRuntime,
 }
 
@@ -34,13 +32,13 @@ pub enum Unavailable {
 #[non_exhaustive]
 pub enum Uncertain {
     /// There was no answer in time.
-    #[error("there was no answer within {0:?}")]
+    #[error("no answer within {0:?}")]
     Deadline(Duration),
     /// The replica itself does not know.
     #[error(transparent)]
     Doubt(Doubt),
     /// The replica has stopped.
-    #[error("the replica has stopped before it answered")]
+    #[error("the replica stopped before it answered")]
     Stopped,
 }
 
@@ -55,7 +53,7 @@ pub enum SubmitError {
     #[error(transparent)]
     Invalid(#[from] NotSubmitted),
     /// The arguments have no encoding. Nothing happened.
-    #[error("the arguments of the thunk have no encoding: {0}")]
+    #[error("cannot encode the thunk's arguments: {0}")]
     Arguments(#[from] EncodeError),
     /// Every replica refused the transaction for now. Nothing happened. Submitting it again is
     /// safe.
@@ -73,7 +71,7 @@ pub enum SubmitError {
     },
     /// The transaction may take effect or not. Submit it again under the same id, which takes
     /// effect once, or [resolve](super::database::Plimsoll::resolve) the id.
-    #[error("what became of {id} is not known: {why}; submit it again under the same id, or resolve the id")]
+    #[error("the outcome of {id} is unknown: {why}; resubmit it with the same id, or resolve the id")]
     Unknown {
         /// The transaction.
         id: TransactionId,
@@ -83,7 +81,8 @@ pub enum SubmitError {
     /// The transaction took effect, but its output is not of the thunk's type. The nodes evaluate
     /// another thunk under the same name and version.
     #[error(
-        "{id} took effect, but its output is none of this thunk: {error}; is another one registered on the nodes under its name and version?"
+        "{id} took effect, but its output cannot be decoded as this thunk's: {error}; check whether the nodes have \
+         other code under the same name and version"
     )]
     Output {
         /// The transaction.
@@ -175,7 +174,8 @@ pub enum StagedError {
     /// In each run, something that the stages had read changed before the end. Nothing happened.
     /// Start again under a new id, because these runs are remembered under the old one.
     #[error(
-        "stale in each of {runs} runs, of late because of {keys:?}: are these keys written all the time by others that are not staged?"
+        "the staged transaction conflicted in all {runs} attempts, most recently on {keys:?}; check whether \
+         transactions that are not staged write these keys constantly"
     )]
     Exhausted {
         /// How many times the stages were run.
@@ -185,7 +185,7 @@ pub enum StagedError {
         keys: Vec<Key>,
     },
     /// The stages were not done in time. Nothing happened.
-    #[error("the stages were not done within {0:?}, and nothing was submitted")]
+    #[error("the stages did not finish within {0:?}; nothing was submitted")]
     Deadline(Duration),
 }
 
@@ -200,7 +200,7 @@ pub enum ReadError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     /// There was no answer in time.
-    #[error("there was no answer within {0:?}")]
+    #[error("no answer within {0:?}")]
     Deadline(Duration),
     /// No replica can be asked.
     #[error(transparent)]
@@ -212,8 +212,8 @@ pub enum ReadError {
     /// A snapshot was to be [leased](crate::runtime::Snapshot::leased), and this process has no
     /// replica. Trying again does not help.
     #[error(
-        "only replicas of this process lease a snapshot, and this handle has none: lease it in the process of a node, or \
-         read it within {VERSION_RETENTION:?}"
+        "a snapshot can be leased only from a replica in this process, and this handle has none; lease it in a \
+         node's process, or finish reading within {VERSION_RETENTION:?}"
     )]
     NoReplicaHere,
 }
@@ -226,17 +226,20 @@ pub enum DryRunError {
     #[error(transparent)]
     Invalid(#[from] NotSubmitted),
     /// The arguments have no encoding.
-    #[error("the arguments of the thunk have no encoding: {0}")]
+    #[error("cannot encode the thunk's arguments: {0}")]
     Arguments(#[from] EncodeError),
     /// The replica that was asked does not have this thunk: register it there.
-    #[error("the replica that was asked does not know thunk {0}: register it there")]
+    #[error("thunk {0} is not registered on the replica that was asked; register it there")]
     NotRegistered(ThunkId),
     /// No snapshot was read. Trying again is safe.
     #[error(transparent)]
     NotRun(#[from] ReadError),
     /// The output is not of this thunk's type. The replica has another program under the same name
     /// and version.
-    #[error("the output is none of this thunk: {0}; is another program registered under its name and version?")]
+    #[error(
+        "the output cannot be decoded as this thunk's: {0}; check whether the nodes have other code under the same \
+         name and version"
+    )]
     Output(#[from] DecodeError),
 }
 
@@ -248,7 +251,8 @@ pub enum WatchError {
     /// Some of the changes after the watch's place may be gone. Scan the range, and watch after the
     /// snapshot of that scan.
     #[error(
-        "the changes after {after} are no longer all kept, only those after {oldest}: scan the range, and watch after the snapshot of that scan"
+        "the changes after {after} are no longer kept, only those after {oldest}; scan the range, then watch from \
+         that scan's snapshot"
     )]
     Collected {
         /// How far the watch has come.
@@ -258,13 +262,13 @@ pub enum WatchError {
         oldest: Hlc,
     },
     /// The watch was to begin now, but the present timestamp could not be read.
-    #[error("the watch could not begin: {0}")]
+    #[error("cannot start the watch: {0}")]
     NotBegun(ReadError),
     /// Every replica refuses for now.
-    #[error("no replica can tell the changes now: {0}")]
+    #[error("no replica can serve the watch now: {0}")]
     Refused(Refusal),
     /// No replica has answered in this time.
-    #[error("no replica has answered within {0:?}")]
+    #[error("no replica answered within {0:?}")]
     Deadline(Duration),
     /// No replica can be asked.
     #[error(transparent)]
@@ -276,7 +280,7 @@ pub enum WatchError {
 #[non_exhaustive]
 pub enum ResolveError {
     /// The resolving transaction has no answer.
-    #[error("{target} is not resolved: {error}")]
+    #[error("cannot resolve {target}: {error}")]
     Submit {
         /// The transaction whose outcome is in doubt.
         target: TransactionId,
@@ -293,7 +297,7 @@ pub enum ChangeMembersError {
     #[error("the members were not changed: {0}")]
     Refused(Refusal),
     /// The change may still be made: look at the status of the replicas.
-    #[error("whether the members were changed is not known: {0}; ask for the status of the replicas")]
+    #[error("the outcome of the membership change is unknown: {0}; check the status of the replicas")]
     Unknown(Uncertain),
     /// No replica can be asked.
     #[error(transparent)]

@@ -41,7 +41,7 @@ impl Transport for Channels {
         };
         match inbox.try_send(frame) {
             Ok(()) => {}
-            Err(TrySendError::Full(_)) => tracing::debug!(from = %self.own, %to, "a frame is lost: too many wait"),
+            Err(TrySendError::Full(_)) => tracing::debug!(from = %self.own, %to, "dropped a frame: the queue is full"),
             // The receiving replica has stopped.
             Err(TrySendError::Closed(_)) => {}
         }

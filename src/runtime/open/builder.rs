@@ -354,7 +354,7 @@ async fn until_ready(database: &Plimsoll) -> Result<(), OpenError> {
         let deadly = |status: ReplicaStatus| status.blocked.filter(|thunk| status.thunks.contains(thunk));
         let thunk = database.replicas().await.into_iter().find_map(deadly);
         let thunk = thunk.ok_or(OpenError::NoAnswer(error))?;
-        tracing::error!(%thunk, "the database is open, and takes no transactions: the status says what to do");
+        tracing::error!(%thunk, "the database is open but cannot accept transactions; its status says what to do");
     }
     Ok(())
 }
@@ -376,7 +376,7 @@ async fn read_after_replay(database: &Plimsoll) -> Result<(), ReadError> {
             .chain(of_groups.map(|group| group.evaluated))
             .fold(opened, Hlc::min);
         if evaluated > reached {
-            tracing::info!(%evaluated, "evaluates the transactions since the last flush again");
+            tracing::info!(%evaluated, "re-evaluating the transactions since the last flush");
             (reached, stands_for) = (evaluated, Duration::ZERO);
         } else {
             // Timers count whole milliseconds.

@@ -245,7 +245,7 @@ async fn follow(shared: Weak<Shared>, remotes: Arc<Remotes>) {
             };
             let changed = remotes.known().directory.merge(theirs);
             for (node, address) in changed {
-                tracing::debug!(%node, %address, asked = %remote.node(), "is there now");
+                tracing::debug!(%node, %address, asked = %remote.node(), "learned a node's address");
                 let Some(shared) = shared.upgrade() else { return };
                 if let Some(way) = remotes.add(node, &address) {
                     shared.add_replica(way);

@@ -50,7 +50,7 @@ impl Distances {
             all.extend(timeout(PATIENCE, remote.status()).await.ok().flatten());
         }
         if let Some(distant) = Distant::among(&all).iter().find(|distant| distant.node == own) {
-            tracing::warn!(node = %own, %epoch, "it coordinates, and {distant}; choose others by `plimsoll member coordinators`");
+            tracing::warn!(node = %own, %epoch, "this node is a coordinator, but {distant}; choose others with `plimsoll member coordinators`");
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::thunk::RegistryError;
 #[non_exhaustive]
 pub enum OpenError {
     /// There cannot be this many replicas.
-    #[error("{count} replicas: a database has 1 to {limit}, and an odd number survives most: choose 1, 3 or 5")]
+    #[error("a database needs 1 to {limit} replicas, not {count}; choose an odd number such as 1, 3 or 5")]
     Replicas {
         /// How many were asked for.
         count: u32,
@@ -27,7 +27,7 @@ pub enum OpenError {
     #[error("{0} is listed twice; list each initial member once")]
     Twice(NodeId),
     /// The folder holds another number of replicas.
-    #[error("{} holds a database of {found} replicas, not of {asked}: open it with as many", folder.display())]
+    #[error("{} holds a database of {found} replicas, not {asked}; open it with {found}", folder.display())]
     OtherReplicas {
         /// The folder.
         folder: PathBuf,
@@ -41,10 +41,10 @@ pub enum OpenError {
     Groups(#[from] GroupsError),
     /// The folder was made with another number of groups, or with other rules.
     #[error(
-        "{} was made with `groups({found})`, and {}: open it with the groups and rules of then. To change them, \
+        "{} was created with `groups({found})`, and {}; open it with its original groups and rules. To change them, \
          restore a backup into a new database",
         folder.display(),
-        difference.as_deref().unwrap_or("its keys are placed otherwise than now")
+        difference.as_deref().unwrap_or("its keys were placed by other rules")
     )]
     OtherGroups {
         /// The folder of a replica.
@@ -57,8 +57,8 @@ pub enum OpenError {
     },
     /// The folder of a replica is gone. It may have held the only copy of acknowledged data.
     #[error(
-        "{}: the replica that was here is gone, and with it what it had acknowledged: bring its folder back, from where it was moved or from a copy \
-         that was taken while the database was closed",
+        "{}: this replica's data directory is missing, with the writes that it acknowledged; move it back, or \
+         restore it from a copy that was taken while the database was closed",
         folder.display()
     )]
     ReplicaLost {
@@ -66,15 +66,15 @@ pub enum OpenError {
         folder: PathBuf,
     },
     /// A cluster was to begin in a folder that belongs to one already.
-    #[error("{}: belongs to a cluster already: choose an empty folder", folder.display())]
+    #[error("{}: already belongs to a cluster; choose an empty directory", folder.display())]
     HasBegun {
         /// The folder.
         folder: PathBuf,
     },
     /// A node was to be opened in a folder that belongs to no cluster, and no other node answered.
     #[error(
-        "{}: belongs to no cluster, and no other node tells of one: for a new cluster make the folders of its first nodes by `plimsoll init` (in a \
-         program by `Plimsoll::begin`); to join one, name a peer that is up",
+        "{}: belongs to no cluster, and no peer reported one; for a new cluster, create the data directories with \
+         `plimsoll init` (or `Plimsoll::begin`); to join one, list a running peer",
         folder.display()
     )]
     NoCluster {
@@ -83,7 +83,7 @@ pub enum OpenError {
     },
     /// There is no replica in the folder that was to be repaired or compacted.
     #[error(
-        "{}: no replica lies here: name the folder of a node, or `replica-N` in that of a database within one process",
+        "{}: holds no replica; give a node's data directory, or `replica-N` in that of an embedded database",
         folder.display()
     )]
     NoReplica {
@@ -97,13 +97,13 @@ pub enum OpenError {
     #[error(transparent)]
     Registry(#[from] RegistryError),
     /// A node was to be opened without a folder for its files.
-    #[error("a node has no folder: name one by `folder`")]
+    #[error("the node has no data directory; set one with `folder`")]
     NoFolder,
     /// A node was to be opened with the certificate of a client.
-    #[error("these are the credentials of a client: open a node with those that were made for it")]
+    #[error("these are a client's credentials; a node needs its own (`plimsoll certs node`)")]
     NotANode,
     /// A database elsewhere was to be opened without the address of a node.
-    #[error("no node is named: name at least one by `node`")]
+    #[error("no node was given; add at least one with `node`")]
     NoNode,
     /// The time constants contradict each other.
     #[error(transparent)]
@@ -115,7 +115,7 @@ pub enum OpenError {
     #[error(transparent)]
     NoRuntime(#[from] Unavailable),
     /// The machine cannot start the threads.
-    #[error("the threads of a replica cannot be started: {0}")]
+    #[error("cannot start the replica's threads: {0}")]
     Threads(#[from] io::Error),
     /// The replicas were started, but nothing could be read.
     #[error("the replicas do not answer: {0}")]

@@ -379,13 +379,13 @@ impl Places {
         }
         for (node, address) in changed {
             if node != self.own {
-                tracing::info!(%node, %address, "is there now");
+                tracing::info!(%node, %address, "learned a node's address");
                 self.peers.set_address(node, address);
             }
         }
         if let Err(error) = directory.save(&self.folder) {
             let folder = self.folder.display();
-            tracing::warn!(%folder, %error, "the addresses of the other nodes cannot be kept over a restart");
+            tracing::warn!(%folder, %error, "cannot save the peer addresses, so they will be forgotten at a restart");
         }
     }
 }
@@ -434,7 +434,7 @@ async fn ask_for_genesis(endpoint: &Arc<Endpoint>, peers: &BTreeMap<NodeId, Addr
     if remotes.is_empty() {
         return None;
     }
-    tracing::info!("the folder is empty: asks the other nodes to which cluster it is to belong");
+    tracing::info!("the data directory is empty; asking the peers which cluster to join");
     loop {
         for remote in &remotes {
             if let Some(genesis) = remote.genesis().await {
@@ -488,7 +488,8 @@ async fn tend(endpoint: Arc<Endpoint>, places: Arc<Places>, calls: Calls) {
         if is_due && validity.days_left() < WARN_DAYS {
             last_warning = Some(Instant::now());
             let (ends, days_left) = (validity.last_day(), validity.days_left());
-            tracing::warn!(node = %own, %ends, days_left, "its certificate ends soon, and other nodes refuse it from then on: renew it by `plimsoll certs renew`");
+            tracing::warn!(node = %own, %ends, days_left, "this node's certificate expires soon, and peers will then reject it; renew it with `plimsoll certs \
+                 renew`");
         }
         sleep(TELL_EVERY).await;
     }

@@ -96,7 +96,7 @@ fn bytes(disk: &dyn Disk) -> Result<u64, StoreError> {
     let names = names.map_err(|error| StoreError::of_medium(disk, "", "list", error))?;
     let length = |name: String| {
         let length = disk.open(&name).and_then(|file| file.len());
-        length.map_err(|error| StoreError::of_medium(disk, &name, "look at", error))
+        length.map_err(|error| StoreError::of_medium(disk, &name, "inspect", error))
     };
     names.into_iter().map(length).sum()
 }

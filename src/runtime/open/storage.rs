@@ -243,8 +243,8 @@ pub(super) fn group_disks(folder: &Path, disk: &dyn Disk) -> Result<Vec<Arc<dyn 
         if has_replica(folder) && !own.exists() {
             return Err(StoreError::Damaged {
                 file: own.display().to_string(),
-                place: "the whole folder".to_owned(),
-                reason: "it is gone, and with it the rows of its group".to_owned(),
+                place: "the whole directory".to_owned(),
+                reason: "it is missing, with the rows of its group".to_owned(),
             });
         }
         Ok(Arc::new(folder_when_free(own)?) as Arc<dyn Disk>)
@@ -287,11 +287,11 @@ fn open(
     let notes = Notes::open(&*disk);
     let (segments, opened) = SegmentLog::open(disk, identity.storage, LOG_OPTIONS, &mut |_, _| {})?;
     if opened.is_torn {
-        tracing::info!(%node, "what a crash had torn behind the end of the log was left out");
+        tracing::info!(%node, "discarded a torn write that a crash left at the end of the log");
     }
     let (log, mut recovered) = ReplicaLog::open(segments, RUN_BYTES, &mut |entries| {
         if entries.is_multiple_of(PROGRESS_ENTRIES) {
-            tracing::info!(%node, entries, of = opened.entries, "replays its log");
+            tracing::info!(%node, entries, of = opened.entries, "replaying the log");
         }
     })?;
     state.check_reach(log.needs_versions(GroupId::ROOT))?;

@@ -160,14 +160,14 @@ where
 
     fn tell_full(&mut self, error: &dyn Display) {
         if self.looked_at.is_none() {
-            tracing::warn!(%error, "takes no transactions until there is room, and goes on answering reads");
+            tracing::warn!(%error, "out of disk space: refusing transactions until space is freed, but still serving reads");
             let _ = self.driver.send(Input::LogFull);
         }
         self.looked_at = Some(self.clocks.now().monotonic);
     }
 
     fn tell_room(&mut self) {
-        tracing::info!("there is room again: takes transactions");
+        tracing::info!("disk space is available again: accepting transactions");
         let _ = self.driver.send(Input::LogHasRoom);
         self.looked_at = None;
     }

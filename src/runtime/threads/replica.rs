@@ -136,7 +136,7 @@ where
         pipeline.end();
         let works = Some(work_thread).filter(ends);
         if let (None, Some(record)) = (&works, pipeline.turn()) {
-            tracing::error!(node = %id, %record, "stops without the end of a transaction, which is not evaluated at the next start");
+            tracing::error!(node = %id, %record, "stopping while a transaction is still being evaluated; it will not be evaluated at the next start");
             pipeline.give_up(record, evaluated);
         }
         let others = [read_thread, try_thread].into_iter().chain(helpers);
@@ -256,7 +256,7 @@ impl<T: Transport> Replica<T> {
         }
         // Callers learn of the end when the inlets close, which is after this.
         self.driver.end();
-        tracing::info!(node = %id, "has stopped");
+        tracing::info!(node = %id, "replica stopped");
         self.driver.node().evaluated()
     }
 
@@ -307,7 +307,7 @@ impl<T: Transport> Replica<T> {
                 Effect::Try(question) => drop(self.trials.send(Some(question))),
                 Effect::Flush(flush) => drop(self.flushes.send(flush)),
                 Effect::Halt(why) => {
-                    tracing::error!(node = %self.driver.node().id(), why, "stops: a part of it has failed");
+                    tracing::error!(node = %self.driver.node().id(), why, "stopping the replica because a component failed");
                     self.has_halted = true;
                 }
             }
@@ -328,7 +328,7 @@ fn start_flusher(
     thread::Builder::new().name(name).spawn(move || {
         lower_priority();
         let clocks = Clocks::start();
-        loud(&inputs, "the thread that flushes", || {
+        loud(&inputs, "the flush thread", || {
             for flush in flushes {
                 let began = clocks.now().monotonic;
                 let flushed = flush.write();
@@ -345,6 +345,6 @@ fn lower_priority() {
     // Other systems would lower the priority of the whole process.
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::nice(5) {
-        tracing::debug!(%error, "flushes keep the priority of other threads");
+        tracing::debug!(%error, "cannot lower the priority of the flush thread");
     }
 }

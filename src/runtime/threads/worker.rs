@@ -87,17 +87,17 @@ impl Outlets {
         let (node, transactions) = (self.node, dump.transactions);
         let Some(folder) = &self.folder else {
             let first = &dump.text[..dump.text.floor_char_boundary(LOGGED_BYTES_MAX)];
-            tracing::error!(%node, transactions, "went another way than a majority among these transactions: {first}");
+            tracing::error!(%node, transactions, "replica diverged from the majority; suspect transactions: {first}");
             return;
         };
         let path = folder.join(format!("divergence-{}.txt", dump.boundary.unix_millis()));
         let file = path.display();
         match fs::write(&path, &dump.text) {
             Ok(()) => {
-                tracing::error!(%node, transactions, %file, "went another way than a majority among the transactions in this file");
+                tracing::error!(%node, transactions, %file, "replica diverged from the majority; the suspect transactions are in this file");
             }
             Err(error) => {
-                tracing::error!(%node, transactions, %file, %error, "the transactions of the divergence cannot be written");
+                tracing::error!(%node, transactions, %file, %error, "cannot write the list of suspect transactions");
             }
         }
     }

@@ -38,7 +38,8 @@ impl Kept {
             fs::read_to_string(&path).map_err(|error| {
                 let path = path.display();
                 Failure::Failed(format!(
-                    "{path}: cannot be read: {error}; --authority is the folder that `plimsoll certs authority` made"
+                    "{path}: cannot be read: {error}; --authority must be a directory created by `plimsoll certs \
+                     authority`"
                 ))
             })
         };
@@ -133,7 +134,8 @@ pub(super) fn unreadable(path: &Path, error: &io::Error) -> Failure {
 
 fn is_there(path: &Path) -> Failure {
     Failure::Failed(format!(
-        "{} is there already, and is not overwritten: choose another folder, or remove it if no node or client uses it",
+        "{} already exists and was not overwritten; choose another directory, or remove it if no node or client \
+         uses it",
         path.display()
     ))
 }

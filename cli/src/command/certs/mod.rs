@@ -29,20 +29,20 @@ const CLIENT: &str = "client";
 const ADMIN: &str = "admin";
 
 const FILES: &str = "\
-A folder of credentials holds:
-  certificate.pem  the certificate: who this is
+A credentials directory holds:
+  certificate.pem  the certificate, which identifies the node or client
   key.pem          its private key, which only its owner may read (mode 0600)
-  authority.pem    the certificate of the cluster's authority: whom this trusts
+  authority.pem    the certificate of the cluster's authority, which it trusts
+  revoked.txt      the serial numbers of revoked certificates, if there are any
 
-  revoked.txt      the serial numbers of certificates that are refused, if there are any
-
-A key is never overwritten. With the authority's key.pem anybody can pose as any node: keep the folder of the authority off the nodes.
-A running node reads its folder again when a file in it changes, or by SIGHUP.
+A key is never overwritten. Anyone with the authority's key.pem can impersonate any node, so keep
+the authority's directory off the nodes. A running node reloads its credentials when one of the
+files changes, and on SIGHUP.
 
 Exit status:
-  0  the files are written, or shown
-  1  they are not: a file is there already, or cannot be read or written, or is none of an authority's
-  2  the arguments cannot be used; nothing was done";
+  0  the files were written or shown
+  1  a file already exists, cannot be read or written, or does not belong to an authority
+  2  invalid arguments; nothing was done";
 
 #[derive(Args)]
 #[command(after_help = FILES)]
@@ -53,13 +53,13 @@ pub(crate) struct CertsArguments {
 
 #[derive(Subcommand)]
 enum What {
-    /// Make all that a new cluster needs: authority/, node-1/ to node-N/, admin/ and client/, a
-    /// writer's, in one folder.
+    /// Create all credentials for a new cluster in one directory: authority/, node-1/ to node-N/,
+    /// admin/ and client/ (a writer).
     All {
-        /// How many nodes there are.
+        /// Number of nodes.
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=31))]
         nodes: u32,
-        /// The folder, made if there is none.
+        /// Output directory, created if missing.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
         #[command(flatten)]
@@ -67,31 +67,31 @@ enum What {
         #[command(flatten)]
         life: Life,
     },
-    /// Make an authority: the first thing that a new cluster needs.
+    /// Create a cluster's certificate authority.
     Authority {
-        /// The folder, made if there is none.
+        /// Output directory, created if missing.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
-        /// The id of the cluster, 32 hexadecimal digits. Default: drawn at random.
+        /// Cluster id, 32 hexadecimal digits. Default: random.
         #[arg(long, value_name = "ID", value_parser = cluster, conflicts_with = "after")]
         cluster: Option<ClusterId>,
-        /// The folder of the authority whose place it takes: it is for the same cluster, and both
+        /// Directory of the authority that this one replaces. The cluster stays the same, and both
         /// are trusted.
         #[arg(long, value_name = "DIR")]
         after: Option<PathBuf>,
-        /// After how many days its certificate ends.
+        /// Days until its certificate expires.
         #[arg(long, value_name = "D", default_value = "3650", value_parser = clap::value_parser!(u32).range(1..=36_500))]
         days: u32,
     },
-    /// Make the credentials of one node.
+    /// Create the credentials of one node.
     Node {
-        /// The number of the node. No other node of the cluster has it, or ever had.
+        /// The node's id. It must never have been used in this cluster.
         #[arg(value_name = "N", value_parser = clap::value_parser!(u32).range(1..i64::from(u32::MAX)))]
         number: u32,
-        /// The folder of the authority.
+        /// Directory of the authority.
         #[arg(long, value_name = "DIR")]
         authority: PathBuf,
-        /// The folder, made if there is none.
+        /// Output directory, created if missing.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
         #[command(flatten)]
@@ -99,43 +99,41 @@ enum What {
         #[command(flatten)]
         life: Life,
     },
-    /// Make the credentials of a client. Several processes may share them.
+    /// Create the credentials of a client. Several processes may share them.
     Client {
-        /// The name of the client: 1 to 40 of a to z, 0 to 9 and -. The log calls it so.
+        /// The client's name, as it appears in logs: 1 to 40 characters from a-z, 0-9 and -.
         #[arg(value_name = "NAME", default_value = CLIENT)]
         name: ClientName,
-        /// What it may do: read; write, too; or also change the members.
+        /// What the client may do: read, also write, or also change the members.
         #[arg(long, value_enum, default_value = "writer")]
         role: ClientRole,
-        /// With what the keys begin that it may touch, once for each way. Default: any key.
+        /// Allow only keys with this prefix; may be repeated. Default: any key.
         #[arg(long, value_name = "PREFIX")]
         keys: Vec<String>,
-        /// With what the names of the thunks begin that it may submit, once for each way. Default:
-        /// any thunk.
+        /// Allow only thunks whose names have this prefix; may be repeated. Default: any thunk.
         #[arg(long, value_name = "PREFIX")]
         thunks: Vec<String>,
-        /// The folder of the authority.
+        /// Directory of the authority.
         #[arg(long, value_name = "DIR")]
         authority: PathBuf,
-        /// The folder, made if there is none.
+        /// Output directory, created if missing.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
         #[command(flatten)]
         life: Life,
     },
-    /// Tell whose credentials folders hold, until when, and their serial numbers.
+    /// Show the owner, expiry date and serial number of credentials.
     Show {
-        /// Folders of credentials.
-        #[arg(value_name = "FOLDER", required = true)]
+        /// Credentials directories.
+        #[arg(value_name = "DIR", required = true)]
         folders: Vec<PathBuf>,
     },
-    /// Give folders new certificates for the keys that they have, and whom their authority trusts
-    /// now.
+    /// Issue new certificates for existing keys, and update the trusted authorities.
     Renew {
-        /// Folders of credentials. Their key.pem is not needed: it may be somewhere else.
-        #[arg(value_name = "FOLDER", required = true)]
+        /// Credentials directories. Their key.pem is not needed.
+        #[arg(value_name = "DIR", required = true)]
         folders: Vec<PathBuf>,
-        /// The folder of the authority.
+        /// Directory of the authority.
         #[arg(long, value_name = "DIR")]
         authority: PathBuf,
         #[command(flatten)]
@@ -143,27 +141,27 @@ enum What {
         #[command(flatten)]
         life: Life,
     },
-    /// Put certificates on the authority's list of those that are refused.
+    /// Add certificates to the authority's revocation list.
     Revoke {
-        /// Folders of credentials, or serial numbers of such as are lost.
-        #[arg(value_name = "FOLDER|SERIAL", required = true)]
+        /// Credentials directories, or the serial numbers of lost certificates.
+        #[arg(value_name = "DIR|SERIAL", required = true)]
         whose: Vec<String>,
-        /// The folder of the authority.
+        /// Directory of the authority.
         #[arg(long, value_name = "DIR")]
         authority: PathBuf,
     },
-    /// Give folders the authorities that are trusted now, and the list of revoked certificates.
+    /// Copy the currently trusted authorities and the revocation list into credentials directories.
     Trust {
-        /// Folders of credentials.
-        #[arg(value_name = "FOLDER", required = true)]
+        /// Credentials directories.
+        #[arg(value_name = "DIR", required = true)]
         folders: Vec<PathBuf>,
-        /// The folder of the authority.
+        /// Directory of the authority.
         #[arg(long, value_name = "DIR")]
         authority: PathBuf,
     },
 }
 
-/// The roles of clients, each with all that those before it may do.
+/// Client roles. Each includes the ones before it.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum ClientRole {
     Reader,
@@ -184,8 +182,8 @@ impl ClientRole {
 
 #[derive(Args, Default)]
 struct Hosts {
-    /// A name or IP address by which clients over HTTPS reach the nodes, once for each. Every node
-    /// may have those of all. Default: none, or those that a renewed certificate has.
+    /// A host name or IP address at which HTTPS clients reach the nodes; may be repeated. All nodes
+    /// may share one list. Default: none, or the current ones when renewing.
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
 }
@@ -199,7 +197,7 @@ impl Hosts {
 
 #[derive(Args)]
 struct Life {
-    /// After how many days the certificate ends.
+    /// Days until the certificate expires.
     #[arg(long, value_name = "D", default_value = "90", value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
@@ -215,7 +213,7 @@ fn cluster(text: &str) -> Result<ClusterId, String> {
     let is_id = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     match u128::from_str_radix(text, 16) {
         Ok(number) if is_id => Ok(ClusterId::new(number)),
-        _ => Err("the id of a cluster has 32 hexadecimal digits".to_owned()),
+        _ => Err("a cluster id must have 32 hexadecimal digits".to_owned()),
     }
 }
 

@@ -62,7 +62,7 @@ pub(super) fn show(folders: &[PathBuf]) -> Result<Answer, Failure> {
             false => format!(" at {}", found.hosts.join(" ")),
         };
         text += &format!(
-            "{}: {role} {name}{hosts}{limits}, {state}, ends on {ends} ({days_left} days), serial {serial}, cluster {}\n",
+            "{}: {role} {name}{hosts}{limits}, {state}, expires on {ends} ({days_left} days), serial {serial}, cluster {}\n",
             folder.display(),
             found.cluster
         );
@@ -139,8 +139,7 @@ pub(super) fn revoke(whose: &[String], authority: &Path) -> Result<Answer, Failu
             true => {
                 let found = certificate(folder)?;
                 let caller = found.caller.ok_or_else(|| {
-                    let why =
-                        "an authority is not revoked, but another takes its place: `plimsoll certs authority --after`";
+                    let why = "an authority cannot be revoked; replace it with `plimsoll certs authority --after`";
                     Failure::Failed(format!("{}: {why}", folder.display()))
                 })?;
                 (found.serial.clone(), format!("{} {caller}", found.serial))
@@ -148,7 +147,7 @@ pub(super) fn revoke(whose: &[String], authority: &Path) -> Result<Answer, Failu
             false => {
                 let serial: Serial = who
                     .parse()
-                    .map_err(|error| Failure::Failed(format!("no such folder, and {error}")))?;
+                    .map_err(|error| Failure::Failed(format!("no such directory, and {error}")))?;
                 (serial.clone(), serial.to_string())
             }
         };
@@ -165,7 +164,7 @@ pub(super) fn revoke(whose: &[String], authority: &Path) -> Result<Answer, Failu
     replace(&path, &list)?;
     let path = path.display().to_string();
     let text = format!(
-        "{path} lists them now. Nodes refuse them once they have it: `plimsoll certs trust FOLDER... --authority {}`\n",
+        "{path} now lists them. Nodes reject them once they have the list: `plimsoll certs trust DIR... --authority {}`\n",
         authority.display()
     );
     Ok(Answer::new(text, json!({ "revoked": serials, "list": path })))

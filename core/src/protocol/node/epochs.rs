@@ -73,7 +73,7 @@ impl Node {
         if is_beyond {
             self.counters.ahead_of_clock += 1;
             let node = self.config.id;
-            tracing::warn!(%node, %from, ahead_ms, "ignoring an epoch change: its timestamp is too far ahead of this node's clock; check the clocks of both nodes");
+            tracing::warn!(%node, %from, ahead_ms, "ignoring an epoch change that is too far ahead of this node's clock; check both nodes' clocks");
         }
         is_beyond
     }

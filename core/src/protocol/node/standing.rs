@@ -155,7 +155,7 @@ impl fmt::Display for Standing {
                 listed(with)
             ),
             Self::Behind { ms } => write!(f, "behind: evaluation is {ms} ms late"),
-            Self::Full => f.write_str("full: its disk is full; free some disk space"),
+            Self::Full => f.write_str("full: its disk has no space left; free some"),
             Self::Resigning => f.write_str("shutting down"),
         }
     }

@@ -45,12 +45,12 @@ impl FolderDisk {
             }
         };
         if path.is_file() {
-            let source = io::Error::new(io::ErrorKind::NotADirectory, "it is a file, and a folder is needed");
+            let source = io::Error::new(io::ErrorKind::NotADirectory, "it is a file, not a directory");
             return Err(failed("open it")(source));
         }
-        create(&path).map_err(failed("create the folder"))?;
+        create(&path).map_err(failed("create the directory"))?;
         let lock = options().create(true).open(path.join(LOCK));
-        let lock = lock.map_err(failed("create the lock"))?;
+        let lock = lock.map_err(failed("create the lock file"))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
@@ -59,9 +59,9 @@ impl FolderDisk {
                     is_own: is_own(&lock),
                 });
             }
-            Err(TryLockError::Error(source)) => return Err(failed("lock the folder")(source)),
+            Err(TryLockError::Error(source)) => return Err(failed("lock the directory")(source)),
         }
-        if !is_private(&path).map_err(failed("read the rights on the folder"))? {
+        if !is_private(&path).map_err(failed("read the directory's permissions"))? {
             let folder = path.display().to_string();
             return Err(StoreError::Exposed { folder });
         }
@@ -114,12 +114,12 @@ fn is_own(lock: &fs::File) -> bool {
 fn forget(file: &fs::File) {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed) {
-        tracing::error!(%error, "after a failed sync the cache of a file cannot be dropped: restart the machine before the store is opened");
+        tracing::error!(%error, "cannot drop a file's page cache after a failed sync; reboot the machine before reopening the store");
     }
     #[cfg(not(target_os = "linux"))]
     {
         let _ = file;
-        tracing::error!("a sync has failed: restart the machine before the store is opened");
+        tracing::error!("a sync failed; reboot the machine before reopening the store");
     }
 }
 

@@ -99,7 +99,7 @@ fn check_name(name: &str) -> io::Result<()> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     if name.is_empty() || name.starts_with('.') || name == LOCK || !name.bytes().all(is_allowed) {
         let reason =
-            format!("{name:?} is no name of a file of a store: letters, digits, `-` and `.`, and not `{LOCK}`");
+            format!("{name:?} is not a valid store file name; use letters, digits, `-` and `.`, and not `{LOCK}`");
         return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
     }
     Ok(())

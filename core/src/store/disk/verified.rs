@@ -110,8 +110,8 @@ impl VerifiedBackend {
             move |error| StoreError::of_file(path, action, error)
         };
         let data = disk.open(name).map_err(failed("open the file"))?;
-        let sums = disk.open(&sums_name).map_err(failed("open the sums"))?;
-        disk.sync().map_err(failed("sync the folder"))?;
+        let sums = disk.open(&sums_name).map_err(failed("open the checksum file"))?;
+        disk.sync().map_err(failed("sync the directory"))?;
         let sidecar = Sidecar::new(format!("{path}.sums"), sums);
         let state = match State::read(&path, &*data, &sidecar)? {
             Some(state) => state,
@@ -144,7 +144,7 @@ impl State {
             place: place.to_owned(),
             reason: reason.to_owned(),
         };
-        let len = data.len().map_err(failed("ask for the length"))?;
+        let len = data.len().map_err(failed("read the file size"))?;
         let mut copy = Block::default();
         if len >= BLOCK_BYTES {
             data.read(0, &mut *copy.0).map_err(failed("read block 0"))?;
@@ -153,16 +153,22 @@ impl State {
             if copy.is_zero() {
                 return Ok(None);
             }
-            return Err(damaged("the header", "the file is not empty, but has no sums"));
+            return Err(damaged("the header", "the file is not empty, but has no checksums"));
         };
         let Some(last) = slots.last else {
             if copy.is_zero() {
                 return Ok(None);
             }
-            return Err(damaged("the header", "neither place of it beside the sums holds one"));
+            return Err(damaged(
+                "the header",
+                "neither header slot in the checksum file is valid",
+            ));
         };
         if last.header.is_begun() && (len == 0 || !len.is_multiple_of(BLOCK_BYTES)) {
-            return Err(damaged("the end", &format!("it has {len} bytes, which it never had")));
+            return Err(damaged(
+                "the end",
+                &format!("it has {len} bytes, a size that was never recorded"),
+            ));
         }
         if !copy.is_mixed_of(&last.header, &slots.before.unwrap_or_default()) {
             let reason = "block 0 is neither the last header nor the one before: one of them was lost or changed";
@@ -227,7 +233,9 @@ impl Shared {
             Some(failure @ StoreError::Full { .. }) => {
                 Err(io::Error::new(io::ErrorKind::StorageFull, failure.to_string()))
             }
-            Some(failure) => Err(io::Error::other(format!("nothing is written any more: {failure}"))),
+            Some(failure) => Err(io::Error::other(format!(
+                "writes are disabled after an earlier failure: {failure}"
+            ))),
         }
     }
 
@@ -261,7 +269,7 @@ impl Shared {
     fn read(&self, state: &State, offset: u64, out: &mut [u8]) -> Result<(), ReadFailure> {
         let end = offset.saturating_add(out.len() as u64);
         if end > state.len {
-            let reason = format!("the file has {} bytes, and byte {end} is wanted", state.len);
+            let reason = format!("cannot read up to byte {end}: the file has only {} bytes", state.len);
             return Err(ReadFailure::Beyond(reason));
         }
         let first = offset / BLOCK_BYTES;
@@ -279,7 +287,7 @@ impl Shared {
     fn write(&self, state: &mut State, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let end = offset.saturating_add(bytes.len() as u64);
         if end > state.len {
-            let reason = format!("the file has {} bytes, and byte {end} is to be written", state.len);
+            let reason = format!("cannot write up to byte {end}: the file has only {} bytes", state.len);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
         }
         // The header is the only block that is written in parts.
@@ -291,7 +299,7 @@ impl Shared {
         }
         let offset = offset.max(BLOCK_BYTES);
         if !offset.is_multiple_of(BLOCK_BYTES) || !blocks.len().is_multiple_of(BLOCK_LEN) {
-            let reason = format!("{} bytes at {offset} are no whole blocks", blocks.len());
+            let reason = format!("{} bytes at offset {offset} are not block-aligned", blocks.len());
             return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
         }
         if !blocks.is_empty() {
@@ -381,11 +389,11 @@ impl StorageBackend for VerifiedBackend {
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut state = self.shared.change()?;
         if !len.is_multiple_of(BLOCK_BYTES) {
-            let reason = format!("{len} bytes are no whole blocks");
+            let reason = format!("{len} bytes are not a whole number of blocks");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
         }
         if let Err(error) = self.shared.data.set_len(len) {
-            return Err(self.shared.fail(&mut state, "change the length", error));
+            return Err(self.shared.fail(&mut state, "resize the file", error));
         }
         state.len = len;
         state.data_is_new = true;

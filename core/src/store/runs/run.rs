@@ -202,16 +202,16 @@ impl Run {
             reason: reason.to_owned(),
         };
         let file = disk.open(&name).map_err(failed("open the file"))?;
-        let bytes = file.len().map_err(failed("ask for the length"))?;
+        let bytes = file.len().map_err(failed("read the file size"))?;
         if bytes != entry.data_bytes + entry.index_bytes {
             let expected = entry.data_bytes + entry.index_bytes;
-            return Err(damaged(&format!("the file has {bytes} bytes in place of {expected}")));
+            return Err(damaged(&format!("the file has {bytes} bytes, expected {expected}")));
         }
         let mut index = vec![0; entry.index_bytes as usize];
         file.read(entry.data_bytes, &mut index)
             .map_err(failed("read the index"))?;
         if xxh3_64(&index) != entry.index_sum {
-            return Err(damaged("its bytes do not fit the checksum that was noted"));
+            return Err(damaged("it does not match the recorded checksum"));
         }
         if entry.newest.is_none() {
             // Format 2 ends before the last list, which is then empty.
@@ -219,7 +219,7 @@ impl Run {
         }
         let index: Index = codec::decode_verified(&index).map_err(|error| damaged(&error.to_string()))?;
         if !index.is_whole(entry.data_bytes) || Filter::of_bytes(index.filter.clone()).is_none() {
-            return Err(damaged("its parts do not fit each other"));
+            return Err(damaged("its parts are inconsistent"));
         }
         Ok(Self::new(entry, path, file, index, Arc::clone(cache)))
     }
@@ -234,7 +234,7 @@ impl Run {
             let path = format!("{}/{name}", disk.path());
             move |error| StoreError::of_file(path, action, error)
         };
-        for name in disk.names().map_err(failed(owner, "list the files beside it"))? {
+        for name in disk.names().map_err(failed(owner, "list its directory"))? {
             let number = name.strip_prefix(owner).and_then(|rest| rest.strip_prefix('-'));
             let number = number.and_then(|rest| rest.strip_suffix(".run"));
             let number = number.and_then(|digits| u64::from_str_radix(digits, 16).ok());
@@ -387,7 +387,7 @@ impl Run {
             reason: reason.to_owned(),
         };
         if xxh3_64(&bytes) != self.index.sums[number] {
-            return Err(damaged("its bytes do not fit its checksum"));
+            return Err(damaged("checksum mismatch"));
         }
         Block::new(bytes).ok_or_else(|| damaged("its rows cannot be decoded"))
     }

@@ -362,7 +362,7 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
         }
         // Segments are dropped one after the other, so that a crash leaves no gap.
         let synced = self.disk.sync();
-        synced.map_err(|error| StoreError::of_medium(&*self.disk, &name, "sync the folder of", error))
+        synced.map_err(|error| StoreError::of_medium(&*self.disk, &name, "sync the directory of", error))
     }
 }
 
@@ -371,7 +371,7 @@ fn decode<E: Decode<()>>(segment: &Segment, number: u64, bytes: &[u8]) -> Result
     codec::decode_plain(bytes).map_err(|error| StoreError::Damaged {
         file: segment.path(),
         place: format!("entry {number}"),
-        reason: format!("it is none of this log: {error}"),
+        reason: format!("it is not a valid entry of this log: {error}"),
     })
 }
 

@@ -75,7 +75,7 @@ pub(super) fn look(
         let is_next = place == 0 || header.first == found.entries && *number == headers[place - 1].0 + 1;
         if header.number != *number || !is_next {
             let reason = format!(
-                "it is segment {} and begins with entry {}, but entry {} is the next: a segment before it is missing",
+                "segment {} starts at entry {}, but entry {} is next, so an earlier segment is missing",
                 header.number, header.first, found.entries
             );
             found.damage = Some(damaged(*number, "its header".to_owned(), reason));
@@ -102,7 +102,7 @@ pub(super) fn look(
         found.bytes += segment.offset();
         if segment.end() < known {
             let place = format!("entry {} at byte {}", segment.end(), segment.offset());
-            let reason = format!("its checksum is not that of its bytes, and {known} entries were durable");
+            let reason = format!("checksum mismatch, although {known} entries were durable");
             found.damage = Some(damaged(*number, place, reason));
             found.segments.push(segment);
             return Ok(found);
@@ -119,7 +119,7 @@ fn header(disk: &dyn Disk, storage: StorageId, number: u64) -> Result<Option<(He
     let name = segment_name(number);
     let failed = |action, error| StoreError::of_medium(disk, &name, action, error);
     let file = disk.open(&name).map_err(|error| failed("open", error))?;
-    let length = file.len().map_err(|error| failed("look at", error))?;
+    let length = file.len().map_err(|error| failed("inspect", error))?;
     match Header::find(&*file, number).map_err(|error| failed("read", error))? {
         FoundHeader::None => Ok(None),
         FoundHeader::Future(found) => Err(StoreError::Future {

@@ -172,7 +172,7 @@ impl Segment {
         // A segment that was not begun before a crash has its name already.
         if let Some(spare) = spare.filter(|spare| *spare != name) {
             disk.rename(spare, &name)
-                .map_err(|error| failed("rename a spare to", error))?;
+                .map_err(|error| failed("rename a spare segment to", error))?;
         }
         let file = prepare(disk, &name, bytes)?;
         if spare.is_some_and(|spare| spare == name) {
@@ -185,7 +185,7 @@ impl Segment {
                 .map_err(|error| failed("write", error))?;
         }
         file.sync().map_err(|error| failed("sync", error))?;
-        disk.sync().map_err(|error| failed("sync the folder of", error))?;
+        disk.sync().map_err(|error| failed("sync the directory of", error))?;
         Ok(Self::new(disk, file, header, bytes))
     }
 
@@ -370,7 +370,7 @@ impl Segment {
                 return Err(StoreError::Damaged {
                     file: self.path(),
                     place: format!("entry {number} at byte {offset}"),
-                    reason: "its checksum is not that of its bytes".to_owned(),
+                    reason: "checksum mismatch".to_owned(),
                 });
             };
             if let Frame::Entry(entry) = frame {
@@ -391,7 +391,7 @@ impl Segment {
 pub(super) fn prepare(disk: &dyn Disk, name: &str, bytes: u64) -> Result<Arc<dyn File>, StoreError> {
     let failed = |action, error| StoreError::of_medium(disk, name, action, error);
     let file = disk.open(name).map_err(|error| failed("create", error))?;
-    if file.len().map_err(|error| failed("look at", error))? != bytes
+    if file.len().map_err(|error| failed("inspect", error))? != bytes
         && let Err(error) = file.set_len(0).and_then(|()| fill(&*file, 0, bytes))
     {
         let error = failed("lengthen", error);

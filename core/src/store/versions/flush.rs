@@ -45,7 +45,7 @@ pub(super) enum Covered {
 
 /// A flush that was begun. Another thread may write it.
 #[derive(Debug)]
-#[must_use = "what is to be flushed is not durable before it is written and the flush has ended"]
+#[must_use = "the data is not durable until it is written and the flush is ended"]
 pub struct Flush {
     pub(super) store: Arc<Store>,
     pub(super) frozen: Arc<Frozen>,

@@ -113,7 +113,9 @@ impl Manifest {
         self.database.as_ref().ok_or_else(|| StoreError::Medium {
             file: self.file.clone(),
             action: "use the database",
-            source: Arc::new(io::Error::other("it was full, and could not be opened again")),
+            source: Arc::new(io::Error::other(
+                "the disk was full, and the database could not be reopened",
+            )),
         })
     }
 
@@ -198,7 +200,7 @@ impl Manifest {
             Ok::<_, StoreError>(row.value().to_vec())
         };
         let format = <[u8; 4]>::try_from(row(FORMAT_ROW)?);
-        let format = format.map_err(|_| place.damaged(&FORMAT_ROW, "it has not four bytes"))?;
+        let format = format.map_err(|_| place.damaged(&FORMAT_ROW, "it is not four bytes long"))?;
         let runs = |name| {
             let (bytes, format) = (row(name)?, u32::from_be_bytes(format));
             match format {
@@ -216,7 +218,7 @@ impl Manifest {
                     known: FORMAT,
                 });
             }
-            found => return Err(place.damaged(&FORMAT_ROW, format!("there never was a format {found}"))),
+            found => return Err(place.damaged(&FORMAT_ROW, format!("unknown format {found}"))),
         }
         Ok(Found::Contents(Contents {
             state: decoded(&row(STATE_ROW)?, place, STATE_ROW)?,

@@ -199,7 +199,7 @@ impl Store {
         // `replace` sets this before it waits for the files. So a write that gets the files after
         // that wait sees it.
         if self.is_replaced.load(Ordering::Relaxed) {
-            let replaced = io::Error::other("a snapshot has taken the place of these versions");
+            let replaced = io::Error::other("these versions were replaced by a snapshot");
             return Err(StoreError::of_medium(&*self.disk, &self.name, "flush", replaced));
         }
         let Files {
@@ -227,7 +227,7 @@ impl Store {
             let left_out = writing.merge_if_there_is_room(merges, merge_again_from, (oldest, layer.bytes()))?;
             self.disk
                 .sync()
-                .map_err(|error| StoreError::of_medium(&*self.disk, &self.name, "sync the folder of", error))?;
+                .map_err(|error| StoreError::of_medium(&*self.disk, &self.name, "sync the directory of", error))?;
             manifest.write(&writing.next.contents())?;
             Ok((written, left_out))
         });
@@ -421,6 +421,6 @@ pub(super) fn remove(disk: &dyn Disk, name: &str) -> Result<(), StoreError> {
             disk.remove(&found).map_err(failed("remove"))?;
         }
     }
-    disk.sync().map_err(failed("sync the folder of"))?;
+    disk.sync().map_err(failed("sync the directory of"))?;
     Run::remove_others(disk, name, |_| false)
 }

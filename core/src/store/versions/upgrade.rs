@@ -71,7 +71,7 @@ pub(super) fn from_tables(
     tracing::info!(
         folder = disk.path(),
         rows,
-        "brings versions of an earlier format into this one"
+        "upgrading the stored versions to the current format"
     );
     let mut versions = RunWriter::create(disk, name, 0, rows)?;
     for row in table.iter().map_err(|error| place.storage(&"any", error))? {
@@ -104,7 +104,7 @@ pub(super) fn from_tables(
         outcomes: entry(outcomes.finish(cache)?),
     };
     disk.sync()
-        .map_err(|error| StoreError::of_medium(disk, name, "sync the folder of", error))?;
+        .map_err(|error| StoreError::of_medium(disk, name, "sync the directory of", error))?;
     manifest.transact(&contents, |transaction| {
         for removed in [transaction.delete_table(VERSIONS), transaction.delete_table(OUTCOMES)] {
             removed.map_err(|error| place.table(error))?;

@@ -12,8 +12,8 @@ pub(super) fn check(scenario: &Scenario, problems: &mut Problems) {
     let deadline_s = workload.deadline_ms / 1e3;
     if world.drain_s < deadline_s {
         let message = format!(
-            "{} s end before the deadline of the last call, so a sound cluster could fail: \
-             set at least {deadline_s}, or lower workload.deadline_ms",
+            "{} s is shorter than the deadline of the last call, so a healthy cluster could fail: set at least \
+             {deadline_s}, or lower workload.deadline_ms",
             world.drain_s
         );
         problems.add("world.drain_s", message);
@@ -21,7 +21,7 @@ pub(super) fn check(scenario: &Scenario, problems: &mut Problems) {
     if world.delays_file.is_some() {
         problems.add(
             "world.delays_file",
-            "only the text of a scenario can name a file: set world.rtt_ms",
+            "a file can be named only in the scenario file itself: set world.rtt_ms",
         );
     }
     let is_drawn = scenario
@@ -30,8 +30,8 @@ pub(super) fn check(scenario: &Scenario, problems: &mut Problems) {
         .is_some_and(|swarm| swarm.world == SwarmWorld::Drawn);
     let is_plain = workload.clients_in.is_empty() && workload.also.is_empty() && workload.value_bytes.is_none();
     if is_drawn && !(is_plain && scenario.faults.link.is_empty()) {
-        let message = "a drawn world has its own regions and workload: set \"given\" to use \
-                       workload.clients_in, workload.also, workload.value_bytes or faults.link";
+        let message = "a random world has its own regions and workload: set \"given\" to use workload.clients_in, \
+             workload.also, workload.value_bytes or faults.link";
         problems.add("swarm.world", message);
     }
     check_clients(scenario, problems);
@@ -99,10 +99,13 @@ fn check_links(scenario: &Scenario, problems: &mut Problems) {
         problems.share(&format!("{key}.loss"), link.loss);
         problems.millis(&format!("{key}.delay_ms"), link.delay_ms);
         if link.from == link.to && matches!(link.to, Place::Node(_)) {
-            problems.add(format!("{key}.to"), "a node has no link to itself: name another place");
+            problems.add(
+                format!("{key}.to"),
+                "a node has no link to itself: choose two different ends",
+            );
         }
         if link.loss == 0.0 && link.delay_ms == 0.0 {
-            problems.add(key, "nothing happens to the link: set loss or delay_ms");
+            problems.add(key, "the link fault has no effect: set loss or delay_ms");
         }
     }
 }

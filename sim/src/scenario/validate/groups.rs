@@ -42,7 +42,7 @@ pub(super) fn lay_out(scenario: &Scenario, topology: &Topology, problems: &mut P
     for idle in nodes.filter(|node| layout.held_by(*node).is_empty() && !layout.fronts().contains(node)) {
         problems.add(
             "world.groups",
-            format!("{idle} is no front and holds no group: give it one, or leave it out"),
+            format!("{idle} is not a front and holds no group: give it one, or leave it out"),
         );
     }
     if let Some(bug) = scenario.faults.group_bug() {
@@ -124,7 +124,7 @@ fn check_spans(scenario: &Scenario, groups: &GroupsConfig, problems: &mut Proble
     if workload.kind == WorkloadKind::Cycle || !workload.also.is_empty() {
         problems.add(
             KEY,
-            "it needs a single workload whose keys are drawn: no cycle, and no workload.also",
+            "it needs a single workload with random keys: no cycle, and no workload.also",
         );
     }
 }

@@ -180,7 +180,7 @@ impl Medium {
             self.happens(Fault::SyncError.name(), 1);
             let seed = self.random.next_u64();
             self.settle_names(&mut Chance::new(Crash::Random(seed)));
-            return Err(io::Error::other("simulated: the names cannot be synced"));
+            return Err(io::Error::other("simulated: the directory cannot be synced"));
         }
         self.unsynced_names.clear();
         self.durable_names.clone_from(&self.names);
@@ -230,7 +230,7 @@ impl Medium {
             self.happens("full", 1);
             return Err(io::Error::new(
                 io::ErrorKind::StorageFull,
-                "simulated: the medium is full",
+                "simulated: the disk is full",
             ));
         }
         match met {

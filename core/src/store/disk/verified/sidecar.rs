@@ -144,7 +144,7 @@ impl Sidecar {
 
     /// Reads the headers. Returns `None` if there is no head yet.
     pub(super) fn read_slots(&self) -> Result<Option<Slots>, StoreError> {
-        let len = self.file.len().map_err(self.failed("ask for the length"))?;
+        let len = self.file.len().map_err(self.failed("read the file size"))?;
         if len < SUMS_AT {
             return Ok(None);
         }
@@ -159,7 +159,7 @@ impl Sidecar {
             return Err(StoreError::Damaged {
                 file: self.path.clone(),
                 place: "the head".to_owned(),
-                reason: "it is not that of a file of sums".to_owned(),
+                reason: "it is not the header of a checksum file".to_owned(),
             });
         }
         if found > FORMAT {
@@ -186,11 +186,11 @@ impl Sidecar {
 
     /// Reads the sums of a file of `blocks` blocks.
     pub(super) fn read_sums(&self, blocks: u64) -> Result<Sums, StoreError> {
-        let len = self.file.len().map_err(self.failed("ask for the length"))?;
+        let len = self.file.len().map_err(self.failed("read the file size"))?;
         let mut bytes = vec![0; (len - SUMS_AT) as usize];
         self.file
             .read(SUMS_AT, &mut bytes)
-            .map_err(self.failed("read the sums"))?;
+            .map_err(self.failed("read the checksums"))?;
         Ok(Sums::from_bytes(&bytes, blocks))
     }
 
@@ -204,20 +204,20 @@ impl Sidecar {
     pub(super) fn write_slot(&self, slot: &Slot) -> Result<(), (&'static str, io::Error)> {
         let written = self.file.write(Slot::place(slot.sequence), &slot.to_bytes());
         let synced = written.and_then(|()| self.file.sync());
-        synced.map_err(|error| ("write the header beside the sums", error))
+        synced.map_err(|error| ("write the header to the checksum file", error))
     }
 
     /// Makes sums durable.
     pub(super) fn write_sums(&self, changes: &Changes) -> Result<(), (&'static str, io::Error)> {
         if let Some(sums) = changes.cut {
             let cut = self.file.set_len(SUMS_AT + sums * SUM_BYTES);
-            cut.map_err(|error| ("cut the sums", error))?;
+            cut.map_err(|error| ("truncate the checksum file", error))?;
         }
         for (first, bytes) in &changes.runs {
             let written = self.file.write(SUMS_AT + first * SUM_BYTES, bytes);
-            written.map_err(|error| ("write the sums", error))?;
+            written.map_err(|error| ("write the checksums", error))?;
         }
-        self.file.sync().map_err(|error| ("sync the sums", error))
+        self.file.sync().map_err(|error| ("sync the checksums", error))
     }
 }
 

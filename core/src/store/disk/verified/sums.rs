@@ -82,13 +82,13 @@ impl Sums {
             if bytes.iter().all(|byte| *byte == 0) {
                 return Ok(());
             }
-            return Err("it was never written, and is not zeros".to_owned());
+            return Err("it was never written, but is not all zeros".to_owned());
         }
         let found = sum(block, bytes);
         if found == expected {
             return Ok(());
         }
-        Err(format!("its sum is {found:016x}, and {expected:016x} was written"))
+        Err(format!("its checksum is {found:016x}, expected {expected:016x}"))
     }
 
     /// Returns the changes since the last call.

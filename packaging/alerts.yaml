@@ -5,11 +5,11 @@ groups:
       - alert: PlimsollNodeNotReady
         expr: plimsoll_ready == 0
         for: 1m
-        annotations: { summary: "{{ $labels.node }} cannot do everything for clients: `plimsoll status` says why" }
+        annotations: { summary: "{{ $labels.node }} is unhealthy: `plimsoll status` says why" }
       - alert: PlimsollNodeSilent
         expr: absent_over_time(plimsoll_ready[1m]) or count(plimsoll_ready) < max_over_time(max(plimsoll_members)[1h:1m])
         for: 1m
-        annotations: { summary: "A member gives no metrics: it is down, or cannot be reached" }
+        annotations: { summary: "A member cannot be scraped: it is down, or cannot be reached" }
       - alert: PlimsollCommitsWait
         expr: max(plimsoll_watermark_lag_seconds) > 1
         for: 1m
@@ -17,22 +17,22 @@ groups:
       - alert: PlimsollEvaluationBehind
         expr: plimsoll_evaluated_lag_seconds - plimsoll_watermark_lag_seconds > 5
         for: 1m
-        annotations: { summary: "{{ $labels.node }} evaluates more slowly than transactions come" }
+        annotations: { summary: "{{ $labels.node }} evaluates more slowly than transactions arrive" }
       - alert: PlimsollClockWrong
         expr: abs(plimsoll_clock_ahead_seconds) > 0.25
         for: 1m
         annotations: { summary: "The clock of the machine of {{ $labels.node }} is wrong by {{ $value }} s" }
       - alert: PlimsollCertificateEnds
         expr: plimsoll_certificate_ends_timestamp_seconds - time() < 14 * 86400
-        annotations: { summary: "The certificate of {{ $labels.node }} ends within two weeks" }
+        annotations: { summary: "The certificate of {{ $labels.node }} expires within two weeks" }
       - alert: PlimsollEpochsChange
         expr: increase(plimsoll_epoch_changes_total[1h]) > 10
-        annotations: { summary: "The coordinators of the cluster change often: a node or a link is unsteady" }
+        annotations: { summary: "The coordinators of the cluster change often: a node or a link is unstable" }
       - alert: PlimsollQueueNearlyFull
         expr: plimsoll_queue / plimsoll_queue_limit > 0.8
         for: 1m
-        annotations: { summary: "{{ $labels.node }} soon refuses clients: its queue {{ $labels.queue }} is nearly full" }
+        annotations: { summary: "{{ $labels.node }} will soon refuse requests: its queue {{ $labels.queue }} is nearly full" }
       - alert: PlimsollRefusesClients
         expr: sum by (node, cause) (rate(plimsoll_refusals_total{cause!~"too_large|not_allowed|out_of_scope|not_admitted"}[5m])) > 1
         for: 5m
-        annotations: { summary: "{{ $labels.node }} refuses clients all the time: {{ $labels.cause }}" }
+        annotations: { summary: "{{ $labels.node }} keeps refusing requests: {{ $labels.cause }}" }

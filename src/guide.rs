@@ -330,8 +330,9 @@ page! {
 ///     );
 ///     assert!(
 ///         text.ends_with(
-///             "; replicas would part over it. Use now() for the time, rng() and uuid() for chance, BTreeMap and BTreeSet in place of HashMap \
-///              and HashSet, and nothing that outlasts one evaluation, such as a static"
+///             "; replicas would diverge. Use now() for the time, rng() and uuid() for \
+///              randomness, BTreeMap and BTreeSet instead of HashMap and HashSet, and no state \
+///              that outlives an evaluation, such as a static"
 ///         ),
 ///         "{text}"
 ///     );
@@ -360,8 +361,9 @@ page! {
 /// assert!(text.starts_with("aborted: the transaction id has expired: it was created 66"), "{text}");
 /// assert!(
 ///     text.ends_with(
-///         " ms before its timestamp, and outcomes are kept for 600000 ms: it may have taken effect before. Use a new id if it was never \
-///          submitted, or if its effect is to be found out by a read"
+///         " ms before its timestamp, and outcomes are kept for 600000 ms, so it may have taken \
+///          effect before. If it was submitted before, check its effect with a read; then use a \
+///          new id"
 ///     ),
 ///     "{text}"
 /// );

@@ -37,8 +37,8 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
     };
     for (chance, what) in [
         (config.loss, "are lost"),
-        (config.duplicate, "arrive twice"),
-        (config.reorder, "are overtaken"),
+        (config.duplicate, "are duplicated"),
+        (config.reorder, "are reordered"),
         (config.late, "arrive once more, much later"),
     ] {
         if chance > 0.0 {
@@ -65,8 +65,8 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
     }
     for lost in &config.lose_disk {
         let disk = match (lost.copied_s, lost.begins_anew) {
-            (Some(copied_s), _) => format!("gets its disk of {copied_s:.1} s back"),
-            (None, true) => "gets an empty disk, and begins a cluster of its own".to_owned(),
+            (Some(copied_s), _) => format!("is restored to its disk as of {copied_s:.1} s"),
+            (None, true) => "gets an empty disk and starts a cluster of its own".to_owned(),
             (None, false) => "gets an empty disk".to_owned(),
         };
         add(lost.at_s, Some(lost.at_s + MOMENT_S), format!("{} {disk}", lost.place));
@@ -75,12 +75,12 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
         add(copied.at_s, None, format!("a copy of {} runs beside it", copied.place));
     }
     for stranger in &config.stranger {
-        let what = format!("a stranger speaks to {}", stranger.place);
+        let what = format!("a non-member sends messages to {}", stranger.place);
         add(stranger.at_s, Some(stranger.at_s + MOMENT_S), what);
     }
     for poison in &config.poison {
         let nodes: Vec<String> = poison.nodes.iter().map(|node| format!("n{node}")).collect();
-        let what = format!("a transaction ends the processes of {}", nodes.join(", "));
+        let what = format!("a poison transaction crashes {}", nodes.join(", "));
         add(poison.at_s, Some(poison.mended_s), what);
     }
     for disk in &config.disk {
@@ -88,7 +88,7 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
             DiskFault::WriteError => "fails a write",
             DiskFault::SyncError => "fails a sync",
             DiskFault::Full => "is full",
-            DiskFault::Rot | DiskFault::RotLast => "has a bit turned around",
+            DiskFault::Rot | DiskFault::RotLast => "has a bit flipped",
         };
         let until_s = disk.at_s + disk.for_s.unwrap_or(MOMENT_S);
         add(disk.at_s, Some(until_s), format!("the disk of {} {fault}", disk.place));
@@ -97,7 +97,7 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
         add(
             pause.at_s,
             Some(pause.at_s + pause.for_s),
-            format!("{} stands still", pause.place),
+            format!("{} is paused", pause.place),
         );
     }
     for slow in &config.slow {

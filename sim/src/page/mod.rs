@@ -93,11 +93,11 @@ pub fn of_study(study: &Study, replay: &str) -> String {
             marks: &[],
         };
         let rates = curves.lines(|row| Some(row.commits_per_s.mean));
-        page.push_str(&chart("Commits a second", "1/s", rates).draw());
+        page.push_str(&chart("Commits per second", "1/s", rates).draw());
         let medians = curves.lines(|row| Some(row.commit_p50_ms?.mean));
-        page.push_str(&chart("How long a commit took: the median", "ms", medians).draw());
+        page.push_str(&chart("Median commit latency", "ms", medians).draw());
         let longest = curves.lines(|row| Some(row.commit_p99_ms?.mean));
-        page.push_str(&chart("How long a commit took: all but one in a hundred", "ms", longest).draw());
+        page.push_str(&chart("p99 commit latency", "ms", longest).draw());
     }
     page.push_str("<h2>All combinations</h2>\n<table class=\"numbers\">\n");
     row(&mut page, "th", study.heads());
@@ -135,7 +135,7 @@ fn begin(title: &str, judgement: Judgement) -> String {
 fn end(mut page: String, replay: &str) -> String {
     let _ = write!(
         page,
-        "<h2>Make it again</h2>\n<pre>{}</pre>\n</body>\n</html>\n",
+        "<h2>Reproduce it</h2>\n<pre>{}</pre>\n</body>\n</html>\n",
         escaped(replay)
     );
     page
@@ -215,7 +215,7 @@ fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, recording
     let _ = writeln!(page, "<h2>Over the time of the run</h2>\n<p>{load}</p>");
     page.push_str(
         &over_time(
-            "Commits a second",
+            "Commits per second",
             "1/s",
             Scale::Linear,
             by_region(&series.commits, false),
@@ -226,7 +226,7 @@ fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, recording
     latencies.extend(by_region(&series.median, false));
     page.push_str(
         &over_time(
-            "How long a commit took: the median, and in a thin line the longest",
+            "Commit latency: the median, and the maximum as a thin line",
             "ms",
             Scale::Logarithmic,
             latencies,
@@ -240,16 +240,8 @@ fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, recording
         is_faint: false,
         points,
     });
-    page.push_str(
-        &over_time(
-            "How far each node's watermark is behind the time",
-            "ms",
-            Scale::Logarithmic,
-            lines.collect(),
-        )
-        .draw(),
-    );
-    let title = "How far each coordinator's stream is behind the time, at a majority";
+    page.push_str(&over_time("Watermark lag of each node", "ms", Scale::Logarithmic, lines.collect()).draw());
+    let title = "Replication lag of each coordinator's stream, at a majority";
     page.push_str(&over_time(title, "ms", Scale::Logarithmic, holders::lags(recording)).draw());
     holders::write(page, recording, end_s);
     distributions(page, finished, by_region(&series.distributions(), false));
@@ -264,7 +256,7 @@ fn distributions(page: &mut String, finished: &Finished, lines: Vec<Line>) {
         .map(|(_, region)| region.bound_ms)
         .collect();
     let chart = Chart {
-        title: "Share of the commits that took no longer; grey lines: the least that the delays allow",
+        title: "Cumulative distribution of commit latency; grey lines: the lower bound from network delays",
         x: "ms",
         y: "%",
         scale: Scale::Linear,

@@ -10,7 +10,10 @@ use plimsoll::time::Hlc;
 #[non_exhaustive]
 pub enum BackupError {
     /// There can be no archive at this place.
-    #[error("{place} cannot be used: {reason}")]
+    #[error(
+        "{place} cannot be used as a backup location: {reason}; nothing was read or written; give a directory, or \
+         check the object store's URL and settings"
+    )]
     Place {
         /// The place.
         place: String,

@@ -306,7 +306,7 @@ impl<S: ReplicaState> Worker<S> {
                 self.note_table_sizes();
             }
             Err(error @ StoreError::Full { .. }) => {
-                tracing::warn!(node = %self.node, %error, "flush failed; will retry");
+                tracing::warn!(node = %self.node, %error, "flush failed on a full disk; no data is lost; will retry");
             }
             Err(error) => return Err(error),
         }

@@ -54,7 +54,10 @@ pub enum ChunkError {
         found: Box<Heading>,
     },
     /// Earlier pieces are missing.
-    #[error("the chunk starts at entry {found}, but entry {expected} is next; request the missing entries first")]
+    #[error(
+        "ignored a checkpoint chunk that starts at entry {found}, because entry {expected} is next; request the \
+         missing entries first"
+    )]
     Gap {
         /// The entry that comes next.
         expected: u64,

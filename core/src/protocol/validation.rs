@@ -62,7 +62,10 @@ pub enum InvalidMessage {
     },
     /// A list of declarations, or a list in one of them, holds an element twice, or is in the wrong
     /// order.
-    #[error("the {list} of a declaration are not ascending at index {place}")]
+    #[error(
+        "the {list} in the sender's report of registered thunks are repeated or out of order at index {place}; \
+         check which version the sender runs, and report this as a bug"
+    )]
     DeclarationNotAscending {
         /// Which list: `nodes`, `stamps` or `thunks`.
         list: &'static str,

@@ -167,7 +167,10 @@ pub(in crate::net) async fn serve(
             }
         }
         Err(Malformed) => {
-            tracing::warn!(%caller, "rejected a request and closed its connection");
+            tracing::warn!(
+                %caller,
+                "rejected a malformed request and closed its connection; check the caller's version"
+            );
             shared.refusals.count(Cause::MalformedRequest);
             Close::Refused(Cause::MalformedRequest).apply(connection);
         }

@@ -200,7 +200,7 @@ pub enum ReadError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     /// There was no answer in time.
-    #[error("no answer within {0:?}")]
+    #[error("the read got no answer within {0:?}; it is safe to retry, and `plimsoll status` shows the nodes' health")]
     Deadline(Duration),
     /// No replica can be asked.
     #[error(transparent)]

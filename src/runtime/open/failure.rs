@@ -118,6 +118,6 @@ pub enum OpenError {
     #[error("cannot start the replica's threads: {0}")]
     Threads(#[from] io::Error),
     /// The replicas were started, but nothing could be read.
-    #[error("the replicas do not answer: {0}")]
+    #[error("the database was not opened, because the replicas do not answer its first read: {0}")]
     NoAnswer(#[source] ReadError),
 }

@@ -4,9 +4,6 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
-#[path = "tpcc/found.rs"]
-mod found;
-
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -15,21 +12,21 @@ use std::rc::Rc;
 use plimsoll::client::staged::Staging;
 use plimsoll::groups::Rule;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::thunk::{Evaluation, Refuse, Thunk};
+use plimsoll::thunk::{Evaluation, Thunk};
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Abort, Footprint};
 use plimsoll_sim::Kit;
-use plimsoll_sim::kit::{CallEnd, Passed, State, Stream, Told};
+use plimsoll_sim::kit::{CallEnd, Passed, State, Told};
 use plimsoll_workload::tpcc as workload;
 use serde::{Deserialize, Serialize};
 use workload::conditions::{CONDITIONS, Picture};
-use workload::delivery::{Deliver, Delivery, Picked};
+use workload::delivery::{Delivery, deliver};
 use workload::new_order::{NO_SUCH_ITEM, NewOrder};
-use workload::order_status::{OrderStatus, ShowOrder};
-use workload::payment::{NamedPayment, Payment};
+use workload::order_status::OrderStatus;
+use workload::payment::Payment;
 use workload::schema::{self, HISTORY, ORDER, WAREHOUSE};
-use workload::stock_level::{CountLow, StockLevel};
-use workload::{Scale, Token, between, last_name};
+use workload::stock_level::StockLevel;
+use workload::{Scale, percent};
 
 /// What the data of the set-up are drawn of: the same with every seed of a kit.
 const LOAD: u64 = 1;
@@ -66,8 +63,7 @@ const STANDARD: Size = Size {
     stock_level: 40,
 };
 
-/// One district, and as many that go in stages as there are new orders, which make them stale and
-/// yield to no reservation.
+/// One district, with as many deliveries as new orders: each changes the keys that the next needs.
 const HOT: Size = Size {
     scale: Scale {
         warehouses: 1,
@@ -82,10 +78,6 @@ const HOT: Size = Size {
     order_status: 100,
     stock_level: 100,
 };
-
-fn token(random: &mut Stream) -> Token {
-    Token::from(random.bits()) << 64 | Token::from(random.bits())
-}
 
 /// What a kit shows.
 struct Shown<'a, 's>(&'a State<'s>);
@@ -102,7 +94,7 @@ fn loaded(size: &Size) -> Kit {
     let puts = workload::load::puts(&size.scale, LOAD).unwrap();
     let kit = puts.into_iter().fold(Kit::new(), Kit::setup);
     let kit = kit.clients(size.clients).swarm_faults().staging(Staging {
-        // All are to end, and those of no cluster of this size need so many.
+        // Key discovery retries. Every transaction is to end, and none needs so many attempts.
         runs_max: 1_000,
         ..Staging::default()
     });
@@ -111,67 +103,57 @@ fn loaded(size: &Size) -> Kit {
     })
 }
 
-/// The transactions whose keys follow from what the client knows.
-fn keys_known(size: Size) -> Kit {
-    let scale = size.scale;
-    loaded(&size)
-        .weighted(size.new_order, move |random| {
-            let token = token(random);
-            NewOrder::draw(&scale, token, random)
-        })
-        .weighted(size.payment, move |random| {
-            let token = token(random);
-            Payment::draw(&scale, token, random)
-        })
-}
-
 /// How often each transaction was acknowledged, over all seeds of a kit.
 type Counts = Rc<RefCell<BTreeMap<&'static str, u64>>>;
 
 fn tpcc(size: Size, counts: &Counts) -> Kit {
     let counts = Rc::clone(counts);
     let scale = size.scale;
-    keys_known(size)
-        .weighted_staged(size.named_payment, move |random| {
-            let token = token(random);
-            let payment = NamedPayment::draw(&scale, token, random);
-            move |stage| payment.clone().stages(stage)
+    loaded(&size)
+        .weighted(size.new_order, move |random| {
+            let mut order = NewOrder::draw(&scale, random);
+            // The standard's one rollback in a hundred is too rare for a few seeds.
+            if percent(5, random) {
+                order.lines.last_mut().unwrap().item = scale.items + 1;
+            }
+            order
         })
-        .weighted_staged(size.delivery, move |random| {
-            let delivery = Delivery::draw(&scale, random);
-            move |stage| delivery.clone().stages(stage)
-        })
-        .weighted_staged(size.order_status, move |random| {
-            let status = OrderStatus::draw(&scale, random);
-            move |stage| status.clone().stages(stage)
-        })
-        .weighted_staged(size.stock_level, move |random| {
-            let level = StockLevel::draw(&scale, random);
-            move |stage| level.clone().stages(stage)
-        })
+        .weighted(size.payment, move |random| Payment::draw(&scale, random))
+        .weighted(size.named_payment, move |random| Payment::draw_named(&scale, random))
+        .weighted(size.delivery, move |random| Delivery::draw(&scale, random))
+        .weighted(size.order_status, move |random| OrderStatus::draw(&scale, random))
+        .weighted(size.stock_level, move |random| StockLevel::draw(&scale, random))
         .at_end("what was acknowledged is there", move |state, told| {
             let mut counts = counts.borrow_mut();
             acknowledged_orders(&scale, state, told, &mut counts)?;
             acknowledged_payments(state, told, &mut counts)?;
             *counts.entry("delivered orders").or_default() +=
-                committed::<Deliver>(told).map(|(_, _, n)| u64::from(n)).sum::<u64>();
-            *counts.entry(CountLow::NAME).or_default() += committed::<CountLow>(told).count() as u64;
-            for (_, asked, status) in committed::<ShowOrder>(told) {
-                *counts.entry(ShowOrder::NAME).or_default() += 1;
+                committed::<Delivery>(told).map(|(_, _, n)| u64::from(n)).sum::<u64>();
+            *counts.entry(StockLevel::NAME).or_default() += committed::<StockLevel>(told).count() as u64;
+            for (_, asked, status) in committed::<OrderStatus>(told) {
+                *counts.entry(OrderStatus::NAME).or_default() += 1;
                 if status.order.is_some_and(|(_, wanted, found)| wanted != found) {
                     return Err(format!("{asked:?} was shown {status:?}"));
                 }
             }
             Ok(())
         })
-        .at_end("stages refuse nothing", |_, told| {
-            // But what they refused of a snapshot older than the data: such a run is stale.
-            let refused = told.of::<Refuse>().into_iter().find(|call| match &call.end {
-                CallEnd::Nothing(why) => why.contains(&call.submitted.reason),
-                CallEnd::Committed { .. } | CallEnd::Unknown => false,
-            });
-            refused.map_or(Ok(()), |call| Err(format!("{call:?}")))
+        .at_end("no row is missing", |_, told| {
+            found_all_rows::<NewOrder>(told)?;
+            found_all_rows::<Payment>(told)?;
+            found_all_rows::<Delivery>(told)?;
+            found_all_rows::<OrderStatus>(told)?;
+            found_all_rows::<StockLevel>(told)
         })
+}
+
+/// Fails if a transaction of this thunk was aborted by [`schema::present`].
+fn found_all_rows<T: Thunk>(told: &Told<'_>) -> Result<(), String> {
+    let missed = told.of::<T>().into_iter().find_map(|call| match call.end {
+        CallEnd::Nothing(why) if why.contains("has no row") => Some(why),
+        _ => None,
+    });
+    missed.map_or(Ok(()), |why| Err(format!("{}: {why}", T::NAME)))
 }
 
 /// What clients were told took effect: where, what, and its output.
@@ -189,69 +171,49 @@ fn acknowledged_orders(
     told: &Told<'_>,
     counts: &mut BTreeMap<&str, u64>,
 ) -> Result<(), String> {
+    let (mut placed, mut unknown) = (0_u64, 0_u64);
     for call in told.of::<NewOrder>() {
         let asked = call.submitted;
         let has_invalid_item = asked.lines.iter().any(|line| line.item > scale.items);
-        let key = ORDER.key((asked.warehouse, asked.district, asked.token));
-        let found = state.get(&key).map(|row| ORDER.decode_value(&key, row)).transpose();
-        let found = found.map_err(|error| error.to_string())?;
-        match (call.end, found) {
-            (CallEnd::Committed { output, at }, Some(order)) if !has_invalid_item => {
-                if (order.number, order.entered) != (output.number, at.hlc) {
-                    return Err(format!("{asked:?} was told {output:?} at {at}, and there is {order:?}"));
+        match call.end {
+            CallEnd::Committed { output, at } => {
+                let key = ORDER.key((asked.warehouse, asked.district, output.number));
+                let found = state.get(&key).map(|row| ORDER.decode_value(&key, row).unwrap());
+                let entered = found.as_ref().map(|order| (order.customer, order.entered));
+                if has_invalid_item || entered != Some((asked.customer, at.hlc)) {
+                    return Err(format!("{asked:?} was told {output:?} at {at}, and there is {found:?}"));
                 }
-                *counts.entry(NewOrder::NAME).or_default() += 1;
+                placed += 1;
             }
-            (CallEnd::Nothing(why), None) => {
+            CallEnd::Nothing(why) => {
                 *counts.entry("invalid items").or_default() +=
                     u64::from(why.contains(NO_SUCH_ITEM) && has_invalid_item);
             }
-            (CallEnd::Unknown, Some(_)) if !has_invalid_item => {}
-            (CallEnd::Unknown, None) => {}
-            (end, found) => return Err(format!("{asked:?} was told {end:?}, and there is {found:?}")),
+            CallEnd::Unknown => unknown += u64::from(!has_invalid_item),
         }
+    }
+    *counts.entry(NewOrder::NAME).or_default() += placed;
+    // A call that was told of no effect has left no order.
+    let before = u64::from(scale.warehouses * scale.districts * scale.orders) + placed;
+    let stored = Shown(state).within(&ORDER.all()).len() as u64;
+    if !(before..=before + unknown).contains(&stored) {
+        return Err(format!(
+            "{stored} orders are stored, {before} were loaded or acknowledged, and {unknown} are in doubt"
+        ));
     }
     Ok(())
 }
 
 fn acknowledged_payments(state: &State<'_>, told: &Told<'_>, counts: &mut BTreeMap<&str, u64>) -> Result<(), String> {
-    for (_, payment, _) in committed::<Payment>(told) {
-        let key = HISTORY.key((payment.warehouse, payment.district, payment.token));
-        if state.get(&key).is_none() {
-            return Err(format!("{payment:?} was acknowledged, and has no history"));
+    for (_, payment, paid) in committed::<Payment>(told) {
+        let key = HISTORY.key(paid.history);
+        let found = state.get(&key).map(|row| HISTORY.decode_value(&key, row).unwrap());
+        if found.as_ref().map(|row| row.amount) != Some(payment.amount) {
+            return Err(format!("{payment:?} was told {paid:?}, and its history is {found:?}"));
         }
         *counts.entry(Payment::NAME).or_default() += 1;
     }
     Ok(())
-}
-
-/// The same transactions, of which none goes in stages: all but two have their keys found.
-fn found(size: Size) -> Kit {
-    let scale = size.scale;
-    let name = move |random: &mut Stream| last_name(random.below(u64::from(scale.names())) as u32);
-    let place = move |random: &mut Stream| {
-        (
-            between(1, scale.warehouses, random),
-            between(1, scale.districts, random),
-        )
-    };
-    keys_known(size)
-        .weighted(size.named_payment, move |random| {
-            let token = token(random);
-            let payment = Payment::draw(&scale, token, random);
-            found::pay_named(payment, name(random))
-        })
-        .weighted(size.delivery, move |random| {
-            found::deliver_oldest(between(1, scale.warehouses, random), between(1, 10, random))
-        })
-        .weighted(size.order_status, move |random| {
-            let (warehouse, district) = place(random);
-            found::show_last(warehouse, district, name(random))
-        })
-        .weighted(size.stock_level, move |random| {
-            let (warehouse, district) = place(random);
-            found::count_recent(warehouse, district, between(10, 20, random))
-        })
 }
 
 fn run(size: Size, seeds: RangeInclusive<u64>) -> (Passed, BTreeMap<&'static str, u64>) {
@@ -271,8 +233,8 @@ fn conditions_hold_in_six_seeds_of_faults() {
     for kind in [
         NewOrder::NAME,
         Payment::NAME,
-        ShowOrder::NAME,
-        CountLow::NAME,
+        OrderStatus::NAME,
+        StockLevel::NAME,
         "delivered orders",
         "invalid items",
     ] {
@@ -290,28 +252,21 @@ fn conditions_hold_in_a_hundred_seeds_of_faults() {
 #[ignore = "a hundred seeds take minutes without optimisation"]
 fn conditions_hold_in_a_hundred_seeds_of_faults_in_one_district() {
     let (passed, _) = run(HOT, 1..=100);
-    assert!(passed.runs_max > 3, "something had to reserve: {passed:?}");
+    assert_eq!(passed.reruns, 0, "{passed:?}");
 }
 
 #[test]
-fn conditions_hold_and_all_stages_end_where_everybody_wants_one_district() {
+fn conditions_hold_and_nothing_is_retried_where_everybody_wants_one_district() {
     let (passed, counts) = run(HOT, 1..=3);
-    assert!(passed.reruns > 20, "{passed:?}");
+    assert_eq!(passed.reruns, 0, "{passed:?}");
     assert!(counts["delivered orders"] > 20, "{counts:?}");
 }
 
+/// With groups, keys are found by key discovery, which retries when transactions meet.
 #[test]
 fn conditions_hold_where_keys_are_found() {
-    let passed = found(STANDARD).seeds(1..=3).run();
-    assert!(passed.committed > 150, "{passed:?}");
-    let passed = found(HOT).seeds([1]).run();
-    assert!(passed.reruns > 5, "{passed:?}");
-}
-
-#[test]
-#[ignore = "takes minutes: `cargo test --release -p plimsoll-sim --test all tpcc::conditions_hold_in_five_hundred -- --ignored --nocapture`"]
-fn conditions_hold_in_five_hundred_seeds_where_keys_are_found() {
-    println!("{:?}", found(STANDARD).seeds(1..=500).run());
+    let passed = tpcc(HOT, &Counts::default()).groups(2).seeds([1]).run();
+    assert!(passed.committed > 0 && passed.reruns > 5, "{passed:?}");
 }
 
 /// Four warehouses, each in a group of its own. The items are hashed over all groups.
@@ -331,9 +286,7 @@ fn by_warehouse() -> Kit {
             schema::NEW_ORDER.prefix((number,)),
             schema::ORDER_LINE.prefix((number,)),
             schema::STOCK.prefix((number,)),
-            schema::LAST_ORDER.prefix((number,)),
-            schema::RECENT_ORDERS.prefix((number,)),
-            schema::NEXT_DELIVERY.prefix((number,)),
+            schema::ORDER_BY_CUSTOMER.prefix((number,)),
         ];
         ranges.map(|range| Rule::in_group(range, number))
     });
@@ -385,42 +338,25 @@ fn a_payment_that_forgets_its_district_is_named_with_the_condition_that_it_break
     assert!(failed.to_string().contains("after tpcc.forgets"), "{failed}");
 }
 
-/// A delivery that takes whatever order it is given: its stages look at an old state, and nothing
-/// guards what they saw.
+/// A delivery that takes the order that it is given, without a look at whether that is still new.
 #[derive(Serialize, Deserialize)]
-struct Unguarded(Deliver);
+struct Unguarded((u32, u32, u32));
 
 impl Thunk for Unguarded {
     const NAME: &'static str = "tpcc.unguarded";
     const VERSION: u32 = 1;
-    type Output = u32;
+    const FINDS_KEYS: bool = true;
+    type Output = ();
 
-    fn footprint(&self) -> Footprint {
-        self.0.footprint()
-    }
-
-    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<u32, Abort> {
-        self.0.evaluate(evaluation)
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        deliver(evaluation, self.0, 1)
     }
 }
 
 #[test]
 fn a_delivery_without_guards_over_what_it_has_picked_is_caught() {
     // The first new order of a district, as the load left it.
-    let picked = Picked {
-        district: 1,
-        token: 4,
-        number: 4,
-        customer: 1,
-        lines: 5,
-    };
-    let kit = tpcc(STANDARD, &Counts::default()).weighted(200, move |_| {
-        Unguarded(Deliver {
-            warehouse: 1,
-            carrier: 1,
-            picked: vec![picked.clone()],
-        })
-    });
+    let kit = tpcc(STANDARD, &Counts::default()).weighted(200, |_| Unguarded((1, 1, 4)));
     let failed = kit.seeds([1]).check().unwrap_err();
     let conditions: Vec<&str> = CONDITIONS.iter().map(|condition| condition.name).collect();
     assert!(

@@ -14,23 +14,20 @@ use std::time::{Duration, Instant};
 
 use drive::Tally;
 use plimsoll::Plimsoll;
-use plimsoll::client::staged::Staging;
 use plimsoll::protocol::ReadMode;
 use plimsoll_workload::tpcc::{self as workload, drive};
 use workload::Scale;
 
-const USAGE: &str = "tpcc [--seconds 20] [--clients 16] [--warehouses 2] [--districts 10] [--customers 300] [--items 1000] [--orders 300] [--look-every-ms 4] [--seed 1]
+const USAGE: &str = "tpcc [--seconds 20] [--clients 16] [--warehouses 2] [--districts 10] [--customers 300] [--items 1000] [--orders 300] [--seed 1]
 
   --seconds       how long clients call
   --clients       how many call at once, each as soon as it was answered
   --warehouses    and so on: how much there is; the standard has 10 districts, 3000 customers, 100000 items and 3000 orders
-  --look-every-ms the time between two looks of a staged transaction whether it is its turn
   --seed          what data and transactions are drawn of";
 
 struct Options {
     seconds: u64,
     clients: u64,
-    look_every: Duration,
     seed: u64,
     scale: Scale,
 }
@@ -40,7 +37,6 @@ impl Options {
         let mut options = Self {
             seconds: 20,
             clients: 16,
-            look_every: Duration::from_millis(4),
             seed: 1,
             scale: Scale {
                 warehouses: 2,
@@ -57,7 +53,8 @@ impl Options {
             match &name[..] {
                 "--seconds" => options.seconds = u64::from(number),
                 "--clients" => options.clients = u64::from(number),
-                "--look-every-ms" => options.look_every = Duration::from_millis(u64::from(number)),
+                // Accepted for compatibility: it tunes staged transactions, and there are none here.
+                "--look-every-ms" => {}
                 "--seed" => options.seed = u64::from(number),
                 "--warehouses" => scale.warehouses = number,
                 "--districts" => scale.districts = number,
@@ -85,7 +82,6 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     let Options {
         seconds,
         clients,
-        look_every,
         seed,
         scale,
     } = options;
@@ -93,17 +89,13 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     let database = drive::with_thunks(builder).open().await?;
     println!("{scale:?}, {clients} clients");
     let started = Instant::now();
-    let loaded = drive::load(&database, &scale, seed).await?;
+    drive::load(&database, &scale, seed).await?;
     println!("loaded in {:.1} s", started.elapsed().as_secs_f64());
     let started = Instant::now();
     let until = started + Duration::from_secs(seconds);
     let clients = (0..clients).map(|number| {
         let goes_on = move |_| Instant::now() < until;
-        let staging = Staging {
-            look_every,
-            ..drive::staging(loaded)
-        };
-        let client = drive::client(database.clone(), scale, seed + 1 + number, staging, goes_on);
+        let client = drive::client(database.clone(), scale, seed + 1 + number, goes_on);
         tokio::spawn(client)
     });
     let clients: Vec<_> = clients.collect();
@@ -114,10 +106,9 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     let seconds = started.elapsed().as_secs_f64();
     println!("\n{tally}");
     println!(
-        "{:.0} transactions a second, of which {:.0} new orders, for {seconds:.1} s; worst: {} runs of one transaction",
+        "{:.0} transactions a second, of which {:.0} new orders, for {seconds:.1} s",
         tally.committed() as f64 / seconds,
-        tally.kinds.get("new order").map_or(0, |kind| kind.latencies_us.len()) as f64 / seconds,
-        tally.runs_max(),
+        tally.kinds.get("new order").map_or(0, Vec::len) as f64 / seconds,
     );
     let broken = drive::broken(&database, ReadMode::Strict).await?;
     database.shutdown().await;

@@ -9,7 +9,7 @@ use plimsoll::table::{Table, TableKey};
 use serde::de::DeserializeOwned;
 
 use super::schema::{
-    CUSTOMER, DISTRICT, HISTORY, NEW_ORDER, NEXT_DELIVERY, ORDER, ORDER_LINE, Order, STOCK, WAREHOUSE,
+    CUSTOMER, DISTRICT, HISTORY, NEW_ORDER, ORDER, ORDER_BY_CUSTOMER, ORDER_LINE, Order, STOCK, WAREHOUSE,
 };
 
 /// Everything at one moment.
@@ -34,8 +34,8 @@ pub struct Condition {
     pub holds: fn(&dyn Picture) -> Result<(), String>,
 }
 
-/// All of them. The first four are asked for everywhere; the others are further ones of the
-/// standard, and two of this way to keep orders.
+/// All of them. The first four are asked for everywhere; the next three are further ones of the
+/// standard, and the last two are additions.
 pub const CONDITIONS: [Condition; 9] = [
     Condition {
         name: "W_YTD = sum of D_YTD",
@@ -66,8 +66,8 @@ pub const CONDITIONS: [Condition; 9] = [
         holds: customers_owe_what_was_delivered,
     },
     Condition {
-        name: "each O_ID from 1 on is there once, and deliveries go on at the oldest",
-        holds: order_numbers_are_given_once,
+        name: "each O_ID from 1 on is there, and indexed under its customer",
+        holds: orders_are_numbered_and_indexed,
     },
     Condition {
         name: "S_YTD = sum of OL_QUANTITY that was sold since the load",
@@ -119,22 +119,21 @@ fn warehouses_have_what_districts_have(picture: &dyn Picture) -> Result<(), Stri
     agree(("W_YTD", &warehouses), ("the sum of D_YTD", &districts))
 }
 
-/// The numbers of a table's orders by district.
+/// The numbers of a table's orders by district, ascending.
 fn numbers<V: DeserializeOwned>(
     picture: &dyn Picture,
-    table: Table<(u32, u32, super::Token), V>,
-    number: impl Fn(&V) -> u32,
+    table: Table<(u32, u32, u32), V>,
 ) -> Result<BTreeMap<(u32, u32), Vec<u32>>, String> {
     let mut numbers: BTreeMap<_, Vec<u32>> = BTreeMap::new();
-    for ((w, d, _), row) in rows(picture, table)? {
-        numbers.entry((w, d)).or_default().push(number(&row));
+    for ((w, d, number), _) in rows(picture, table)? {
+        numbers.entry((w, d)).or_default().push(number);
     }
     Ok(numbers)
 }
 
 fn next_order_follows_the_last(picture: &dyn Picture) -> Result<(), String> {
-    let orders = numbers(picture, ORDER, |order| order.number)?;
-    let new_orders = numbers(picture, NEW_ORDER, |number| *number)?;
+    let orders = numbers(picture, ORDER)?;
+    let new_orders = numbers(picture, NEW_ORDER)?;
     for (district, row) in rows(picture, DISTRICT)? {
         let last = row.next_order - 1;
         let last_of =
@@ -153,7 +152,7 @@ fn next_order_follows_the_last(picture: &dyn Picture) -> Result<(), String> {
 }
 
 fn new_orders_have_no_gap(picture: &dyn Picture) -> Result<(), String> {
-    for (district, numbers) in numbers(picture, NEW_ORDER, |number| *number)? {
+    for (district, numbers) in numbers(picture, NEW_ORDER)? {
         let (Some(low), Some(high)) = (numbers.iter().min(), numbers.iter().max()) else {
             continue;
         };
@@ -187,11 +186,11 @@ fn orders_are_delivered_whole(picture: &dyn Picture) -> Result<(), String> {
     if let Some(key) = new_orders.symmetric_difference(&undelivered).next() {
         return Err(format!("the order {key:?} is delivered and new, or neither"));
     }
-    for ((w, d, token, number), line) in rows(picture, ORDER_LINE)? {
-        if line.delivered.is_none() != undelivered.contains(&(w, d, token)) {
+    for ((w, d, order, number), line) in rows(picture, ORDER_LINE)? {
+        if line.delivered.is_none() != undelivered.contains(&(w, d, order)) {
             return Err(format!(
                 "line {number} of the order {:?} is not as the order is",
-                (w, d, token)
+                (w, d, order)
             ));
         }
     }
@@ -203,7 +202,7 @@ fn districts_have_what_was_paid(picture: &dyn Picture) -> Result<(), String> {
     let paid = sums(
         rows(picture, HISTORY)?
             .into_iter()
-            .map(|((w, d, _), row)| ((w, d), row.amount)),
+            .map(|(_, row)| ((row.warehouse, row.district), row.amount)),
     );
     agree(("D_YTD", &districts), ("the sum of H_AMOUNT", &paid))
 }
@@ -211,13 +210,13 @@ fn districts_have_what_was_paid(picture: &dyn Picture) -> Result<(), String> {
 fn customers_owe_what_was_delivered(picture: &dyn Picture) -> Result<(), String> {
     let orders: BTreeMap<_, Order> = rows(picture, ORDER)?.into_iter().collect();
     let mut owed: BTreeMap<(u32, u32, u32), i64> = BTreeMap::new();
-    for ((w, d, token, _), line) in rows(picture, ORDER_LINE)? {
-        if let (Some(order), Some(_)) = (orders.get(&(w, d, token)), line.delivered) {
+    for ((w, d, number, _), line) in rows(picture, ORDER_LINE)? {
+        if let (Some(order), Some(_)) = (orders.get(&(w, d, number)), line.delivered) {
             *owed.entry((w, d, order.customer)).or_default() += line.amount;
         }
     }
-    for (_, row) in rows(picture, HISTORY)? {
-        *owed.entry(row.customer).or_default() -= row.amount;
+    for ((w, d, c, _), row) in rows(picture, HISTORY)? {
+        *owed.entry((w, d, c)).or_default() -= row.amount;
     }
     let balances = sums(
         rows(picture, CUSTOMER)?
@@ -230,39 +229,33 @@ fn customers_owe_what_was_delivered(picture: &dyn Picture) -> Result<(), String>
     )
 }
 
-fn order_numbers_are_given_once(picture: &dyn Picture) -> Result<(), String> {
-    for (district, mut numbers) in numbers(picture, ORDER, |order| order.number)? {
-        numbers.sort_unstable();
+fn orders_are_numbered_and_indexed(picture: &dyn Picture) -> Result<(), String> {
+    for (district, numbers) in numbers(picture, ORDER)? {
         let expected: Vec<u32> = (1..=numbers.len() as u32).collect();
         if numbers != expected {
             return Err(format!("the orders of {district:?} are {numbers:?}"));
         }
     }
-    let new_orders = numbers(picture, NEW_ORDER, |number| *number)?;
-    let districts: BTreeMap<_, _> = rows(picture, DISTRICT)?.into_iter().collect();
-    for (district, next) in rows(picture, NEXT_DELIVERY)? {
-        let oldest = new_orders
-            .get(&district)
-            .and_then(|numbers| numbers.iter().min().copied());
-        let behind = districts.get(&district).map(|row| row.next_order);
-        if oldest.or(behind) != Some(next) {
-            let why = format!("deliveries of {district:?} go on at {next}, the oldest new order is {oldest:?}");
-            return Err(why);
-        }
-    }
-    Ok(())
+    let orders = rows(picture, ORDER)?.into_iter();
+    let orders = sums(orders.map(|((w, d, number), order)| ((w, d, order.customer, number), 1_u32)));
+    let entries = sums(
+        rows(picture, ORDER_BY_CUSTOMER)?
+            .into_iter()
+            .map(|(key, ())| (key, 1_u32)),
+    );
+    agree(("the count of ORDER", &orders), ("that of index entries", &entries))
 }
 
 fn stocks_have_sold_what_was_ordered(picture: &dyn Picture) -> Result<(), String> {
     let stocks = rows(picture, STOCK)?.into_iter();
     let sold = sums(stocks.map(|(key, row)| (key, u64::from(row.sold))));
     let orders: BTreeMap<_, Order> = rows(picture, ORDER)?.into_iter().collect();
-    let since_the_load = |key: &(u32, u32, super::Token)| {
+    let since_the_load = |key: &(u32, u32, u32)| {
         let entered = orders.get(key).map(|order| order.entered);
         entered.is_some_and(|entered| entered != plimsoll::time::Hlc::ZERO)
     };
     let lines = rows(picture, ORDER_LINE)?.into_iter();
-    let lines = lines.filter(|((w, d, token, _), _)| since_the_load(&(*w, *d, *token)));
+    let lines = lines.filter(|((w, d, number, _), _)| since_the_load(&(*w, *d, *number)));
     let ordered = sums(lines.map(|(_, line)| ((line.supplier, line.item), u64::from(line.quantity))));
     agree(("S_YTD", &sold), ("the sum of OL_QUANTITY", &ordered))
 }

@@ -6,10 +6,10 @@ use plimsoll::thunk::Put;
 use plimsoll::time::Hlc;
 
 use super::schema::{
-    CUSTOMER, CUSTOMER_BY_NAME, Customer, DISTRICT, District, HISTORY, History, ITEM, Item, LAST_ORDER, NEW_ORDER,
-    NEXT_DELIVERY, ORDER, ORDER_LINE, Order, OrderLine, RECENT_MAX, RECENT_ORDERS, STOCK, Stock, WAREHOUSE, Warehouse,
+    CUSTOMER, CUSTOMER_BY_NAME, Customer, DISTRICT, District, HISTORY, History, ITEM, Item, NEW_ORDER, ORDER,
+    ORDER_BY_CUSTOMER, ORDER_LINE, Order, OrderLine, STOCK, Stock, WAREHOUSE, Warehouse,
 };
-use super::{Dice, Scale, Seeded, Token, between, last_name, percent};
+use super::{Dice, Scale, Seeded, between, last_name, percent};
 
 /// Rows of one transaction.
 const ROWS: usize = 1_000;
@@ -82,10 +82,11 @@ fn add_district(scale: &Scale, (w, d): (u32, u32), dice: &mut dyn Dice, rows: &m
         rows.push(CUSTOMER_BY_NAME.entry((w, d, last, first, number), &())?);
         rows.push(CUSTOMER.entry((w, d, number), &customer)?);
         let history = History {
-            customer: (w, d, number),
+            warehouse: w,
+            district: d,
             amount: PAID,
         };
-        rows.push(HISTORY.entry((w, d, Token::from(number)), &history)?);
+        rows.push(HISTORY.entry((w, d, number, customer.payments), &history)?);
     }
     // Each customer has an order at most: in the standard one each, in random order.
     let mut customers: Vec<u32> = (1..=scale.customers).collect();
@@ -94,20 +95,18 @@ fn add_district(scale: &Scale, (w, d): (u32, u32), dice: &mut dyn Dice, rows: &m
         let left = customers.len() as u64;
         let customer = customers.swap_remove(dice.below(left) as usize);
         let lines = between(5, 15, dice).min(scale.items);
-        let token = Token::from(number);
         let is_delivered = number <= delivered;
         let order = Order {
-            number,
             customer,
             entered: Hlc::ZERO,
             carrier: is_delivered.then(|| between(1, 10, dice)),
             lines,
             is_local: true,
         };
-        rows.push(ORDER.entry((w, d, token), &order)?);
-        rows.push(LAST_ORDER.entry((w, d, customer), &token)?);
+        rows.push(ORDER.entry((w, d, number), &order)?);
+        rows.push(ORDER_BY_CUSTOMER.entry((w, d, customer, number), &())?);
         if !is_delivered {
-            rows.push(NEW_ORDER.entry((w, d, token), &number)?);
+            rows.push(NEW_ORDER.entry((w, d, number), &())?);
         }
         for line in 1..=lines {
             let row = OrderLine {
@@ -122,12 +121,8 @@ fn add_district(scale: &Scale, (w, d): (u32, u32), dice: &mut dyn Dice, rows: &m
                 },
                 delivered: is_delivered.then_some(Hlc::ZERO),
             };
-            rows.push(ORDER_LINE.entry((w, d, token, line), &row)?);
+            rows.push(ORDER_LINE.entry((w, d, number, line), &row)?);
         }
     }
-    rows.push(NEXT_DELIVERY.entry((w, d), &(delivered + 1))?);
-    let first_recent = scale.orders.saturating_sub(RECENT_MAX as u32) + 1;
-    let recent = (first_recent..=scale.orders).map(Token::from).collect();
-    rows.push(RECENT_ORDERS.entry((w, d), &recent)?);
     Ok(())
 }

@@ -3,13 +3,8 @@
 //! the example `tpcc`; `docs/reference/scenarios.md` says what is as in the standard and what is
 //! not.
 //!
-//! A transaction here declares the keys that it writes before it runs, and the number of an order
-//! is known only when it is evaluated: it is the next of its district. So orders lie under a
-//! [`Token`] that the client makes, which is of its time, and their number is in the row. The new
-//! order is then one ordinary thunk, which nothing makes stale. What the number was the key for in
-//! the standard is found otherwise: the oldest order that is not delivered by the number of it and
-//! a scan of the new orders, which begins with the oldest tokens; the last orders of a district and
-//! the last of a customer by rows that name their tokens.
+//! Each transaction is one open thunk, because its keys depend on what it reads: an order lies
+//! under the next number of its district, and a customer may be looked up by name.
 
 pub mod conditions;
 pub mod delivery;
@@ -23,8 +18,7 @@ pub mod stock_level;
 #[cfg(test)]
 mod tests;
 
-use plimsoll::client::staged::Stage;
-use plimsoll::protocol::Scan;
+use plimsoll::thunk::{Direction, Evaluation};
 use plimsoll::transaction::Abort;
 use rand::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -32,12 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::random::Stream;
 
-use schema::CUSTOMER_BY_NAME;
-
-/// The place of an order or of a payment in its district: the time and then randomness, as in a
-/// UUID of version 7. In the simulator, where the draws of a workload know no time, it is random,
-/// and who scans for the oldest meets those who write more often.
-pub type Token = u128;
+use schema::{CUSTOMER_BY_NAME, present};
 
 /// How much there is. Numbers of warehouses, districts, customers and items begin at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,17 +145,16 @@ impl Who {
     }
 
     /// The number of the customer.
-    pub async fn find(&self, stage: &Stage, warehouse: u32, district: u32) -> Result<u32, Abort> {
+    pub fn find(&self, tx: &mut Evaluation<'_>, warehouse: u32, district: u32) -> Result<u32, Abort> {
         let name = match self {
             Self::Number(number) => return Ok(*number),
             Self::Named(name) => name,
         };
         let range = CUSTOMER_BY_NAME.prefix((warehouse, district, name.as_str()));
-        let named = stage.rows(CUSTOMER_BY_NAME, Scan::forward(range, usize::MAX)).await?;
+        let named = CUSTOMER_BY_NAME.scan(tx, &range, usize::MAX, Direction::Forward)?;
         // Of an even number the first of the two in the middle.
         let middle = named.len().saturating_sub(1) / 2;
-        let found = named.into_iter().nth(middle);
-        let ((.., customer), ()) = found.ok_or_else(|| Abort::Refused(format!("nobody is called {name}")))?;
+        let ((.., customer), ()) = present(named.into_iter().nth(middle), "the last name")?;
         Ok(customer)
     }
 }

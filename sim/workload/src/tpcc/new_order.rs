@@ -1,16 +1,16 @@
-//! New order: one thunk, whose footprint its arguments give.
+//! New order: takes the next number of a district, and stores the order under it.
 
 use std::collections::BTreeSet;
 
 use plimsoll::thunk::{Evaluation, Thunk};
-use plimsoll::transaction::{Abort, Footprint};
+use plimsoll::transaction::Abort;
 use serde::{Deserialize, Serialize};
 
 use super::schema::{
-    CUSTOMER, DISTRICT, ITEM, LAST_ORDER, NEW_ORDER, ORDER, ORDER_LINE, Order, OrderLine, RECENT_MAX, RECENT_ORDERS,
-    STOCK, WAREHOUSE, present,
+    CUSTOMER, DISTRICT, ITEM, NEW_ORDER, ORDER, ORDER_BY_CUSTOMER, ORDER_LINE, Order, OrderLine, STOCK, WAREHOUSE,
+    present,
 };
-use super::{Dice, Scale, Token, any_customer, any_item, between, percent};
+use super::{Dice, Scale, any_customer, any_item, between, percent};
 
 /// Why an order of an item that does not exist comes to nothing.
 pub const NO_SUCH_ITEM: &str = "item number is not valid";
@@ -20,7 +20,6 @@ pub struct NewOrder {
     pub warehouse: u32,
     pub district: u32,
     pub customer: u32,
-    pub token: Token,
     pub lines: Vec<Wanted>,
 }
 
@@ -42,7 +41,7 @@ pub struct Placed {
 impl NewOrder {
     /// Five to fifteen lines of different items, one in a hundred from another warehouse; one order
     /// in a hundred names an item that does not exist, in its last line.
-    pub fn draw(scale: &Scale, token: Token, dice: &mut dyn Dice) -> Self {
+    pub fn draw(scale: &Scale, dice: &mut dyn Dice) -> Self {
         let warehouse = between(1, scale.warehouses, dice);
         let lines = between(5, 15, dice).min(scale.items);
         let mut items = BTreeSet::new();
@@ -72,7 +71,6 @@ impl NewOrder {
             warehouse,
             district: between(1, scale.districts, dice),
             customer: any_customer(scale, dice),
-            token,
             lines: wanted,
         }
     }
@@ -89,59 +87,33 @@ pub fn other_warehouse(scale: &Scale, home: u32, dice: &mut dyn Dice) -> u32 {
 impl Thunk for NewOrder {
     const NAME: &'static str = "tpcc.new-order";
     const VERSION: u32 = 1;
+    const FINDS_KEYS: bool = true;
     type Output = Placed;
 
-    fn footprint(&self) -> Footprint {
-        let (w, d, c, token) = (self.warehouse, self.district, self.customer, self.token);
-        let lines = (1..)
-            .zip(&self.lines)
-            .map(|(number, _)| ORDER_LINE.key((w, d, token, number)));
-        let stocks = self.lines.iter().map(|line| STOCK.key((line.supplier, line.item)));
-        Footprint::new()
-            .read(WAREHOUSE.key(w))
-            .read(CUSTOMER.key((w, d, c)))
-            .read_all(self.lines.iter().map(|line| ITEM.key(line.item)))
-            .write(DISTRICT.key((w, d)))
-            .write(ORDER.key((w, d, token)))
-            .write(NEW_ORDER.key((w, d, token)))
-            .write(LAST_ORDER.key((w, d, c)))
-            .write(RECENT_ORDERS.key((w, d)))
-            .write_all(lines)
-            .write_all(stocks)
-    }
-
-    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Placed, Abort> {
-        let (w, d, c, token) = (self.warehouse, self.district, self.customer, self.token);
-        if ORDER.contains(evaluation, (w, d, token))? {
-            return Err(Abort::Refused("there is an order with this token".to_owned()));
-        }
-        let warehouse = present(WAREHOUSE.get(evaluation, w)?, "the warehouse")?;
-        let customer = present(CUSTOMER.get(evaluation, (w, d, c))?, "the customer")?;
-        let mut district = present(DISTRICT.get(evaluation, (w, d))?, "the district")?;
+    fn evaluate(&self, tx: &mut Evaluation<'_>) -> Result<Placed, Abort> {
+        let (w, d, c) = (self.warehouse, self.district, self.customer);
+        let warehouse = present(WAREHOUSE.get(tx, w)?, "the warehouse")?;
+        let customer = present(CUSTOMER.get(tx, (w, d, c))?, "the customer")?;
+        let mut district = present(DISTRICT.get(tx, (w, d))?, "the district")?;
         let number = district.next_order;
         district.next_order += 1;
-        DISTRICT.put(evaluation, (w, d), &district)?;
+        DISTRICT.put(tx, (w, d), &district)?;
         let order = Order {
-            number,
             customer: c,
-            entered: evaluation.now().hlc,
+            entered: tx.now().hlc,
             carrier: None,
             lines: self.lines.len() as u32,
             is_local: self.lines.iter().all(|line| line.supplier == w),
         };
-        ORDER.put(evaluation, (w, d, token), &order)?;
-        NEW_ORDER.put(evaluation, (w, d, token), &number)?;
-        LAST_ORDER.put(evaluation, (w, d, c), &token)?;
-        let mut recent = RECENT_ORDERS.get(evaluation, (w, d))?.unwrap_or_default();
-        recent.push(token);
-        recent.drain(..recent.len().saturating_sub(RECENT_MAX));
-        RECENT_ORDERS.put(evaluation, (w, d), &recent)?;
+        ORDER.put(tx, (w, d, number), &order)?;
+        ORDER_BY_CUSTOMER.put(tx, (w, d, c, number), &())?;
+        NEW_ORDER.put(tx, (w, d, number), &())?;
         let mut sum = 0;
         for (line, wanted) in (1..).zip(&self.lines) {
             // What has been written before goes with the refusal.
-            let item = ITEM.get(evaluation, wanted.item)?;
+            let item = ITEM.get(tx, wanted.item)?;
             let item = item.ok_or_else(|| Abort::Refused(NO_SUCH_ITEM.to_owned()))?;
-            self.take_from_stock(wanted, evaluation)?;
+            self.take_from_stock(wanted, tx)?;
             let amount = item.price * i64::from(wanted.quantity);
             sum += amount;
             let row = OrderLine {
@@ -151,7 +123,7 @@ impl Thunk for NewOrder {
                 amount,
                 delivered: None,
             };
-            ORDER_LINE.put(evaluation, (w, d, token, line), &row)?;
+            ORDER_LINE.put(tx, (w, d, number, line), &row)?;
         }
         let total = sum * (10_000 - customer.discount) / 10_000 * (10_000 + warehouse.tax + district.tax) / 10_000;
         Ok(Placed { number, total })
@@ -159,14 +131,14 @@ impl Thunk for NewOrder {
 }
 
 impl NewOrder {
-    fn take_from_stock(&self, wanted: &Wanted, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+    fn take_from_stock(&self, wanted: &Wanted, tx: &mut Evaluation<'_>) -> Result<(), Abort> {
         let place = (wanted.supplier, wanted.item);
-        let mut stock = present(STOCK.get(evaluation, place)?, "the stock")?;
+        let mut stock = present(STOCK.get(tx, place)?, "the stock")?;
         let refill = if stock.quantity >= wanted.quantity + 10 { 0 } else { 91 };
         stock.quantity = stock.quantity + refill - wanted.quantity;
         stock.sold += wanted.quantity;
         stock.orders += 1;
         stock.remote_orders += u32::from(wanted.supplier != self.warehouse);
-        STOCK.put(evaluation, place, &stock)
+        STOCK.put(tx, place, &stock)
     }
 }

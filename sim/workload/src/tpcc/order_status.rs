@@ -1,29 +1,17 @@
-//! Order status: a customer and the last order that it has, in stages.
+//! Order status: a customer and the last order that it has.
 
-use plimsoll::client::staged::Stage;
 use plimsoll::thunk::{Direction, Evaluation, Thunk};
-use plimsoll::transaction::{Abort, Footprint};
+use plimsoll::transaction::Abort;
 use serde::{Deserialize, Serialize};
 
-use super::schema::{CUSTOMER, LAST_ORDER, ORDER, ORDER_LINE, present};
-use super::{Dice, Scale, Token, Who, between};
+use super::schema::{CUSTOMER, ORDER, ORDER_BY_CUSTOMER, ORDER_LINE, present};
+use super::{Dice, Scale, Who, between};
 
-/// What is asked for.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OrderStatus {
     warehouse: u32,
     district: u32,
     who: Who,
-}
-
-/// The last stage.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ShowOrder {
-    pub warehouse: u32,
-    pub district: u32,
-    pub customer: u32,
-    /// Of its last order, if it has one.
-    pub token: Option<Token>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -41,45 +29,25 @@ impl OrderStatus {
             who: Who::draw(scale, dice),
         }
     }
-
-    pub async fn stages(self, stage: Stage) -> Result<ShowOrder, Abort> {
-        let (warehouse, district) = (self.warehouse, self.district);
-        let customer = self.who.find(&stage, warehouse, district).await?;
-        let token = stage.row(LAST_ORDER, (warehouse, district, customer)).await?;
-        Ok(ShowOrder {
-            warehouse,
-            district,
-            customer,
-            token,
-        })
-    }
 }
 
-impl Thunk for ShowOrder {
-    const NAME: &'static str = "tpcc.show-order";
+impl Thunk for OrderStatus {
+    const NAME: &'static str = "tpcc.order-status";
     const VERSION: u32 = 1;
+    const FINDS_KEYS: bool = true;
     type Output = Status;
 
-    fn footprint(&self) -> Footprint {
+    fn evaluate(&self, tx: &mut Evaluation<'_>) -> Result<Status, Abort> {
         let (w, d) = (self.warehouse, self.district);
-        let footprint = Footprint::new().read(CUSTOMER.key((w, d, self.customer)));
-        match self.token {
-            Some(token) => footprint
-                .read(ORDER.key((w, d, token)))
-                .scan(ORDER_LINE.prefix((w, d, token))),
-            None => footprint,
-        }
-    }
-
-    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Status, Abort> {
-        let (w, d) = (self.warehouse, self.district);
-        let customer = present(CUSTOMER.get(evaluation, (w, d, self.customer))?, "the customer")?;
-        let order = match self.token {
-            Some(token) => {
-                let order = present(ORDER.get(evaluation, (w, d, token))?, "the last order")?;
-                let range = ORDER_LINE.prefix((w, d, token));
-                let lines = ORDER_LINE.scan(evaluation, &range, usize::MAX, Direction::Forward)?;
-                Some((order.number, order.lines, lines.len() as u32))
+        let c = self.who.find(tx, w, d)?;
+        let customer = present(CUSTOMER.get(tx, (w, d, c))?, "the customer")?;
+        let orders = ORDER_BY_CUSTOMER.prefix((w, d, c));
+        let order = match ORDER_BY_CUSTOMER.scan(tx, &orders, 1, Direction::Backward)?.pop() {
+            Some(((.., number), ())) => {
+                let order = present(ORDER.get(tx, (w, d, number))?, "the last order")?;
+                let range = ORDER_LINE.prefix((w, d, number));
+                let lines = ORDER_LINE.scan(tx, &range, usize::MAX, Direction::Forward)?;
+                Some((number, order.lines, lines.len() as u32))
             }
             None => None,
         };

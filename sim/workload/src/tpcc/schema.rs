@@ -6,8 +6,6 @@ use plimsoll::time::Hlc;
 use plimsoll::transaction::Abort;
 use serde::{Deserialize, Serialize};
 
-use super::Token;
-
 /// By warehouse.
 pub const WAREHOUSE: Table<u32, Warehouse> = Table::new("warehouse");
 /// By warehouse and number.
@@ -16,28 +14,20 @@ pub const DISTRICT: Table<(u32, u32), District> = Table::new("district");
 pub const CUSTOMER: Table<(u32, u32, u32), Customer> = Table::new("customer");
 /// By warehouse, district, last name, first name and number.
 pub const CUSTOMER_BY_NAME: Table<(u32, u32, String, String, u32), ()> = Table::new("customer-by-name");
-/// By warehouse, district and token.
-pub const ORDER: Table<(u32, u32, Token), Order> = Table::new("order");
-/// The numbers of the orders that are not delivered.
-pub const NEW_ORDER: Table<(u32, u32, Token), u32> = Table::new("new-order");
-/// By warehouse, district, token of the order, and number.
-pub const ORDER_LINE: Table<(u32, u32, Token, u32), OrderLine> = Table::new("order-line");
+/// By warehouse, district and number.
+pub const ORDER: Table<(u32, u32, u32), Order> = Table::new("order");
+/// By warehouse, district, customer and number of the order.
+pub const ORDER_BY_CUSTOMER: Table<(u32, u32, u32, u32), ()> = Table::new("order-by-customer");
+/// The keys of the orders that are not delivered.
+pub const NEW_ORDER: Table<(u32, u32, u32), ()> = Table::new("new-order");
+/// By warehouse, district, order and number.
+pub const ORDER_LINE: Table<(u32, u32, u32, u32), OrderLine> = Table::new("order-line");
 /// By warehouse and item.
 pub const STOCK: Table<(u32, u32), Stock> = Table::new("stock");
 /// By number.
 pub const ITEM: Table<u32, Item> = Table::new("item");
-/// Payments, by the warehouse and the district that took them, and token.
-pub const HISTORY: Table<(u32, u32, Token), History> = Table::new("history");
-/// The last order of a customer.
-pub const LAST_ORDER: Table<(u32, u32, u32), Token> = Table::new("last-order");
-/// The last orders of a district, the newest behind: at most [`RECENT_MAX`].
-pub const RECENT_ORDERS: Table<(u32, u32), Vec<Token>> = Table::new("recent-orders");
-/// The number of the first order of a district that is not delivered, or of the next one that there
-/// will be.
-pub const NEXT_DELIVERY: Table<(u32, u32), u32> = Table::new("next-delivery");
-
-/// Orders whose lines a look at the stock level goes through.
-pub const RECENT_MAX: usize = 20;
+/// Payments, by the key of the customer and its count of payments. The standard gives them no key.
+pub const HISTORY: Table<(u32, u32, u32, u32), History> = Table::new("history");
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Warehouse {
@@ -67,7 +57,6 @@ pub struct Customer {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Order {
-    pub number: u32,
     pub customer: u32,
     pub entered: Hlc,
     /// Who delivered it; absent until then.
@@ -102,8 +91,9 @@ pub struct Item {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct History {
-    /// Warehouse, district and number.
-    pub customer: (u32, u32, u32),
+    /// Where the payment was made.
+    pub warehouse: u32,
+    pub district: u32,
     pub amount: i64,
 }
 

@@ -1,32 +1,22 @@
-//! Stock level: how many of the items that a district sold of late are nearly out of stock, in
-//! stages.
+//! Stock level: how many of the items that a district sold of late are nearly out of stock.
 
 use std::collections::BTreeSet;
 
-use plimsoll::client::staged::Stage;
-use plimsoll::protocol::Scan;
-use plimsoll::thunk::{Evaluation, Thunk};
-use plimsoll::transaction::{Abort, Footprint};
+use plimsoll::thunk::{Direction, Evaluation, Thunk};
+use plimsoll::transaction::Abort;
 use serde::{Deserialize, Serialize};
 
-use super::schema::{ORDER_LINE, RECENT_ORDERS, STOCK, present};
+use super::schema::{DISTRICT, ORDER_LINE, STOCK, present};
 use super::{Dice, Scale, between};
 
-/// What is asked for.
-#[derive(Clone, Debug, PartialEq)]
+/// How many of a district's last orders are looked at.
+const RECENT_ORDERS: u32 = 20;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StockLevel {
     warehouse: u32,
     district: u32,
     threshold: u32,
-}
-
-/// The last stage.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct CountLow {
-    pub warehouse: u32,
-    pub threshold: u32,
-    /// The items of the last orders.
-    pub items: BTreeSet<u32>,
 }
 
 impl StockLevel {
@@ -37,36 +27,23 @@ impl StockLevel {
             threshold: between(10, 20, dice),
         }
     }
-
-    pub async fn stages(self, stage: Stage) -> Result<CountLow, Abort> {
-        let (w, d) = (self.warehouse, self.district);
-        let mut items = BTreeSet::new();
-        for token in stage.row(RECENT_ORDERS, (w, d)).await?.unwrap_or_default() {
-            let lines = Scan::forward(ORDER_LINE.prefix((w, d, token)), usize::MAX);
-            let lines = stage.rows(ORDER_LINE, lines).await?;
-            items.extend(lines.into_iter().map(|(_, line)| line.item));
-        }
-        Ok(CountLow {
-            warehouse: w,
-            threshold: self.threshold,
-            items,
-        })
-    }
 }
 
-impl Thunk for CountLow {
-    const NAME: &'static str = "tpcc.count-low";
+impl Thunk for StockLevel {
+    const NAME: &'static str = "tpcc.stock-level";
     const VERSION: u32 = 1;
+    const FINDS_KEYS: bool = true;
     type Output = u32;
 
-    fn footprint(&self) -> Footprint {
-        Footprint::new().read_all(self.items.iter().map(|item| STOCK.key((self.warehouse, *item))))
-    }
-
-    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<u32, Abort> {
+    fn evaluate(&self, tx: &mut Evaluation<'_>) -> Result<u32, Abort> {
+        let (w, d) = (self.warehouse, self.district);
+        let next = present(DISTRICT.get(tx, (w, d))?, "the district")?.next_order;
+        let recent = ORDER_LINE.range((w, d, next.saturating_sub(RECENT_ORDERS), 0)..(w, d, next, 0));
+        let lines = ORDER_LINE.scan(tx, &recent, usize::MAX, Direction::Forward)?;
+        let items: BTreeSet<u32> = lines.into_iter().map(|(_, line)| line.item).collect();
         let mut low = 0;
-        for item in &self.items {
-            let stock = present(STOCK.get(evaluation, (self.warehouse, *item))?, "the stock")?;
+        for item in items {
+            let stock = present(STOCK.get(tx, (w, item))?, "the stock")?;
             low += u32::from(stock.quantity < self.threshold);
         }
         Ok(low)

@@ -50,13 +50,12 @@ async fn watch(database: Plimsoll, is_over: Arc<AtomicBool>) -> u32 {
 async fn clients_end_and_conditions_hold(scale: Scale) -> Tally {
     let builder = Plimsoll::builder().replicas(3).deadline(Duration::from_secs(120));
     let database = drive::with_thunks(builder).open().await.unwrap();
-    let loaded = drive::load(&database, &scale, 1).await.unwrap();
+    drive::load(&database, &scale, 1).await.unwrap();
     let is_over = Arc::new(AtomicBool::new(false));
     let watcher = tokio::spawn(watch(database.clone(), Arc::clone(&is_over)));
     let clients = (0..CLIENTS).map(|seed| {
-        let staging = drive::staging(loaded);
         let goes_on = |done| done < PER_CLIENT;
-        tokio::spawn(drive::client(database.clone(), scale, seed, staging, goes_on))
+        tokio::spawn(drive::client(database.clone(), scale, seed, goes_on))
     });
     let clients: Vec<_> = clients.collect();
     let mut tally = Tally::default();
@@ -93,5 +92,5 @@ async fn all_transactions_of_16_clients_end_where_all_of_them_want_one_district(
         ..SCALE
     };
     let tally = clients_end_and_conditions_hold(scale).await;
-    assert!(tally.runs_max() > 1, "they met: {tally}");
+    assert_eq!(tally.kinds.len(), 6, "each kind has committed: {tally}");
 }

@@ -12,14 +12,14 @@ use super::SCALE;
 use super::workload::conditions::{CONDITIONS, broken};
 use super::workload::load;
 use super::workload::schema::{
-    CUSTOMER, DISTRICT, HISTORY, History, NEW_ORDER, NEXT_DELIVERY, ORDER, ORDER_LINE, STOCK, WAREHOUSE,
+    CUSTOMER, DISTRICT, HISTORY, History, NEW_ORDER, ORDER, ORDER_BY_CUSTOMER, ORDER_LINE, STOCK, WAREHOUSE,
 };
 
 type Entries = BTreeMap<Key, Value>;
 
-/// An order that the load has left undelivered, and one that it has not: tokens are numbers there.
-const NEW: u128 = 25;
-const DELIVERED: u128 = 3;
+/// An order that the load has left undelivered, and one that it has not.
+const NEW: u32 = 25;
+const DELIVERED: u32 = 3;
 
 fn loaded() -> Entries {
     load::rows(&SCALE, 7).unwrap().into_iter().collect()
@@ -72,7 +72,7 @@ fn a_number_that_is_skipped_is_found_by_orders_and_by_new_orders() {
     assert_eq!(found(skip), [1]);
     // The last one alone is delivered: the orders are sound, and the last new order is not the
     // last.
-    let last = u128::from(SCALE.orders);
+    let last = SCALE.orders;
     let deliver = |entries: &mut Entries| {
         remove(entries, NEW_ORDER, (1, 4, last));
         change(entries, ORDER, (1, 4, last), |row| row.carrier = Some(1));
@@ -85,7 +85,7 @@ fn a_gap_among_the_new_orders_is_found() {
     let places = found(|entries| remove(entries, NEW_ORDER, (2, 10, NEW)));
     assert!(places.contains(&2), "{places:?}");
     // The oldest leaves no gap.
-    let oldest = u128::from(SCALE.orders * 7 / 10 + 1);
+    let oldest = SCALE.orders * 7 / 10 + 1;
     let places = found(|entries| remove(entries, NEW_ORDER, (2, 10, oldest)));
     assert!(!places.contains(&2), "{places:?}");
 }
@@ -116,10 +116,11 @@ fn an_order_that_is_delivered_by_half_is_found() {
 fn a_payment_that_nobody_took_is_found() {
     let pay = |entries: &mut Entries| {
         let history = History {
-            customer: (1, 1, 1),
+            warehouse: 1,
+            district: 1,
             amount: 7,
         };
-        let (key, value) = HISTORY.entry((1, 1, NEW << 64), &history).unwrap();
+        let (key, value) = HISTORY.entry((1, 1, 1, 2), &history).unwrap();
         entries.insert(key, value);
         change(entries, CUSTOMER, (1, 1, 1), |row| row.balance -= 7);
     };
@@ -133,11 +134,17 @@ fn a_customer_who_owes_something_else_is_found() {
 }
 
 #[test]
-fn a_number_that_is_given_twice_and_deliveries_that_skip_one_are_found() {
-    let twice = |entries: &mut Entries| change(entries, ORDER, (1, 1, DELIVERED), |row| row.number += 1);
-    assert_eq!(found(twice), [7]);
-    let skip = |entries: &mut Entries| change(entries, NEXT_DELIVERY, (1, 1), |next| *next += 1);
-    assert_eq!(found(skip), [7]);
+fn an_order_that_is_lost_and_one_that_is_indexed_under_another_customer_are_found() {
+    let lose = |entries: &mut Entries| {
+        let mut customer = 0;
+        change(entries, ORDER, (1, 1, DELIVERED), |row| customer = row.customer);
+        remove(entries, ORDER, (1, 1, DELIVERED));
+        remove(entries, ORDER_BY_CUSTOMER, (1, 1, customer, DELIVERED));
+    };
+    // Its lines are still there.
+    assert_eq!(found(lose), [3, 7]);
+    let other = |entries: &mut Entries| change(entries, ORDER, (1, 1, DELIVERED), |row| row.customer += 1);
+    assert_eq!(found(other), [7]);
 }
 
 #[test]

@@ -27,9 +27,9 @@ struct Receipt {
 
 /// Step 1: a transaction is a function. [`Receipt`] is what it gives, and an abort says why not.
 ///
-/// The keys are known before it runs. This is what makes locks and retries needless. Every replica
-/// evaluates it for itself, so it must come to the same everywhere: no clock, no randomness, no
-/// files. Code that behaves differently is another version.
+/// It is evaluated in its turn, so it needs no locks and no retries. Declaring its keys is optional.
+/// Every replica evaluates it for itself, so it must come to the same everywhere: no clock, no
+/// randomness, no files. Code that behaves differently is another version.
 #[thunk(name = "bank.transfer", version = 1, writes(giver = account(from), taker = account(to)))]
 fn transfer(tx: &mut Evaluation<'_>, from: u32, to: u32, amount: i64) -> Result<Receipt, Abort> {
     if amount <= 0 || from == to {

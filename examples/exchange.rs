@@ -1,8 +1,8 @@
 //! An order book: `cargo run --example exchange`.
 //!
 //! A buyer takes the cheapest offers first. Which rows that touches follows from what is offered,
-//! so the transactions name no keys: the keys are found. Eight buyers at once take everything, each
-//! thing once, and the money adds up.
+//! so the transactions declare no keys, and each sees the book as it is in its turn. Eight buyers
+//! at once take everything without a retry, each thing once, and the money adds up.
 
 use std::error::Error;
 

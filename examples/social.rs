@@ -121,8 +121,9 @@ impl Thunk for Follow {
     }
 }
 
-/// A post says its number, because the keys of a transaction are known before it runs: who says one
-/// that is taken is refused, and looks again.
+/// A post says its number, because this thunk declares its keys: who says one that is taken is
+/// refused, and looks again. A thunk without declared keys could take the next number itself, as
+/// `push` in `jobs.rs` does.
 #[derive(Serialize, Deserialize)]
 struct Publish {
     author: String,

@@ -1,11 +1,14 @@
 //! Staged transactions and an index: `cargo run --example staged`.
 //!
-//! A thunk names its keys before it runs. Where only a read tells which keys there will be, a
-//! transaction goes in stages: users are found by e-mail, through an index (1), and a change of the
-//! address moves the entry of the index with the row (2). Stages see one snapshot, and their end
-//! holds only if what they saw is still so when it takes effect; else they run again (3). A refusal
-//! holds on the same terms (4). Many clients change addresses at once, also to the same ones, and
-//! in the end index and rows agree (5).
+//! Stages read and decide in the client, and end in a thunk. They suit logic that the nodes do not
+//! have. Keys that depend on reads need no stages: a thunk without declared keys does that without
+//! retries, as `jobs.rs` shows.
+//!
+//! Here users are found by e-mail, through an index (1), and a change of the address moves the
+//! entry of the index with the row (2). Stages see one snapshot, and their end holds only if what
+//! they saw is still so when it takes effect; else they run again (3). A refusal holds on the same
+//! terms (4). Many clients change addresses at once, also to the same ones, and in the end index
+//! and rows agree (5).
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -1,7 +1,7 @@
 //! What several evaluating threads are worth where transactions are costly:
 //! `cargo bench --bench pipeline`. One replica in memory, and tasks whose transactions each keep a
-//! processor busy for 200 microseconds, on keys of their own or all on one; beside them a task
-//! whose transactions are cheap.
+//! processor busy for 200 microseconds, on keys of their own or all on one, declared or not;
+//! beside them a task whose transactions are cheap.
 //!
 //! The kinds of rounds take turns, so that what the machine has to do besides falls on all of them.
 //! Printed are medians.
@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 
 use support::processor_seconds;
 
-const ROUND: Duration = Duration::from_secs(2);
+const ROUND: Duration = Duration::from_secs(1);
 
 /// How often each kind of round is measured.
 const ROUNDS: usize = 5;
@@ -59,6 +59,21 @@ impl Thunk for Compute {
     }
 }
 
+/// The same as an open transaction.
+#[derive(Serialize, Deserialize)]
+struct ComputeOpen(Compute);
+
+impl Thunk for ComputeOpen {
+    const NAME: &'static str = "bench.compute-open";
+    const VERSION: u32 = 1;
+    const FINDS_KEYS: bool = true;
+    type Output = ();
+
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        self.0.evaluate(evaluation)
+    }
+}
+
 /// What one round came to.
 #[derive(Clone, Copy, Default)]
 struct Round {
@@ -67,8 +82,10 @@ struct Round {
     cheap_ms: f64,
 }
 
-async fn measure(threads: usize, keys: u64) -> Round {
-    let builder = Plimsoll::builder().thunk::<Compute>().evaluation_threads(threads);
+async fn measure((is_open, threads, keys): (bool, usize, u64)) -> Round {
+    let builder = Plimsoll::builder()
+        .thunks::<(Compute, ComputeOpen)>()
+        .evaluation_threads(threads);
     let database = builder.open().await.expect("in memory");
     let ends = Arc::new(AtomicBool::new(false));
     let mut tasks = JoinSet::new();
@@ -79,7 +96,11 @@ async fn measure(threads: usize, keys: u64) -> Round {
             let mut count = 0_u64;
             while !ends.load(Ordering::Relaxed) {
                 let compute = Compute { key: key.clone() };
-                database.submit(&compute).await.expect("nothing is in the way");
+                let end = match is_open {
+                    true => database.submit(&ComputeOpen(compute)).await,
+                    false => database.submit(&compute).await,
+                };
+                end.expect("nothing is in the way");
                 count += 1;
             }
             count
@@ -117,16 +138,18 @@ fn median(rounds: &[Round], of: impl Fn(&Round) -> f64) -> f64 {
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() {
     let kinds = [(1, COSTLY), (2, COSTLY), (4, COSTLY), (1, 1), (2, 1)];
-    let mut rounds = kinds.map(|_| Vec::new());
+    let kinds = [false, true].map(|is_open| kinds.map(|(threads, keys)| (is_open, threads, keys)));
+    let kinds = kinds.as_flattened();
+    let mut rounds = vec![Vec::new(); kinds.len()];
     for _ in 0..ROUNDS {
-        for ((threads, keys), rounds) in kinds.iter().zip(&mut rounds) {
-            rounds.push(measure(*threads, *keys).await);
+        for (kind, rounds) in kinds.iter().zip(&mut rounds) {
+            rounds.push(measure(*kind).await);
         }
     }
-    println!("threads   keys   costly/s   busy processors   cheap p50 ms");
-    for ((threads, keys), rounds) in kinds.iter().zip(&rounds) {
+    println!(" open   threads   keys   costly/s   busy processors   cheap p50 ms");
+    for ((is_open, threads, keys), rounds) in kinds.iter().zip(&rounds) {
         let (costly, busy) = (median(rounds, |round| round.costly), median(rounds, |round| round.busy));
         let cheap_ms = median(rounds, |round| round.cheap_ms);
-        println!("{threads:>7}{keys:>7}{costly:>11.0}{busy:>18.2}{cheap_ms:>15.2}");
+        println!("{is_open:>5}{threads:>10}{keys:>7}{costly:>11.0}{busy:>18.2}{cheap_ms:>15.2}");
     }
 }

@@ -54,6 +54,8 @@ mod invariants;
 mod net;
 #[path = "once/main.rs"]
 mod once;
+#[path = "open/main.rs"]
+mod open;
 #[path = "staged/main.rs"]
 mod staged;
 #[path = "storage/main.rs"]

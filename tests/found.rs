@@ -1,4 +1,5 @@
-//! Transactions whose keys are found for them: what they touch follows from what they read.
+//! A queue whose thunks declare no keys: what they touch follows from what they read. `open/` has
+//! the details of open transactions.
 
 #![cfg(feature = "macros")]
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
@@ -92,8 +93,7 @@ async fn a_stage_may_end_in_one() {
     queue.shutdown().await;
 }
 
-/// Every one of them needs the key that the one before it has left: all find others than they need
-/// at some time.
+/// Every one of them needs the key that the one before it has left.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_at_once_take_each_thing_once() {
     const TAKERS: usize = 8;

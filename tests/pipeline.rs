@@ -22,10 +22,10 @@ use records::{
 };
 use serde::{Deserialize, Serialize};
 
-type Replica = Worker<MemoryState>;
+pub(crate) type Replica = Worker<MemoryState>;
 
 /// More time than any of the records takes: helpers come.
-const COSTLY: Duration = Duration::from_secs(9);
+pub(crate) const COSTLY: Duration = Duration::from_secs(9);
 
 /// Nobody asks.
 #[derive(Debug)]
@@ -41,12 +41,12 @@ impl Caller for Nobody {
     }
 }
 
-fn worker(registry: Arc<Registry>) -> Replica {
+pub(crate) fn worker(registry: Arc<Registry>) -> Replica {
     Worker::new(NodeId::new(1), MemoryState::new(registry), Policy::default())
 }
 
 /// Has the worker evaluate a batch that was handed out.
-fn evaluate(worker: &mut Replica, batch: &Arc<Batch>) -> Evaluated {
+pub(crate) fn evaluate(worker: &mut Replica, batch: &Arc<Batch>) -> Evaluated {
     let (batch, behind) = (Arc::clone(batch), SyncMark::default());
     let mut done = Vec::<Done<Nobody>>::new();
     worker

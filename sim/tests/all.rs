@@ -13,6 +13,7 @@ mod groups;
 mod kit;
 mod kit_seats;
 mod kit_staged;
+mod open;
 mod pages;
 mod planted;
 mod tpcc;

@@ -88,12 +88,16 @@ impl Cluster {
     }
 
     pub(crate) async fn open_as(&self, node: u32, credentials: Credentials) -> Plimsoll {
+        self.node(node, credentials).open().await.expect("it opens")
+    }
+
+    /// The builder of such a node.
+    pub(crate) fn node(&self, node: u32, credentials: Credentials) -> plimsoll::runtime::NodeBuilder {
         let builder = Plimsoll::node(credentials)
             .folder(self.folder.join(format!("node-{node}")))
             .listen(self.addresses[node as usize - 1]);
         let peers = (1..=3).filter(|peer| *peer != node);
-        let builder = peers.fold(builder, |builder, peer| builder.peer(peer, self.address(peer)));
-        builder.open().await.expect("it opens")
+        peers.fold(builder, |builder, peer| builder.peer(peer, self.address(peer)))
     }
 
     #[allow(dead_code, reason = "each test binary uses a part of it")]

@@ -105,9 +105,19 @@ pub(crate) fn transaction<T: Thunk>(id: TransactionId, thunk: &T) -> Transaction
 }
 
 pub(crate) fn stamped<T: Thunk>(hlc: Hlc, node: u32, id: TransactionId, thunk: &T) -> Stamped {
+    record_of(hlc, node, transaction(id, thunk))
+}
+
+pub(crate) fn record_of(hlc: Hlc, node: u32, transaction: Transaction) -> Stamped {
     let node = NodeId::new(node);
-    let transaction = transaction(id, thunk);
     (Timestamp { hlc, node }, Arc::new(Record { hlc, transaction }))
+}
+
+/// The transaction in which a handle with this registry submits a thunk first.
+pub(crate) fn as_submitted<T: Thunk>(registry: &Registry, id: TransactionId, thunk: &T) -> Transaction {
+    let (thunk, arguments) = (ThunkId::of::<T>(), client::arguments(thunk).expect("plain data"));
+    let wrapped = client::admit_wrapped(registry, id, &thunk, &arguments).expect("a sound transaction");
+    wrapped.unwrap_or_else(|| client::admit(registry, id, thunk, arguments).expect("a sound transaction"))
 }
 
 pub(crate) fn batch(records: &[&Stamped], upto: Hlc) -> Batch {

@@ -155,6 +155,13 @@ impl<R: Replica> Database<R> {
         client::output::<T>(&outcome).expect("an output of this thunk")
     }
 
+    /// The same in the wrapper, as a handle submits it.
+    pub(crate) fn run_wrapped<T: Thunk>(&mut self, thunk: &T) -> Result<T::Output, Abort> {
+        let id = TransactionId::from_parts(self.now_ms, [0; 10]);
+        let outcome = self.evaluate(crate::records::as_submitted(self.replica.registry(), id, thunk));
+        client::output::<T>(&outcome).expect("an output of this thunk")
+    }
+
     /// The transaction of a thunk, under an id of its own.
     pub(crate) fn admit<T: Thunk>(&self, thunk: &T) -> Transaction {
         let id = TransactionId::from_parts(self.now_ms, [0; 10]);

@@ -82,6 +82,21 @@ fn assert_a_plain_map_shows_the_same<R: Replica>(
 }
 
 proptest! {
+    /// Long scripts come back to ranges that they have emptied, which scans then skip.
+    #[test]
+    fn wrapped_scripts_see_what_a_plain_map_shows(
+        steps in prop::collection::vec(prop::collection::vec(step(), 0..60), 1..4),
+    ) {
+        let (mut database, mut map) = (in_memory(), Map::new());
+        for mut steps in steps {
+            // A merge of another type would end most scripts early.
+            steps.retain(|step| !matches!(step, Step::Merge(..)));
+            let script = Script { steps, refuses: false };
+            prop_assert_eq!(database.run_wrapped(&script).ok(), model(&script, &mut map));
+            prop_assert_eq!(database.contents(), stored(&map));
+        }
+    }
+
     #[test]
     fn scripts_run_one_after_the_other_in_memory_and_see_what_a_plain_map_shows(scripts in scripts()) {
         assert_a_plain_map_shows_the_same(in_memory(), &scripts)?;

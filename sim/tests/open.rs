@@ -24,7 +24,7 @@ fn contended_open_transactions_commit_near_the_bound_in_every_region() {
         let kind = format!("workload.kind=\"{kind}\"");
         let report = report("three-regions-queue", &[&kind, "world.load_s=8"]);
         assert_eq!(failing(&report), [""; 0], "{kind}");
-        for region in report.regions.values() {
+        for (_, region) in &report.regions {
             let (p50, bound) = (region.commit_ms.p50.unwrap(), region.bound_ms);
             assert!(p50 <= 1.05 * bound, "{kind}: {p50} ms beside a bound of {bound}");
         }

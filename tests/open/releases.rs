@@ -41,6 +41,7 @@ async fn handles_discover_keys_until_the_last_member_is_upgraded() {
     let mut before = Vec::new();
     for database in [&one, &at_new, &at_old] {
         before.push(database.submit(&insert(0)).await.unwrap());
+        assert!(database.dry_run(&insert(0)).await.unwrap().outcome.is_ok());
         database.staged(async |_| Ok(score(1))).await.unwrap();
     }
 

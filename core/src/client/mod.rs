@@ -117,16 +117,43 @@ pub fn admit_wrapped(
     thunk: &ThunkId,
     arguments: &Value,
 ) -> Result<Option<Transaction>, NotSubmitted> {
-    let is_open = registry.finds_keys(thunk);
-    let is_possible = if is_open { registry.opens() } else { registry.wraps() };
-    if !is_possible || thunk.name.starts_with(RESERVED_PREFIX) {
+    match registry.finds_keys(thunk) {
+        false => wrap(registry, id, (thunk, arguments), Keys::Declared),
+        true if registry.opens() => wrap(registry, id, (thunk, arguments), Keys::Open),
+        true => Ok(None),
+    }
+}
+
+/// The transaction for a dry run of a thunk. It is in the wrapper if `may_wrap` and the submitted
+/// one would be, so that it is evaluated by the same rules.
+///
+/// # Errors
+///
+/// The same as for [`admit`].
+pub fn admit_dry_run(
+    registry: &Registry,
+    id: TransactionId,
+    (thunk, arguments): (&ThunkId, &Value),
+    may_wrap: bool,
+) -> Result<Transaction, NotSubmitted> {
+    let wrapped = may_wrap.then(|| wrap(registry, id, (thunk, arguments), Keys::Declared).transpose());
+    let bare = || admit(registry, id, thunk.clone(), arguments.clone());
+    wrapped.flatten().unwrap_or_else(bare)
+}
+
+fn wrap(
+    registry: &Registry,
+    id: TransactionId,
+    (thunk, arguments): (&ThunkId, &Value),
+    keys: Keys,
+) -> Result<Option<Transaction>, NotSubmitted> {
+    if !registry.wraps() || thunk.name.starts_with(RESERVED_PREFIX) {
         return Ok(None);
     }
-    let keys = if is_open { Keys::Open } else { Keys::Declared };
     let wrapped = Wrapped::new(thunk.clone(), arguments.clone(), keys);
     match admit(registry, id, Wrapped::id(), wrapped.encode()) {
         // It may fit without the wrapper.
-        Err(NotSubmitted::RecordTooLarge { .. }) if !is_open => Ok(None),
+        Err(NotSubmitted::RecordTooLarge { .. }) if !wrapped.yields() => Ok(None),
         admitted => admitted.map(Some),
     }
 }

@@ -255,7 +255,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
 /// finds its keys, or it reads outcomes.
 pub(super) fn read_by_dry_run(transaction: &Transaction, registry: &Registry) -> Option<Query> {
     let Footprint { reads, ranges, writes } = &transaction.footprint;
-    let is_declared = !registry.finds_keys(&transaction.thunk) && !Resolve::is(&transaction.thunk);
+    let is_declared = !registry.finds_keys(&transaction.submitted_thunk()) && !Resolve::is(&transaction.thunk);
     is_declared.then(|| Query {
         keys: [&reads[..], writes].concat(),
         ranges: ranges

@@ -1,11 +1,11 @@
 //! Speculative evaluation: a helper runs a record whose inputs are not known yet.
 //!
 //! An open transaction may read and write anything, so nothing says whether it, or a record behind
-//! it, depends on the records before. A helper evaluates it anyway, over one snapshot of the applied
-//! state, and notes what it reads. In the record's turn the worker repeats these reads. If they
-//! find the same versions, the thunk would do the same again, and the worker adopts the result.
-//! Otherwise it evaluates the record itself. No caller and no other record sees a result before it
-//! is adopted.
+//! it, depends on the records before. A helper evaluates it anyway, over one snapshot of the
+//! applied state, and notes what it reads. In the record's turn the worker repeats these reads. If
+//! they find the same versions, the thunk would do the same again, and the worker adopts the
+//! result. Otherwise it evaluates the record itself. No caller and no other record sees a result
+//! before it is adopted.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
     use crate::time::at;
 
-    /// How many of 1,000 records are speculated, if the worker adopts those that `is_adopted` names.
+    /// How many of 1,000 records are speculated, if `is_adopted` says which succeed.
     fn speculated(speculations: &mut Speculations, is_adopted: impl Fn(u64) -> bool) -> usize {
         let (mut next, mut count) = (0, 0);
         for turn in 0..1_000 {

@@ -131,7 +131,7 @@ impl<K: TableKey, V> IndexedTable<K, V> {
     /// there may be more.
     ///
     /// Reads do not show a row that has ended, but it takes up space until it is removed. Call this
-    /// from time to time, in a thunk whose keys are [found](crate::thunk::Thunk::FINDS_KEYS).
+    /// from time to time, in a thunk [without declared keys](crate::thunk::Thunk::FINDS_KEYS).
     ///
     /// # Errors
     ///

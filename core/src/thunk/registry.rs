@@ -373,13 +373,25 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<(Effects, Footprint), UnknownThunk> {
-        let thunk = &transaction.thunk;
-        if Skipped::is(thunk) || Guarded::is(thunk) || Wrapped::is(thunk) {
-            return Ok((self.evaluate(transaction, now, view)?, Footprint::new()));
-        }
-        // These are the rules by which a handle would have the thunk evaluated.
-        let rules = if self.wraps() { Rules::Wrapped } else { Rules::Bare };
-        let (invocation, footprint) = (Invocation::of(transaction, now, rules), &transaction.footprint);
+        let Transaction {
+            thunk,
+            arguments,
+            footprint,
+            ..
+        } = transaction;
+        let wrapped = Wrapped::of(thunk, arguments).filter(|wrapped| !wrapped.yields());
+        let invocation = match &wrapped {
+            Some(wrapped) => Invocation {
+                thunk: &wrapped.thunk,
+                arguments: &wrapped.arguments,
+                ..Invocation::of(transaction, now, Rules::Wrapped)
+            },
+            None if Skipped::is(thunk) || Guarded::is(thunk) || Wrapped::is(thunk) => {
+                return Ok((self.evaluate(transaction, now, view)?, Footprint::new()));
+            }
+            None => Invocation::of(transaction, now, Rules::Bare),
+        };
+        let thunk = invocation.thunk;
         Ok(match self.finds_keys(thunk) {
             true => evaluate_once(self.code(thunk)?, &invocation, Access::Noted(footprint.clone()), view),
             false => (

@@ -129,7 +129,7 @@ pub(crate) fn check_confined(caller: &Caller, settlement: &Settlement) -> Result
 }
 
 /// Checks whether a caller may see the result of a dry run whose thunk
-/// [finds its keys](crate::thunk::Thunk::FINDS_KEYS). All these keys must lie in the caller's scope.
+/// [finds its keys](crate::thunk::Thunk::FINDS_KEYS). They must all lie in the caller's scope.
 pub(crate) fn check_found(caller: &Caller, tried: &Tried) -> Result<(), Refusal> {
     let Some(run) = tried else { return Ok(()) };
     let keys = run.found.reads.iter().chain(&run.found.writes);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::database::Plimsoll;
+use super::database::{Plimsoll, lacks_wrapper};
 use super::error::{DryRunError, ReadError};
 use crate::client;
 use crate::driver::{Answer, Call, Tried};
@@ -54,9 +54,13 @@ impl Plimsoll {
     /// See [`DryRunError`]. Nothing has happened.
     pub async fn dry_run_at<T: Thunk>(&self, mode: ReadMode, thunk: &T) -> Result<DryRun<T::Output>, DryRunError> {
         let arguments = client::arguments(thunk)?;
-        let transaction = client::admit(&self.registry(), self.next_id(), ThunkId::of::<T>(), arguments)?;
-        let (at, run) = self.try_out(mode, &transaction).await?;
-        let run = run.ok_or_else(|| DryRunError::NotRegistered(ThunkId::of::<T>()))?;
+        let (registry, thunk) = (self.registry(), ThunkId::of::<T>());
+        let admit = |may_wrap| client::admit_dry_run(&registry, self.next_id(), (&thunk, &arguments), may_wrap);
+        let (at, run) = match self.try_out(mode, &admit(self.shared.may_wrap())?).await {
+            Err(ReadError::Refused(refusal)) if lacks_wrapper(&refusal) => self.try_out(mode, &admit(false)?).await?,
+            tried => tried?,
+        };
+        let run = run.ok_or_else(|| DryRunError::NotRegistered(thunk.clone()))?;
         Ok(DryRun {
             at,
             outcome: client::output::<T>(&run.outcome)?,

@@ -98,7 +98,7 @@ pub enum SubmitError {
         "key discovery failed after {runs} attempts, last at {keys:?}; nothing was written: submit it again under a new id, or declare the keys"
     )]
     KeysChange {
-        /// How many times the keys were found.
+        /// How many attempts were made.
         runs: u32,
         /// Some of the keys that were missing in the last run.
         keys: Vec<Key>,

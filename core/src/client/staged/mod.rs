@@ -24,7 +24,7 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 pub use mailbox::{Ask, AskId, Mailbox, Told};
 pub use stage::Stage;
 
-use super::{NotSubmitted, admit, arguments};
+use super::{NotSubmitted, admit, admit_dry_run, arguments};
 use crate::codec::EncodeError;
 use crate::id::TransactionId;
 use crate::key::{Key, KeyRange, Value};
@@ -364,7 +364,7 @@ impl Course {
         // Keys may be made from the id that the thunk sees.
         let id = self.id.attempt(if self.wraps { 0 } else { self.attempts });
         // If the transaction is not valid, the error is reported when it is submitted.
-        if let Ok(transaction) = admit(&self.registry, id, last.thunk.clone(), last.arguments.clone())
+        if let Ok(transaction) = admit_dry_run(&self.registry, id, (&last.thunk, &last.arguments), self.wraps)
             && let Told::Found(found) = self.mailbox.ask(Ask::Find(mode, transaction)).await
         {
             self.found = [std::mem::take(&mut self.found[1]), found];

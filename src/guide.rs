@@ -9,7 +9,7 @@
 //!
 //! The rest of the manual is in the repository: `docs/guide` also covers testing and the simulator,
 //! `docs/operate` covers upgrading, recovery and security, `docs/reference` has the limits and
-//! performance, and `docs/internals` the protocol. `clippy.toml` is in the repository's root.
+//! performance, and `docs/internals` the protocol. `clippy.toml` and `examples` are in its root.
 
 /// Includes pages of the manual. The first definition of a link wins, so these override the
 /// relative paths at the end of each page, which work only in the repository.
@@ -28,6 +28,7 @@ macro_rules! page {
         #[doc = "[performance]: crate::guide#other-pages"]
         #[doc = "[protocol]: crate::guide#other-pages"]
         #[doc = "[clippy.toml]: crate::guide#other-pages"]
+        #[doc = "[examples/jobs.rs]: crate::guide#other-pages"]
         #[doc = ""]
         #[doc = include_str!($file)]
         pub mod $name {}

@@ -62,12 +62,12 @@ pub use crate::transaction::{Abort, Footprint};
 /// |---|---|
 /// | `name = "shop.take"`: the name under which nodes know the transaction. Give one: otherwise a new name for the function is a new name for the transaction | the name of the function |
 /// | `version = 1`: of its code, see [`Thunk::VERSION`] | 1 |
-/// | `reads(KEY, ..)`, `writes(KEY, ..)`, `scans(RANGE, ..)`: all that it may touch, computed from the arguments | found |
+/// | `reads(KEY, ..)`, `writes(KEY, ..)`, `scans(RANGE, ..)`: all that it may touch, computed from the arguments | any key |
 ///
-/// Without any of the last three, the keys are [found](Thunk::FINDS_KEYS) for each transaction.
-/// Then they may depend on what the transaction reads. Naming them saves that read. If you name
-/// some keys, name all: the transaction cannot touch any other key, and the error names the missing
-/// one.
+/// Without any of the last three, it is an [open transaction](Thunk::FINDS_KEYS), whose keys may
+/// depend on what it reads. Declared keys let other transactions and reads pass it while it is
+/// slow. If you declare some keys, declare all: the transaction cannot touch any other key, and the
+/// error names the missing one.
 ///
 /// A key is anything that becomes a [`Key`]. `..KEYS` stands for all keys of an iterator. The
 /// function can use a key that has a name, as `account` in `writes(account = ACCOUNTS.key(owner))`.

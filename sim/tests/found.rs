@@ -1,4 +1,4 @@
-//! Thunks whose keys are found for them, and the indexes of tables, under simulated faults.
+//! Thunks without declared keys, and the indexes of tables, under simulated faults.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

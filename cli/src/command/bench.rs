@@ -71,17 +71,17 @@ pub(crate) struct BenchArguments {
     /// next when it has its answer.
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     clients: u32,
-    /// How long is measured, in seconds; it may be a fraction.
+    /// How long to measure, in seconds; fractions are allowed.
     #[arg(long, value_name = "S", default_value = "10", value_parser = seconds)]
     seconds: Duration,
     /// How long the same load runs before it is measured, in seconds.
     #[arg(long, value_name = "S", default_value = "1", value_parser = seconds_or_none)]
     warm_up: Duration,
-    /// Measure a cluster that runs elsewhere, with the credentials of a client in this folder, in
-    /// place of a database in this process. Its nodes sync what they answer.
+    /// Measure a running cluster instead of an embedded database, with the client credentials in
+    /// this directory.
     #[arg(long, value_name = "DIR", requires = "nodes", conflicts_with_all = ["durability", "replicas", "folder", "tick", "groups", "parts"])]
     cluster: Option<PathBuf>,
-    /// A node of that cluster and where it is, once for each.
+    /// A node of that cluster and its address. Give it once for each node.
     #[arg(
         long = "node",
         id = "nodes",
@@ -90,10 +90,8 @@ pub(crate) struct BenchArguments {
         value_delimiter = ','
     )]
     nodes: Vec<Place>,
-    /// What a transaction has survived when it is answered. `fsync`: it lies in a file of a
-    /// majority of the replicas, each in its own folder and each synced to the disk. `none`: it
-    /// lies in the memory of a majority of the replicas of this process; no file is written, and
-    /// nothing is left when the process ends.
+    /// How durable a transaction is when it is acknowledged. `fsync`: synced to disk by a majority
+    /// of the replicas. `none`: only in the memory of a majority; no file is written.
     #[arg(long, value_enum, default_value_t = Durability::Fsync)]
     durability: Durability,
     /// How many replicas the database has, all within this process.
@@ -111,12 +109,12 @@ pub(crate) struct BenchArguments {
     /// nothing. Default: a closed loop.
     #[arg(long, value_name = "R", value_parser = rate)]
     rate: Option<f64>,
-    /// Where the replicas keep their files; it stays, and a database that is there already is used.
-    /// Default: a new folder on a real disk (one of the folder for temporary files, /var/tmp and
-    /// the current folder), removed at the end.
+    /// The data directory. It is kept afterwards, and an existing database is reused. Default: a
+    /// temporary directory on a real disk (in the system's temporary directory, /var/tmp or the
+    /// current directory).
     #[arg(long, value_name = "PATH")]
     folder: Option<PathBuf>,
-    /// How long a client waits for an answer, in seconds. After it the end of the call is unknown.
+    /// How long a client waits for an answer, in seconds. After that the outcome is unknown.
     #[arg(long, value_name = "S", default_value = "10", value_parser = seconds)]
     deadline: Duration,
     /// The tick of the replicas in milliseconds: each sends every other one at most one frame in

@@ -22,11 +22,11 @@ async fn errors_and_traces_name_the_thunk_and_no_wrapper() {
         if method != Method::Groups {
             assert_eq!(database.trace(id).await.unwrap().unwrap().thunk.name, "insert");
         }
-        let long = write_at(&Key::new(vec![b'k'; KEY_BYTES_MAX + 1]));
+        let long = write_at(Key::new(vec![b'k'; KEY_BYTES_MAX + 1]));
         let told = database.submit(&long).await.unwrap_err().to_string();
         assert!(told.contains("write_at v1") && told.contains("4097 bytes"), "{told}");
         if method != Method::Unwrapped {
-            let system = write_at(&Key::new(b"\xff\xffreservations"));
+            let system = write_at(Key::new(b"\xff\xffreservations"));
             let told = database.submit(&system).await.unwrap_err().to_string();
             assert!(
                 told.contains("write_at v1") && told.contains("reserved for Plimsoll"),
@@ -47,8 +47,8 @@ async fn an_open_transaction_of_a_limited_client_writes_only_within_its_scope() 
     let mut client: Client = "shop".parse().unwrap();
     client.scope.keys.push("orders/".into());
     let shop = database.limited_to(client);
-    shop.submit(&write_at(&Key::from("orders/1"))).await.unwrap();
-    let beyond = write_at(&Key::from("people/ann"));
+    shop.submit(&write_at(Key::from("orders/1"))).await.unwrap();
+    let beyond = write_at(Key::from("people/ann"));
     let refused = shop.submit(&beyond).await.unwrap_err();
     assert!(
         matches!(

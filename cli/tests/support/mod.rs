@@ -1,5 +1,7 @@
 //! The real program: run once, or as the nodes of a cluster on loopback.
 
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::BufReader;

@@ -83,8 +83,9 @@ impl Row {
         }
     }
 
-    /// Joins `other` into this row. The positions become those of the later epoch, or their
-    /// pointwise maximum in the same epoch. Every other field becomes the maximum of both.
+    /// Merges a copy of `other` into this row, by [`CvRDT::merge`]. The positions become those of the
+    /// later epoch, or their pointwise maximum in the same epoch. Every other field becomes the
+    /// maximum of both.
     ///
     /// The join is associative over epochs too. Whatever the order of several joins, the positions
     /// become the pointwise maximum of exactly those rows that are of the latest epoch among them.
@@ -98,19 +99,7 @@ impl Row {
     ///
     /// Panics if the rows are of two nodes.
     pub fn join(&mut self, other: &Self) {
-        assert_eq!(self.node, other.node, "rows of two nodes have no join");
-        if other.epoch > self.epoch {
-            self.epoch = other.epoch;
-            self.positions.clone_from(&other.positions);
-        } else if other.epoch == self.epoch {
-            for (coordinator, position) in &other.positions {
-                self.raise_position(*coordinator, *position);
-            }
-        }
-        self.evaluated = self.evaluated.max(other.evaluated);
-        self.flushed = self.flushed.max(other.flushed);
-        self.wanted = self.wanted.max(other.wanted);
-        self.digest = self.digest.max(other.digest);
+        self.merge(other.clone());
     }
 }
 
@@ -131,7 +120,19 @@ impl CvRDT for Row {
     }
 
     fn merge(&mut self, other: Self) {
-        self.join(&other);
+        assert_eq!(self.node, other.node, "rows of two nodes have no join");
+        if other.epoch > self.epoch {
+            self.epoch = other.epoch;
+            self.positions = other.positions;
+        } else if other.epoch == self.epoch {
+            for (coordinator, position) in &other.positions {
+                self.raise_position(*coordinator, *position);
+            }
+        }
+        self.evaluated = self.evaluated.max(other.evaluated);
+        self.flushed = self.flushed.max(other.flushed);
+        self.wanted = self.wanted.max(other.wanted);
+        self.digest = self.digest.max(other.digest);
     }
 }
 
@@ -172,9 +173,14 @@ impl Matrix {
 
     /// Joins one row into the matrix.
     pub fn join(&mut self, row: &Row) {
+        self.merge_row(row.clone());
+    }
+
+    /// The same without a copy, for a row that was received.
+    pub(crate) fn merge_row(&mut self, row: Row) {
         match self.place(row.node) {
-            Ok(place) => self.rows[place].join(row),
-            Err(place) => self.rows.insert(place, row.clone()),
+            Ok(place) => CvRDT::merge(&mut self.rows[place], row),
+            Err(place) => self.rows.insert(place, row),
         }
     }
 
@@ -222,8 +228,8 @@ impl CvRDT for Matrix {
     }
 
     fn merge(&mut self, other: Self) {
-        for row in &other.rows {
-            self.join(row);
+        for row in other.rows {
+            self.merge_row(row);
         }
     }
 }

@@ -48,10 +48,16 @@ impl Acceptor {
     /// # Errors
     ///
     /// The member has promised a higher ballot. Nothing changes.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `ballot` passes `promised` but lies below `accepted`. No method leaves the fields
+    /// in such a state.
     pub fn prepare(&mut self, ballot: Ballot, skip: Option<Timestamp>) -> Result<(), Outbid> {
         if ballot < self.promised {
             return Err(Outbid(self.promised));
         }
+        self.assert_within(ballot);
         self.promised = ballot;
         self.waits_before = [self.waits_before, skip].into_iter().flatten().min();
         Ok(())
@@ -81,11 +87,27 @@ impl Acceptor {
     /// # Errors
     ///
     /// The member has promised a higher ballot. Nothing changes.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `ballot` passes `promised` but lies below `accepted`. No method leaves the fields
+    /// in such a state.
     pub fn accept(&mut self, ballot: Ballot, decree: Decree) -> Result<(), Outbid> {
         self.check_ballot(ballot)?;
+        self.assert_within(ballot);
         self.promised = ballot;
         self.accepted = Some((ballot, decree));
         Ok(())
+    }
+
+    /// A vote is also a promise, so a ballot that passes the promise cannot lie below the vote.
+    fn assert_within(&self, ballot: Ballot) {
+        if let Some((accepted, _)) = &self.accepted {
+            assert!(
+                *accepted <= ballot,
+                "I-5: ballot {ballot} is admitted after a vote in {accepted}"
+            );
+        }
     }
 }
 

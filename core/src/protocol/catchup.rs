@@ -143,6 +143,7 @@ impl Lag {
     /// Notes that this node asked `from`, which is not the coordinator, for the stream. `from`
     /// relays it for a while.
     pub(crate) fn on_relay_asked(&mut self, from: NodeId, now: Monotonic, profile: &Profile) {
+        assert!(!self.is_cut, "{from} is asked to relay a stream that has been cut");
         self.relay = Some(Relay {
             from,
             renew_at: now.plus(profile.relay_for / 2),
@@ -197,9 +198,11 @@ impl Relays {
 
     /// Notes that `peer` is sent the records of `coordinator` up to the one at `sent`.
     pub(crate) fn on_sent(&mut self, peer: NodeId, coordinator: NodeId, sent: Hlc) {
-        if let Some(lease) = self.leases.get_mut(&(peer, coordinator)) {
-            lease.sent = lease.sent.max(sent);
-        }
+        let lease = self
+            .leases
+            .get_mut(&(peer, coordinator))
+            .expect("a stream is relayed only under a lease");
+        lease.sent = lease.sent.max(sent);
     }
 
     /// The peers to which the stream of `coordinator` is relayed.

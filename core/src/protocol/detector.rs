@@ -17,11 +17,11 @@
 //! further removal makes that time longer. The detector only guesses. A wrong guess costs a change
 //! of the epoch, and nothing else.
 //!
-//! A process with groups hears each node once: the detector of the root group lends its
-//! [`Hearing`] to those of the other groups. They add what they see of their own streams.
+//! A process hears each node once, so the detectors of all its groups borrow one [`Liveness`]. Each
+//! adds what it sees of its own streams.
 
-mod hearing;
 mod lag;
+mod liveness;
 mod pauses;
 mod silence;
 #[cfg(test)]
@@ -32,8 +32,9 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use self::hearing::{Heard, Hearing};
 use self::lag::Lag;
+use self::liveness::Heard;
+pub(crate) use self::liveness::Liveness;
 use super::config::{Membership, Profile};
 use super::node_map::NodeMap;
 use crate::encoding::{Decode, Encode};
@@ -46,10 +47,10 @@ use crate::time::{Hlc, Monotonic};
 pub(crate) struct Detector {
     own: NodeId,
     scope: Scope,
-    hearing: Box<Hearing>,
+
     /// Every member and coordinator, this node included.
     signs: NodeMap<Signs>,
-    /// How much of the time that the hearing has forgiven is taken into `signs`.
+    /// How much of the time that the process has forgiven is taken into `signs`.
     forgiven: Duration,
     /// When the streams were last compared.
     compared_at: Monotonic,
@@ -59,14 +60,14 @@ pub(crate) struct Detector {
     seated: Option<Vec<NodeId>>,
 }
 
-/// Whose hearing a detector uses.
+/// Which nodes the [`Liveness`] tracks, and whether this detector decides that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Scope {
-    /// Its own, of the nodes of its epoch.
+    /// Those of this detector's epoch. The process has no groups.
     Epoch,
-    /// Its own, of all peers of the process. This is the root group's detector.
+    /// All peers of the process. This is the root group's detector.
     Process,
-    /// That of the root group's detector.
+    /// Those that the root group's detector has chosen.
     Borrowed,
 }
 
@@ -144,6 +145,11 @@ fn noticed_above(profile: &Profile) -> Duration {
     profile.suspect_after / 20
 }
 
+/// The members and coordinators, and this node.
+fn everybody(own: NodeId, membership: &Membership) -> impl Iterator<Item = NodeId> {
+    membership.peers_of(own).into_iter().chain([own])
+}
+
 impl Signs {
     fn new(now: Monotonic) -> Self {
         Self {
@@ -187,12 +193,11 @@ impl Signs {
 impl Detector {
     /// The state in which every node has just been heard and has moved.
     pub(crate) fn new(own: NodeId, membership: &Membership, now: Monotonic) -> Self {
-        let everybody = || membership.peers_of(own).into_iter().chain([own]);
         Self {
             own,
             scope: Scope::Epoch,
-            hearing: Box::new(Hearing::new(everybody(), now)),
-            signs: everybody().map(|node| (node, Signs::new(now))).collect(),
+
+            signs: everybody(own, membership).map(|node| (node, Signs::new(now))).collect(),
             forgiven: Duration::ZERO,
             compared_at: now,
             slept: None,
@@ -201,42 +206,29 @@ impl Detector {
     }
 
     /// Makes this the detector of a process with groups, which has these peers in all epochs.
-    pub(crate) fn listen_to(&mut self, peers: &[NodeId]) {
+    pub(crate) fn listen_to(&mut self, liveness: &mut Liveness, peers: &[NodeId]) {
         self.scope = Scope::Process;
-        let now = self.heard(self.own).at;
-        peers.iter().for_each(|peer| self.hearing.add(*peer, now));
+        let now = self.heard(liveness, self.own).at;
+        peers.iter().for_each(|peer| liveness.add(*peer, now));
     }
 
-    /// Makes this the detector of a group that owns keys. It has a hearing only while it is
-    /// [lent](Detector::swap_hearing) one.
-    pub(crate) fn borrow_hearing(&mut self) {
+    /// Makes this the detector of a group that owns keys.
+    pub(crate) fn join_process(&mut self) {
         self.scope = Scope::Borrowed;
-        self.hearing.nodes.clear();
-    }
-
-    /// Lends the hearing to another detector of the process, or takes it back.
-    pub(crate) fn swap_hearing(&mut self, to: &mut Self, now: Monotonic) {
-        std::mem::swap(&mut self.hearing, &mut to.hearing);
-        to.take_in_forgiven(now);
     }
 
     /// Forgets all signs: every node has just been heard and has moved.
-    pub(crate) fn begin(&mut self, membership: &Membership, now: Monotonic) {
-        let mut next = self.fresh(membership, now);
+    pub(crate) fn begin(&mut self, liveness: &mut Liveness, membership: &Membership, now: Monotonic) {
+        *self = self.fresh(membership, now);
+        self.renew(liveness, membership, now);
         if self.scope != Scope::Borrowed {
-            next.hearing.nodes = Hearing::new(next.hearing.nodes.keys(), now).nodes;
+            liveness.nodes = Liveness::new(liveness.nodes.keys(), now).nodes;
         }
-        *self = next;
     }
 
-    /// A detector that knows nothing of the streams of `membership`, with the same hearing.
+    /// A detector that knows nothing of the streams of `membership`.
     fn fresh(&self, membership: &Membership, now: Monotonic) -> Self {
         let mut next = Self::new(self.own, membership, now);
-        *next.hearing = match self.scope {
-            Scope::Epoch => self.hearing.succeed(next.signs.keys(), now),
-            Scope::Process => self.hearing.succeed(self.hearing.nodes.keys(), now),
-            Scope::Borrowed => Hearing::clone(&self.hearing),
-        };
         (next.scope, next.forgiven) = (self.scope, self.forgiven);
         if let Some(seated) = &self.seated {
             next.follow(seated, now);
@@ -244,11 +236,26 @@ impl Detector {
         next
     }
 
+    /// Carries what the process has heard over to the epoch of `membership`.
+    fn renew(&self, liveness: &mut Liveness, membership: &Membership, now: Monotonic) {
+        *liveness = match self.scope {
+            Scope::Epoch => liveness.succeed(everybody(self.own, membership), now),
+            Scope::Process => liveness.succeed(liveness.nodes.keys(), now),
+            Scope::Borrowed => return,
+        };
+    }
+
     /// The detector for the next epoch. `ended` is the membership of the epoch that has ended.
     ///
     /// The coordinators of the new epoch were alive when it was decided, and have had no time yet
     /// to move. Of the other nodes nothing new is known.
-    pub(crate) fn succeed(&self, ended: &Membership, membership: &Membership, now: Monotonic) -> Self {
+    pub(crate) fn succeed(
+        &self,
+        liveness: &mut Liveness,
+        ended: &Membership,
+        membership: &Membership,
+        now: Monotonic,
+    ) -> Self {
         let mut next = self.fresh(membership, now);
         // The nodes that would coordinate now if all of them could. The placement leaves out the
         // others, so these were not removed for their silence.
@@ -261,7 +268,7 @@ impl Detector {
             signs.outings.clone_from(&known.outings);
             signs.outings.retain(|outing| now.since(*outing) < OUTINGS_KEPT_FOR);
             (signs.was_limping, signs.was_gone) = match is_put_out {
-                true => (known.lag.is_limping(), self.heard(*node).is_gone),
+                true => (known.lag.is_limping(), self.heard(liveness, *node).is_gone),
                 false => (known.was_limping, known.was_gone),
             };
             if !membership.is_coordinator(*node) {
@@ -273,12 +280,13 @@ impl Detector {
                 signs.rests_from = now;
             }
         }
+        self.renew(liveness, membership, now);
         next
     }
 
     /// What the process has heard of `node`, with what this group has seen of it.
-    fn heard(&self, node: NodeId) -> Heard {
-        let mut heard = self.hearing.nodes.get(&node).copied().unwrap_or_default();
+    fn heard(&self, liveness: &Liveness, node: NodeId) -> Heard {
+        let mut heard = liveness.nodes.get(&node).copied().unwrap_or_default();
         if let Some(signs) = self.signs.get(&node) {
             heard.at = heard.at.max(signs.seen_at);
             heard.steady_since = heard.steady_since.max(signs.rests_from);
@@ -291,18 +299,19 @@ impl Detector {
     /// active.
     pub(crate) fn on_step(
         &mut self,
+        liveness: &mut Liveness,
         late: Duration,
         active_since: Option<Monotonic>,
         now: Monotonic,
         profile: &Profile,
     ) {
-        self.hearing.active_since = active_since;
-        let is_long = late > noticed_above(profile) && late > self.patience(now, profile);
+        liveness.active_since = active_since;
+        let is_long = late > noticed_above(profile) && late > self.patience(liveness, now, profile);
         if late > noticed_above(profile) {
-            self.forgive(late, now);
+            self.forgive(liveness, late, now);
             self.on_slept(late);
         }
-        if let Some(own) = self.hearing.nodes.get_mut(&self.own) {
+        if let Some(own) = liveness.nodes.get_mut(&self.own) {
             own.at = now;
             if is_long {
                 own.steady_since = now;
@@ -324,14 +333,20 @@ impl Detector {
     }
 
     /// How many nodes may propose an epoch with these coordinators before this one does.
-    pub(crate) fn rank(&self, ending: &Membership, coordinators: &[NodeId], profile: &Profile) -> usize {
+    pub(crate) fn rank(
+        &self,
+        liveness: &Liveness,
+        ending: &Membership,
+        coordinators: &[NodeId],
+        profile: &Profile,
+    ) -> usize {
         if self.seated.is_none() {
             return coordinators.iter().filter(|node| **node < self.own).count();
         }
         // Only members propose, and it may be that none of them coordinates.
         let is_able = |node: &&NodeId| match ending.is_coordinator(**node) {
             true => coordinators.contains(node),
-            false => self.is_live(**node, self.heard(self.own).at, profile),
+            false => self.is_live(liveness, **node, self.heard(liveness, self.own).at, profile),
         };
         ending
             .members
@@ -342,17 +357,17 @@ impl Detector {
     }
 
     /// Does not count a time as silence of other nodes.
-    fn forgive(&mut self, silence: Duration, now: Monotonic) {
-        self.hearing.forgive(silence, now);
-        self.take_in_forgiven(now);
+    fn forgive(&mut self, liveness: &mut Liveness, silence: Duration, now: Monotonic) {
+        liveness.forgive(silence, now);
+        self.take_in_forgiven(liveness, now);
     }
 
     /// The same for the time that any detector of the process has forgiven since the last call.
-    fn take_in_forgiven(&mut self, now: Monotonic) {
-        if self.forgiven == self.hearing.forgiven {
+    pub(crate) fn take_in_forgiven(&mut self, liveness: &Liveness, now: Monotonic) {
+        if self.forgiven == liveness.forgiven {
             return;
         }
-        let silence = self.hearing.forgiven - std::mem::replace(&mut self.forgiven, self.hearing.forgiven);
+        let silence = liveness.forgiven - std::mem::replace(&mut self.forgiven, liveness.forgiven);
         for signs in self.signs.values_mut() {
             signs.seen_at = signs.seen_at.plus(silence).min(now);
             signs.moved_at = signs.moved_at.plus(silence).min(now);
@@ -360,37 +375,37 @@ impl Detector {
     }
 
     /// Notes that nodes had no reason to send until now.
-    pub(crate) fn forgive_silence(&mut self, now: Monotonic) {
+    pub(crate) fn forgive_silence(&mut self, liveness: &mut Liveness, now: Monotonic) {
         for signs in self.signs.values_mut() {
             (signs.seen_at, signs.moved_at) = (now, now);
         }
         if self.scope != Scope::Borrowed {
-            self.hearing.nodes.values_mut().for_each(|heard| heard.at = now);
+            liveness.nodes.values_mut().for_each(|heard| heard.at = now);
         }
     }
 
     /// Notes that a message of `node` has come that belongs to the current epoch.
-    pub(crate) fn on_heard(&mut self, node: NodeId, now: Monotonic, profile: &Profile) {
-        self.on_seen(node, now, profile);
-        if let Some(heard) = self.hearing.nodes.get_mut(&node) {
+    pub(crate) fn on_heard(&mut self, liveness: &mut Liveness, node: NodeId, now: Monotonic, profile: &Profile) {
+        self.on_seen(liveness, node, now, profile);
+        if let Some(heard) = liveness.nodes.get_mut(&node) {
             heard.at = now;
         }
     }
 
     /// The same if another node may have carried the message.
-    pub(crate) fn on_seen(&mut self, node: NodeId, now: Monotonic, profile: &Profile) {
+    pub(crate) fn on_seen(&mut self, liveness: &mut Liveness, node: NodeId, now: Monotonic, profile: &Profile) {
         // Most messages follow closely on the last one, and need no look at the other nodes.
-        let is_known = self.hearing.nodes.contains_key(&node);
+        let is_known = liveness.nodes.contains_key(&node);
         let mut pause = None;
-        if node == self.own || !is_known || now.since(self.heard(node).at) > noticed_above(profile) {
-            self.end_common_silence(now, profile);
+        if node == self.own || !is_known || now.since(self.heard(liveness, node).at) > noticed_above(profile) {
+            self.end_common_silence(liveness, now, profile);
             let (heard, pauses) = (
-                self.heard(node),
-                (self.hearing.active_since, self.patience(now, profile)),
+                self.heard(liveness, node),
+                (liveness.active_since, self.patience(liveness, now, profile)),
             );
             pause = heard.is_silent(pauses, now, profile).then(|| now.since(heard.at));
         }
-        if let Some(heard) = self.hearing.nodes.get_mut(&node) {
+        if let Some(heard) = liveness.nodes.get_mut(&node) {
             if let Some(pause) = pause {
                 heard.steady_since = now;
                 // The node was silent for that long, and is alive nevertheless. So pauses may be
@@ -411,12 +426,19 @@ impl Detector {
 
     /// Notes that this node or another one holds the stream of `node` up to `position`. `carried`
     /// is how long this news was on its way from the other node.
-    pub(crate) fn on_moved(&mut self, node: NodeId, position: Hlc, carried: Duration, now: Monotonic) {
-        self.learn_from_sleep(node, position, now);
+    pub(crate) fn on_moved(
+        &mut self,
+        liveness: &mut Liveness,
+        node: NodeId,
+        position: Hlc,
+        carried: Duration,
+        now: Monotonic,
+    ) {
+        self.learn_from_sleep(liveness, node, position, now);
         // A stream of another group may pause for reasons of that group.
-        let active_since = self.hearing.active_since.filter(|_| self.scope != Scope::Borrowed);
+        let active_since = liveness.active_since.filter(|_| self.scope != Scope::Borrowed);
         if let Some(signs) = self.signs.get_mut(&node).filter(|signs| position > signs.position)
-            && let Some(heard) = self.hearing.nodes.get_mut(&node)
+            && let Some(heard) = liveness.nodes.get_mut(&node)
         {
             signs.position = position;
             let sent_at = now.minus(heard.one_way + carried);
@@ -431,8 +453,8 @@ impl Detector {
     }
 
     /// Notes how long messages of `node` are on their way.
-    pub(crate) fn on_measured(&mut self, node: NodeId, one_way: Duration) {
-        if let Some(heard) = self.hearing.nodes.get_mut(&node) {
+    pub(crate) fn on_measured(&mut self, liveness: &mut Liveness, node: NodeId, one_way: Duration) {
+        if let Some(heard) = liveness.nodes.get_mut(&node) {
             heard.one_way = one_way;
         }
     }
@@ -445,25 +467,30 @@ impl Detector {
     }
 
     /// Notes that nothing listens any more at the address of `node`: its process has ended.
-    pub(crate) fn on_gone(&mut self, node: NodeId) {
-        if let Some(heard) = self.hearing.nodes.get_mut(&node) {
+    pub(crate) fn on_gone(&mut self, liveness: &mut Liveness, node: NodeId) {
+        if let Some(heard) = liveness.nodes.get_mut(&node) {
             heard.is_gone = true;
         }
     }
 
     /// Whether it is time to compare how far the coordinators' streams have come.
-    pub(crate) fn compares_streams(&self, now: Monotonic) -> bool {
-        self.hearing.active_since.is_some() && now.since(self.compared_at) >= Lag::LOOK_EVERY
+    pub(crate) fn compares_streams(&self, liveness: &Liveness, now: Monotonic) -> bool {
+        liveness.active_since.is_some() && now.since(self.compared_at) >= Lag::LOOK_EVERY
     }
 
     /// Notes how far coordinators are behind the middle one, in what a majority holds of their
     /// streams.
-    pub(crate) fn on_compared(&mut self, behind: impl IntoIterator<Item = (NodeId, Duration)>, now: Monotonic) {
+    pub(crate) fn on_compared(
+        &mut self,
+        liveness: &Liveness,
+        behind: impl IntoIterator<Item = (NodeId, Duration)>,
+        now: Monotonic,
+    ) {
         let passed = now.since(self.compared_at).min(Lag::LOOK_EVERY * 2);
         self.compared_at = now;
         // A distant coordinator is behind by the delay of the link, and by that of a detour if
         // there is one.
-        let one_way = self.signs.keys().map(|node| self.heard(node).one_way);
+        let one_way = self.signs.keys().map(|node| self.heard(liveness, node).one_way);
         let farthest = one_way.max().unwrap_or_default();
         let late_from = Lag::LATE_FROM.max(farthest * 3);
         for (node, behind) in behind {
@@ -474,21 +501,28 @@ impl Detector {
     }
 
     /// Whether `node` was heard within `suspect_after`. For this node itself it is always true.
-    pub(crate) fn is_live(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        let (heard, is_known) = (self.heard(node), self.hearing.nodes.contains_key(&node));
+    pub(crate) fn is_live(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        let (heard, is_known) = (self.heard(liveness, node), liveness.nodes.contains_key(&node));
         node == self.own || is_known && !heard.is_gone && now.since(heard.at) < profile.suspect_after
     }
 
     /// Whether `node` counts when code is checked. It does if it was heard recently. It also does
     /// if it coordinates and has not resigned, because no majority has agreed yet that it is gone.
-    pub(crate) fn is_present(&self, node: NodeId, membership: &Membership, now: Monotonic, profile: &Profile) -> bool {
+    pub(crate) fn is_present(
+        &self,
+        liveness: &Liveness,
+        node: NodeId,
+        membership: &Membership,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> bool {
         let has_resigned = self.signs.get(&node).is_some_and(|signs| signs.has_resigned);
-        membership.is_coordinator(node) && !has_resigned || self.is_live(node, now, profile)
+        membership.is_coordinator(node) && !has_resigned || self.is_live(liveness, node, now, profile)
     }
 
     /// Whether `node`, which may have been removed, has been heard for long enough to coordinate.
-    pub(crate) fn is_fit(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        let rested = now.since(self.heard(node).steady_since);
+    pub(crate) fn is_fit(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        let rested = now.since(self.heard(liveness, node).steady_since);
         let is_rested = |signs: &Signs| match &self.seated {
             // The root group makes a node rest for long. If groups did so too, each might keep out
             // another front, and no front could issue over them.
@@ -500,11 +534,17 @@ impl Detector {
 
     /// The members that were removed from the coordinators within the last ten minutes and do not
     /// coordinate now.
-    pub(crate) fn resting(&self, membership: &Membership, now: Monotonic, profile: &Profile) -> BTreeMap<NodeId, Rest> {
+    pub(crate) fn resting(
+        &self,
+        liveness: &Liveness,
+        membership: &Membership,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> BTreeMap<NodeId, Rest> {
         let members = self.signs.iter().filter(|(node, _)| membership.is_member(**node));
         let resting = members.filter(|(node, signs)| !membership.is_coordinator(**node) && signs.outings(now) > 0);
         let rest = |(node, signs): (&NodeId, &Signs)| {
-            let rested = now.since(self.heard(*node).steady_since);
+            let rested = now.since(self.heard(liveness, *node).steady_since);
             let rest = Rest {
                 outings: signs.outings(now) as u32,
                 was_limping: signs.was_limping,
@@ -518,10 +558,14 @@ impl Detector {
     /// How long a pause of an active coordinator may be. Where machines are busy, all nodes make
     /// pauses. The node with the longest one is left out, so no node is given more time because of
     /// its own pauses.
-    pub(crate) fn patience(&self, now: Monotonic, profile: &Profile) -> Duration {
+    pub(crate) fn patience(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Duration {
         const FACTOR: u32 = 3;
         let (mut longest, mut second) = (Duration::ZERO, Duration::ZERO);
-        for pause in self.signs.keys().map(|node| self.heard(node).pauses.longest(now)) {
+        for pause in self
+            .signs
+            .keys()
+            .map(|node| self.heard(liveness, node).pauses.longest(now))
+        {
             second = second.max(pause.min(longest));
             longest = longest.max(pause);
         }
@@ -532,15 +576,16 @@ impl Detector {
     /// epoch is fenced, no stream grows, so any message counts as a sign.
     fn silent_from(
         &self,
+        liveness: &Liveness,
         (node, signs): (NodeId, &Signs),
         is_fenced: bool,
         pause_max: Duration,
         profile: &Profile,
     ) -> (Monotonic, Duration) {
-        let heard = self.heard(node);
+        let heard = self.heard(liveness, node);
         let last = if is_fenced { heard.at } else { signs.moved_at };
         let slow = (last, profile.suspect_after);
-        match self.hearing.active_since {
+        match liveness.active_since {
             Some(since) if signs.has_moved => {
                 // Any message counts as a sign here, because a large record on its way keeps the
                 // stream from growing.
@@ -557,13 +602,19 @@ impl Detector {
 
     /// When the next coordinator will have been silent for too long, if none of them gives a sign.
     /// [`Monotonic::NEVER`] if there is no such moment.
-    pub(crate) fn suspects_at(&self, membership: &Membership, now: Monotonic, profile: &Profile) -> Monotonic {
+    pub(crate) fn suspects_at(
+        &self,
+        liveness: &Liveness,
+        membership: &Membership,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> Monotonic {
         let is_suspect =
             |node: &NodeId, signs: &Signs| *node != self.own && membership.is_coordinator(*node) && !signs.has_resigned;
         let coordinators = self.signs.iter().filter(|(node, signs)| is_suspect(node, signs));
-        let pause_max = self.patience(now, profile);
+        let pause_max = self.patience(liveness, now, profile);
         let due = coordinators.map(|(node, signs)| {
-            let (last, patience) = self.silent_from((*node, signs), false, pause_max, profile);
+            let (last, patience) = self.silent_from(liveness, (*node, signs), false, pause_max, profile);
             last.plus(patience)
         });
         due.filter(|due| *due > now).min().unwrap_or(Monotonic::NEVER)
@@ -582,16 +633,18 @@ impl Detector {
     /// node may be the one that is cut off.
     pub(crate) fn wish(
         &self,
+        liveness: &Liveness,
         membership: &Membership,
         is_fenced: bool,
         now: Monotonic,
         profile: &Profile,
     ) -> Option<Vec<NodeId>> {
-        let pause_max = self.patience(now, profile);
+        let pause_max = self.patience(liveness, now, profile);
         let is_lost = |node: &NodeId, signs: &Signs, is_early: bool| {
-            let (last, patience) = self.silent_from((*node, signs), is_fenced, pause_max, profile);
+            let (last, patience) = self.silent_from(liveness, (*node, signs), is_fenced, pause_max, profile);
             let patience = if is_early { patience * 3 / 4 } else { patience };
-            *node != self.own && (self.heard(*node).is_gone || now.since(last) >= patience || signs.lag.is_limping())
+            *node != self.own
+                && (self.heard(liveness, *node).is_gone || now.since(last) >= patience || signs.lag.is_limping())
         };
         let coordinators = || {
             let coordinators = self.signs.iter().filter(|(node, _)| membership.is_coordinator(**node));
@@ -603,7 +656,7 @@ impl Detector {
         let stay = coordinators().filter(|(node, signs)| !is_lost(node, signs, is_early));
         let stay: BTreeSet<NodeId> = stay.map(|(node, _)| *node).collect();
         let is_heard = |node: &NodeId| {
-            let heard = self.heard(*node);
+            let heard = self.heard(liveness, *node);
             *node == self.own || !heard.is_gone && now.since(heard.at) < profile.suspect_after / 2
         };
         let waiting = self.signs.keys().filter(|node| !membership.is_coordinator(*node));
@@ -612,7 +665,9 @@ impl Detector {
         if heard < majority(membership.members.len()) {
             return None;
         }
-        let fit = waiting.iter().filter(|node| self.is_fit(**node, now, profile));
+        let fit = waiting
+            .iter()
+            .filter(|node| self.is_fit(liveness, **node, now, profile));
         let mut wish: BTreeSet<NodeId> = stay.iter().chain(fit).copied().collect();
         if wish.is_empty() {
             // An epoch needs a coordinator.
@@ -626,13 +681,13 @@ impl Detector {
     }
 }
 
-/// For model checks. Of two times, only the later one counts.
-impl Hash for Detector {
-    fn hash<H: Hasher>(&self, state: &mut H) {
+impl Detector {
+    /// The hash for model checks, which covers `liveness` too. Of two times, only the later one
+    /// counts.
+    pub(crate) fn fingerprint(&self, liveness: &Liveness, state: &mut impl Hasher) {
         let Self {
             own,
             scope,
-            hearing,
             signs,
             forgiven,
             compared_at,
@@ -641,21 +696,21 @@ impl Hash for Detector {
         } = self;
         (own, scope, compared_at, slept, seated).hash(state);
         (
-            hearing.active_since,
-            hearing.forgiven_at,
-            hearing.forgiven.saturating_sub(*forgiven),
+            liveness.active_since,
+            liveness.forgiven_at,
+            liveness.forgiven.saturating_sub(*forgiven),
         )
             .hash(state);
-        hearing
+        liveness
             .nodes
             .keys()
-            .for_each(|node| (node, self.heard(node)).hash(state));
+            .for_each(|node| (node, self.heard(liveness, node)).hash(state));
         for (node, signs) in signs.iter() {
             let Heard {
                 at: seen_at,
                 steady_since: rests_from,
                 ..
-            } = self.heard(*node);
+            } = self.heard(liveness, *node);
             (
                 node,
                 Signs {

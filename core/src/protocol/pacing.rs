@@ -45,10 +45,15 @@ const FRAMES_MAX: u64 = 4;
 /// A slot that never comes.
 const NO_NEWS: u64 = u64::MAX;
 
-/// The cadence of one node's frames.
+/// The peers of one group, and when the group next has something for each.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Schedule {
+    peers: NodeMap<PeerPace>,
+}
+
+/// The cadence of a process's frames, which follows the traffic in all its groups.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Pacing {
-    peers: NodeMap<PeerPace>,
     load: Load,
     active_since: Monotonic,
     active_until: Monotonic,
@@ -128,15 +133,93 @@ impl Load {
 }
 
 impl Pacing {
-    /// The cadence for these peers from now on. The first frame is due at once.
-    pub(crate) fn new(peers: impl IntoIterator<Item = NodeId>, now: Monotonic) -> Self {
+    /// The cadence of a process that has had no traffic until `now`.
+    pub(crate) fn new(now: Monotonic) -> Self {
         Self {
-            peers: peers.into_iter().map(|peer| (peer, PeerPace::FIRST)).collect(),
             load: Load::default(),
             active_since: now,
             active_until: now,
             calm_until: now,
             is_quiet: true,
+        }
+    }
+
+    /// Sets whether an active node may wait for the quiet tick. If not, it sends in every tick.
+    pub(crate) fn set_quiet(&mut self, is_quiet: bool) {
+        self.is_quiet = is_quiet;
+    }
+
+    /// Notes that there is traffic, or that a request waits. The node ticks fast for a while.
+    pub(crate) fn stay_active(&mut self, now: Monotonic, profile: &Profile) {
+        if now >= self.active_until {
+            self.active_since = now;
+        }
+        self.active_until = now.plus(profile.active_for);
+        self.calm_until = self.active_until.plus(profile.active_for * CALM_TIMES);
+    }
+
+    /// Notes that records are on their way, of this node or another one. With more records, more of
+    /// them share a frame.
+    pub(crate) fn on_records(&mut self, records: usize, now: Monotonic, profile: &Profile) {
+        self.load.note(slot_at(now, profile), records as u64);
+        self.stay_active(now, profile);
+    }
+
+    /// Notes that a node has come that expects frames as often as an awake node sends them.
+    pub(crate) fn stay_awake(&mut self, now: Monotonic) {
+        self.active_until = self.active_until.max(now);
+    }
+
+    /// Whether there was no traffic for so long that other nodes may sleep.
+    pub(crate) fn may_others_sleep(&self, now: Monotonic, profile: &Profile) -> bool {
+        now >= self.active_until.plus(profile.active_for * STRICT_TIMES)
+    }
+
+    /// How often a node sends while it is neither active nor calm.
+    fn idle_tick(&self, now: Monotonic, profile: &Profile) -> Duration {
+        match now < self.active_until.plus(profile.active_for * AWAKE_TIMES) {
+            true => profile.idle_tick,
+            false => profile.idle_tick.max(SLEEPING_TICK),
+        }
+    }
+
+    /// Since when the whole cluster has been active. None if some nodes may be idle already,
+    /// because they hear of the last traffic at different times.
+    pub(crate) fn active_since(&self, now: Monotonic, profile: &Profile) -> Option<Monotonic> {
+        (now.plus(profile.active_for / 2) < self.active_until).then_some(self.active_since)
+    }
+
+    /// How much later than planned a step comes, if the last one was at `last`.
+    pub(crate) fn late(&self, last: Monotonic, now: Monotonic, profile: &Profile) -> Duration {
+        let planned = match last < self.active_until {
+            true => profile.active_pause(),
+            false => self.idle_tick(last, profile),
+        };
+        now.since(last).saturating_sub(planned)
+    }
+
+    /// How many slots may pass without a frame, if there is no news.
+    fn idle_slots(&self, now: Monotonic, profile: &Profile) -> u64 {
+        let tick = if now < self.active_until {
+            if self.is_quiet {
+                profile.active_pause()
+            } else {
+                profile.active_tick
+            }
+        } else if now < self.calm_until {
+            profile.calm_tick.min(profile.idle_tick)
+        } else {
+            self.idle_tick(now, profile)
+        };
+        (tick.as_micros() as u64 / profile.active_tick.as_micros() as u64).max(1)
+    }
+}
+
+impl Schedule {
+    /// The schedule for these peers. The first frame is due at once.
+    pub(crate) fn new(peers: impl IntoIterator<Item = NodeId>) -> Self {
+        Self {
+            peers: peers.into_iter().map(|peer| (peer, PeerPace::FIRST)).collect(),
         }
     }
 
@@ -186,11 +269,6 @@ impl Pacing {
         }
     }
 
-    /// Sets whether an active node may wait for the quiet tick. If not, it sends in every tick.
-    pub(crate) fn set_quiet(&mut self, is_quiet: bool) {
-        self.is_quiet = is_quiet;
-    }
-
     /// Notes that there is something that every peer should get, and for which none of them waits.
     /// An urgent frame in this slot or the next one takes it along.
     pub(crate) fn on_news(&mut self, now: Monotonic, profile: &Profile) {
@@ -200,62 +278,12 @@ impl Pacing {
         }
     }
 
-    /// Notes that there is traffic, or that a request waits. The node ticks fast for a while.
-    pub(crate) fn stay_active(&mut self, now: Monotonic, profile: &Profile) {
-        self.on_news(now, profile);
-        if now >= self.active_until {
-            self.active_since = now;
-        }
-        self.active_until = now.plus(profile.active_for);
-        self.calm_until = self.active_until.plus(profile.active_for * CALM_TIMES);
-    }
-
-    /// Notes that records are on their way, of this node or another one. With more records, more of
-    /// them share a frame.
-    pub(crate) fn on_records(&mut self, records: usize, now: Monotonic, profile: &Profile) {
-        self.load.note(slot_at(now, profile), records as u64);
-        self.stay_active(now, profile);
-    }
-
-    /// Notes that a node has come that expects frames as often as an awake node sends them.
-    pub(crate) fn stay_awake(&mut self, now: Monotonic) {
-        self.active_until = self.active_until.max(now);
-    }
-
-    /// Whether there was no traffic for so long that other nodes may sleep.
-    pub(crate) fn may_others_sleep(&self, now: Monotonic, profile: &Profile) -> bool {
-        now >= self.active_until.plus(profile.active_for * STRICT_TIMES)
-    }
-
-    /// How often a node sends while it is neither active nor calm.
-    fn idle_tick(&self, now: Monotonic, profile: &Profile) -> Duration {
-        match now < self.active_until.plus(profile.active_for * AWAKE_TIMES) {
-            true => profile.idle_tick,
-            false => profile.idle_tick.max(SLEEPING_TICK),
-        }
-    }
-
-    /// Since when the whole cluster has been active. None if some nodes may be idle already,
-    /// because they hear of the last traffic at different times.
-    pub(crate) fn active_since(&self, now: Monotonic, profile: &Profile) -> Option<Monotonic> {
-        (now.plus(profile.active_for / 2) < self.active_until).then_some(self.active_since)
-    }
-
-    /// How much later than planned a step comes, if the last one was at `last`.
-    pub(crate) fn late(&self, last: Monotonic, now: Monotonic, profile: &Profile) -> Duration {
-        let planned = match last < self.active_until {
-            true => profile.active_pause(),
-            false => self.idle_tick(last, profile),
-        };
-        now.since(last).saturating_sub(planned)
-    }
-
     /// Fills `due` with the peers that get a frame now, ascending, and counts these frames as sent.
-    pub(crate) fn take_due(&mut self, now: Monotonic, profile: &Profile, due: &mut Vec<NodeId>) {
+    pub(crate) fn take_due(&mut self, pacing: &Pacing, now: Monotonic, profile: &Profile, due: &mut Vec<NodeId>) {
         due.clear();
         let slot = slot_at(now, profile);
-        let idle_slots = self.idle_slots(now, profile);
-        let frames_max = self.load.frames(slot);
+        let idle_slots = pacing.idle_slots(now, profile);
+        let frames_max = pacing.load.frames(slot);
         for (peer, pace) in self.peers.iter_mut() {
             let frames = if pace.used == slot { pace.frames } else { 0 };
             if pace.urgent && frames < frames_max {
@@ -278,23 +306,12 @@ impl Pacing {
         }
     }
 
-    /// Counts as active, calm and awake for as long as another node of the process does.
-    pub(crate) fn join_activity(&mut self, other: &Self) {
-        if other.active_until > self.active_until {
-            if other.active_since >= self.active_until {
-                self.active_since = other.active_since;
-            }
-            self.active_until = other.active_until;
-        }
-        self.calm_until = self.calm_until.max(other.calm_until);
-    }
-
     /// The peers for which something is urgent.
     pub(crate) fn urgent(&self) -> impl Iterator<Item = NodeId> {
         self.peers.iter().filter(|(_, pace)| pace.urgent).map(|(peer, _)| *peer)
     }
 
-    /// Whether this node has something for a frame that another node of the process sends to
+    /// Whether this group has something for a frame that the root group sends to
     /// `peer`.
     pub(crate) fn rides_to(&self, peer: NodeId, now: Monotonic, profile: &Profile) -> bool {
         self.peers
@@ -302,7 +319,7 @@ impl Pacing {
             .is_some_and(|pace| pace.urgent || pace.used < slot_at(now, profile))
     }
 
-    /// As [`Pacing::take_due`], if another node of the process sends frames to `peers` now.
+    /// As [`Schedule::take_due`], if the root group sends frames to `peers` now.
     pub(crate) fn take_riders(&mut self, peers: &[NodeId], now: Monotonic, profile: &Profile, due: &mut Vec<NodeId>) {
         due.clear();
         due.extend(peers.iter().filter(|peer| self.rides_to(**peer, now, profile)));
@@ -312,9 +329,9 @@ impl Pacing {
         }
     }
 
-    /// When [`Pacing::take_due`] will next find a peer.
-    pub(crate) fn wake_at(&self, now: Monotonic, profile: &Profile) -> Monotonic {
-        let idle_slots = self.idle_slots(now, profile);
+    /// When [`Schedule::take_due`] will next find a peer.
+    pub(crate) fn wake_at(&self, pacing: &Pacing, now: Monotonic, profile: &Profile) -> Monotonic {
+        let idle_slots = pacing.idle_slots(now, profile);
         let next = self
             .peers
             .values()
@@ -329,22 +346,6 @@ impl Pacing {
         next.map_or(Monotonic::NEVER, |slot| {
             Monotonic(slot.saturating_sub(1) * profile.active_tick.as_micros() as u64).max(now)
         })
-    }
-
-    /// How many slots may pass without a frame, if there is no news.
-    fn idle_slots(&self, now: Monotonic, profile: &Profile) -> u64 {
-        let tick = if now < self.active_until {
-            if self.is_quiet {
-                profile.active_pause()
-            } else {
-                profile.active_tick
-            }
-        } else if now < self.calm_until {
-            profile.calm_tick.min(profile.idle_tick)
-        } else {
-            self.idle_tick(now, profile)
-        };
-        (tick.as_micros() as u64 / profile.active_tick.as_micros() as u64).max(1)
     }
 }
 
@@ -366,7 +367,7 @@ mod tests {
             active_tick: Duration::from_millis(5),
             ..Profile::wan()
         };
-        let mut pacing = Pacing::new([node(2)], Monotonic(0));
+        let (mut pacing, mut schedule) = (Pacing::new(Monotonic(0)), Schedule::new([node(2)]));
         let mut due = Vec::new();
         let mut sent = Vec::new();
         let mut urgent = urgent_at_us.iter().peekable();
@@ -374,13 +375,14 @@ mod tests {
         while now.0 < until_us {
             if active {
                 pacing.stay_active(now, &profile);
+                schedule.on_news(now, &profile);
             }
             if urgent.next_if(|at| **at <= now.0).is_some() {
-                pacing.hurry_all();
+                schedule.hurry_all();
             }
-            pacing.take_due(now, &profile, &mut due);
+            schedule.take_due(&pacing, now, &profile, &mut due);
             sent.extend(due.iter().map(|_| now.0));
-            let wake = pacing.wake_at(now, &profile);
+            let wake = schedule.wake_at(&pacing, now, &profile);
             assert!(wake > now, "no wake in the past: {wake:?} at {now:?}");
             now = Monotonic(urgent.peek().map_or(wake.0, |at| wake.0.min(**at)));
         }
@@ -396,13 +398,14 @@ mod tests {
     #[test]
     fn a_node_that_was_active_of_late_sends_more_often_than_one_that_was_not() {
         let profile = Profile::wan();
-        let mut pacing = Pacing::new([node(2)], Monotonic(0));
+        let (mut pacing, mut schedule) = (Pacing::new(Monotonic(0)), Schedule::new([node(2)]));
         let (mut due, mut sent, mut now) = (Vec::new(), Vec::new(), Monotonic(0));
         pacing.stay_active(now, &profile);
+        schedule.on_news(now, &profile);
         while now < Monotonic(13_000_000) {
-            pacing.take_due(now, &profile, &mut due);
+            schedule.take_due(&pacing, now, &profile, &mut due);
             sent.extend(due.iter().map(|_| now.0 / 1_000));
-            now = pacing.wake_at(now, &profile);
+            now = schedule.wake_at(&pacing, now, &profile);
         }
         let within = |from: u64, until: u64| sent.iter().filter(|at| (from..until).contains(at)).count();
         // Active for a second, calm for ten, idle.
@@ -422,14 +425,15 @@ mod tests {
     fn the_more_records_there_are_the_more_share_a_frame() {
         let frames_a_tick = |records: usize| {
             let profile = Profile::lan();
-            let (mut pacing, mut due) = (Pacing::new([node(2)], Monotonic(0)), Vec::new());
+            let (mut pacing, mut schedule, mut due) = (Pacing::new(Monotonic(0)), Schedule::new([node(2)]), Vec::new());
             let (mut sent, tick_us) = (0, profile.active_tick.as_micros() as u64);
             for now in (0..100 * tick_us).step_by(100).map(Monotonic) {
                 if now.0.is_multiple_of(tick_us) {
                     pacing.on_records(records, now, &profile);
+                    schedule.on_news(now, &profile);
                 }
-                pacing.hurry_all();
-                pacing.take_due(now, &profile, &mut due);
+                schedule.hurry_all();
+                schedule.take_due(&pacing, now, &profile, &mut due);
                 sent += due.len();
             }
             sent / 100
@@ -440,12 +444,12 @@ mod tests {
     #[test]
     fn after_a_minute_without_traffic_a_node_sends_once_a_second() {
         let profile = Profile::lan();
-        let (mut pacing, mut due) = (Pacing::new([node(2)], Monotonic(0)), Vec::new());
+        let (pacing, mut schedule, mut due) = (Pacing::new(Monotonic(0)), Schedule::new([node(2)]), Vec::new());
         let (mut sent, mut now) = (Vec::new(), Monotonic(0));
         while now < Monotonic(80_000_000) {
-            pacing.take_due(now, &profile, &mut due);
+            schedule.take_due(&pacing, now, &profile, &mut due);
             sent.extend(due.iter().map(|_| now.0 / 1_000_000));
-            now = pacing.wake_at(now, &profile);
+            now = schedule.wake_at(&pacing, now, &profile);
         }
         let within = |second: u64| sent.iter().filter(|at| **at == second).count();
         assert_eq!([20, 50, 65, 75].map(within), [10, 10, 1, 1]);

@@ -84,6 +84,7 @@ impl Proposer {
 
     /// Begins an attempt with a ballot above all that this node has seen.
     pub(crate) fn begin(&mut self, goal: Goal, now: Monotonic, patience: Duration) {
+        assert!(!self.is_busy(), "an attempt begins during another: {:?}", self.state);
         self.round += 1;
         let ballot = Ballot {
             round: self.round,
@@ -149,6 +150,11 @@ impl Proposer {
         if answered != *ballot || !ending.is_member(member) {
             return;
         }
+        // A higher round ends the attempt, so answers never count for a ballot known to have lost.
+        assert_eq!(
+            ballot.round, self.round,
+            "I-5: ballot {ballot} goes on after a higher round"
+        );
         answers.insert(member, answer);
         // A member that does not answer may have evaluated the record to skip, and may have told a
         // client of the outcome.
@@ -188,6 +194,10 @@ impl Proposer {
         if voted != *ballot || !ending.is_member(member) {
             return None;
         }
+        assert_eq!(
+            ballot.round, self.round,
+            "I-5: ballot {ballot} goes on after a higher round"
+        );
         votes.insert(member);
         if votes.len() < majority(ending.members.len()) {
             return None;
@@ -255,6 +265,10 @@ fn build<'a>(
         false => cuts.chain(answers.clone().map(|answer| answer.clock)).max(),
     };
     let start = latest.unwrap_or_default().next();
+    assert!(
+        cut.iter().all(|(_, cut)| *cut < start || *cut == Hlc::MAX) || planted.is(Bug::StartBelowPromise),
+        "I-6: the next epoch starts at {start}, within the cut {cut:?}"
+    );
     let is_untouched = |record: &Timestamp| {
         let mut answers = answers.clone();
         answers.all(|answer| answer.evaluated < record.hlc) || planted.is(Bug::SkipAboveEvaluatedIgnored)

@@ -292,8 +292,8 @@ impl Reconfiguration {
 
     /// Ends the pending change, because it was made. Later decrees may have changed the same again.
     pub(crate) fn end(&mut self) -> Progress {
-        let pending = self.pending.take();
-        pending.map_or(Progress::Wait, |pending| Progress::Done(pending.request))
+        let pending = self.pending.take().expect("only a pending change can have been made");
+        Progress::Done(pending.request)
     }
 
     /// What to do now for a record that is to be skipped. `is_skipped` says whether a decree skips
@@ -364,6 +364,11 @@ impl Reconfiguration {
         else {
             return Progress::Wait;
         };
+        // A skip changes neither members nor placement, so it would count as done at once.
+        assert!(
+            !matches!(change, Change::Skip(_)),
+            "the {change} is taken for a change of the members"
+        );
         let members = change.applied_to(&membership.members);
         let placement = change.placed(&membership.placement);
         if (&members, &placement) == (&membership.members, &membership.placement) {
@@ -413,6 +418,11 @@ impl Reconfiguration {
             let members = members.len();
             return fail(self, ChangeError::NoMajority { live, members });
         }
+        assert!(
+            (1..=MEMBERS_MAX).contains(&members.len()),
+            "the {change} would leave {} members",
+            members.len()
+        );
         Progress::Propose(members, placement)
     }
 }

@@ -112,8 +112,21 @@ impl Replication {
     /// The next piece of this node's own stream for the peer: the records that were not sent yet,
     /// or a promise.
     pub(crate) fn next_append(&mut self, own: &Stream, now: Monotonic, profile: &Profile) -> Append {
+        // A request only ever moves the cursor back, so no peer can make it pass over a record.
+        assert!(
+            self.sent <= self.first_sent,
+            "I-1: {} counts as sent, but nothing above {} was",
+            self.sent,
+            self.first_sent
+        );
         let append = own.piece(self.sent, APPEND_BYTES_MAX);
         if let Some(last) = append.records.last() {
+            assert!(
+                last.hlc > self.sent,
+                "the record at {} is sent again unasked, after {}",
+                last.hlc,
+                self.sent
+            );
             self.sent = last.hlc;
             let large_bytes = own.bytes_above(self.acknowledged).saturating_sub(SMALL_BYTES);
             self.large_takes = TIME_PER_BYTE * large_bytes as u32;

@@ -85,18 +85,19 @@ impl Watermark {
 
     /// Joins a row that was received. It must be of this epoch. Call [`Watermark::advance`]
     /// afterwards.
-    pub(crate) fn join(&mut self, row: &Row) {
+    pub(crate) fn join(&mut self, row: Row) {
         assert_eq!(
             row.epoch, self.membership.epoch,
             "I-3: a row of another epoch proves nothing here"
         );
-        self.matrix.join(row);
+
         let coordinators = &self.membership.coordinators;
         for (coordinator, position) in &row.positions {
             if let Ok(place) = coordinator.find_in(coordinators, |node| *node) {
                 self.told[place] = self.told[place].max(*position);
             }
         }
+        self.matrix.merge_row(row);
     }
 
     /// What a majority of the members durably holds of the stream of `coordinator`.
@@ -208,11 +209,11 @@ mod tests {
     #[test]
     fn a_majority_of_every_stream_makes_the_watermark() {
         let mut watermark = three();
-        watermark.join(&row(1, &[(1, 9), (2, 7), (3, 5)]));
+        watermark.join(row(1, &[(1, 9), (2, 7), (3, 5)]));
         assert!(!watermark.advance(), "one node is no majority");
-        watermark.join(&row(2, &[(1, 8), (2, 8)]));
+        watermark.join(row(2, &[(1, 8), (2, 8)]));
         assert!(!watermark.advance(), "nobody but n1 holds anything of n3's stream");
-        watermark.join(&row(3, &[(3, 6)]));
+        watermark.join(row(3, &[(3, 6)]));
         assert!(watermark.advance());
         assert_eq!(watermark.watermark(), hlc(5));
         assert_eq!(watermark.stable(node(1)), hlc(8));
@@ -223,10 +224,10 @@ mod tests {
         let members = [node(1), node(2), node(3)];
         let membership = Membership::new(Epoch::FIRST, members, [node(4)]).unwrap();
         let mut watermark = Watermark::new(membership, Hlc::ZERO);
-        watermark.join(&row(4, &[(4, 9)]));
-        watermark.join(&row(1, &[(4, 9)]));
+        watermark.join(row(4, &[(4, 9)]));
+        watermark.join(row(1, &[(4, 9)]));
         assert!(!watermark.advance());
-        watermark.join(&row(3, &[(4, 3)]));
+        watermark.join(row(3, &[(4, 3)]));
         assert!(watermark.advance());
         assert_eq!(watermark.watermark(), hlc(3));
     }
@@ -234,8 +235,8 @@ mod tests {
     #[test]
     fn who_holds_most_is_asked_first() {
         let mut watermark = three();
-        watermark.join(&row(2, &[(1, 8)]));
-        watermark.join(&row(3, &[(1, 9)]));
+        watermark.join(row(2, &[(1, 8)]));
+        watermark.join(row(3, &[(1, 9)]));
         assert_eq!(watermark.holders(node(1), hlc(7)), [node(3), node(2)]);
         assert_eq!(watermark.holders(node(1), hlc(8)), [node(3)]);
         assert_eq!(watermark.furthest(node(1)), hlc(9));
@@ -253,7 +254,7 @@ mod tests {
             for (step, (member, stream, ahead, chance)) in (0..).zip(raised) {
                 let mut row = Row::new(nodes[member], epoch);
                 row.raise_position(nodes[stream], Hlc::from_bits(step + ahead));
-                watermark.join(&row);
+                watermark.join(row);
                 if chance == 0 {
                     expected = Hlc::from_bits(expected.bits() + ahead / 4);
                     watermark.resume(expected);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Detector, noticed_above};
+use super::{Detector, Liveness, noticed_above};
 use crate::id::NodeId;
 use crate::protocol::config::Profile;
 use crate::time::{Hlc, Monotonic};
@@ -53,7 +53,7 @@ impl Detector {
     /// next.
     ///
     /// Without such a promise, the whole machine stood still. That says nothing of a single node.
-    pub(super) fn learn_from_sleep(&mut self, node: NodeId, promise: Hlc, now: Monotonic) {
+    pub(super) fn learn_from_sleep(&mut self, liveness: &mut Liveness, node: NodeId, promise: Hlc, now: Monotonic) {
         let (Some(lasted), Some(signs)) = (self.slept, self.signs.get(&node)) else {
             return;
         };
@@ -64,7 +64,7 @@ impl Detector {
         let middle = signs.slept_from.plus(lasted / 4)..signs.slept_from.plus(lasted * 3 / 4);
         if middle.contains(&promise) {
             self.slept = None;
-            if let Some(own) = self.hearing.nodes.get_mut(&self.own) {
+            if let Some(own) = liveness.nodes.get_mut(&self.own) {
                 own.pauses.note(lasted, now);
             }
         }
@@ -75,13 +75,13 @@ impl Detector {
     ///
     /// This happens once in [`suspect_after`](Profile::suspect_after) at most. Otherwise a node
     /// that is heard seldom would keep a dead one among the coordinators.
-    pub(super) fn end_common_silence(&mut self, now: Monotonic, profile: &Profile) {
-        let others = self.hearing.nodes.keys().filter(|node| *node != self.own);
-        let last_heard = others.map(|node| self.heard(node).at).max().unwrap_or(now);
-        let silence = now.since(self.hearing.active_since.unwrap_or(now).max(last_heard));
-        if silence > noticed_above(profile) && now.since(self.hearing.forgiven_at) >= profile.suspect_after {
-            self.hearing.forgiven_at = now;
-            self.forgive(silence, now);
+    pub(super) fn end_common_silence(&mut self, liveness: &mut Liveness, now: Monotonic, profile: &Profile) {
+        let others = liveness.nodes.keys().filter(|node| *node != self.own);
+        let last_heard = others.map(|node| self.heard(liveness, node).at).max().unwrap_or(now);
+        let silence = now.since(liveness.active_since.unwrap_or(now).max(last_heard));
+        if silence > noticed_above(profile) && now.since(liveness.forgiven_at) >= profile.suspect_after {
+            liveness.forgiven_at = now;
+            self.forgive(liveness, silence, now);
         }
     }
 }

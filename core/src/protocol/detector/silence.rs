@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{Detector, Heard};
+use super::{Detector, Heard, Liveness};
 use crate::id::NodeId;
 use crate::protocol::config::Profile;
 use crate::time::Monotonic;
@@ -31,16 +31,17 @@ impl Heard {
 
 impl Detector {
     /// The nodes that are silent now, ascending.
-    pub(crate) fn silent(&self, now: Monotonic, profile: &Profile) -> Vec<NodeId> {
-        let pauses = (self.hearing.active_since, self.patience(now, profile));
+    pub(crate) fn silent(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Vec<NodeId> {
+        let pauses = (liveness.active_since, self.patience(liveness, now, profile));
         let is_silent = |heard: Heard| heard.is_gone || heard.is_silent(pauses, now, profile);
         let others = self.signs.keys().filter(|node| *node != self.own);
-        others.filter(|node| is_silent(self.heard(*node))).collect()
+        others.filter(|node| is_silent(self.heard(liveness, *node))).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::tests::Watcher;
     use super::*;
     use crate::id::Epoch;
     use crate::protocol::config::Membership;
@@ -56,7 +57,7 @@ mod tests {
         let all = || [1, 2, 3].map(node);
         let membership = Membership::new(Epoch::FIRST, all(), all()).unwrap();
         for (active_since, after_ms) in [(None, 250), (Some(at(0)), 50)] {
-            let mut detector = Detector::new(node(1), &membership, at(0));
+            let mut detector = Watcher::new(node(1), &membership, at(0));
             let mut first = None;
             for ms in 0..600 {
                 detector.on_step(Duration::ZERO, active_since, at(ms), &profile);

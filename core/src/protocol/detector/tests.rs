@@ -5,6 +5,62 @@ use crate::id::Epoch;
 use crate::protocol::placement::Placement;
 use crate::protocol::testing::node;
 
+/// A detector with the liveness of its process.
+pub(super) struct Watcher {
+    pub(super) detector: Detector,
+    pub(super) liveness: Liveness,
+}
+
+impl Watcher {
+    pub(super) fn new(own: NodeId, membership: &Membership, now: Monotonic) -> Self {
+        Self {
+            detector: Detector::new(own, membership, now),
+            liveness: Liveness::of(own, membership, now),
+        }
+    }
+
+    fn succeed(&self, ended: &Membership, membership: &Membership, now: Monotonic) -> Self {
+        let mut liveness = self.liveness.clone();
+        let detector = self.detector.succeed(&mut liveness, ended, membership, now);
+        Self { detector, liveness }
+    }
+
+    pub(super) fn on_step(
+        &mut self,
+        late: Duration,
+        active_since: Option<Monotonic>,
+        now: Monotonic,
+        profile: &Profile,
+    ) {
+        self.detector
+            .on_step(&mut self.liveness, late, active_since, now, profile);
+    }
+
+    pub(super) fn on_heard(&mut self, node: NodeId, now: Monotonic, profile: &Profile) {
+        self.detector.on_heard(&mut self.liveness, node, now, profile);
+    }
+
+    fn on_moved(&mut self, node: NodeId, position: Hlc, carried: Duration, now: Monotonic) {
+        self.detector.on_moved(&mut self.liveness, node, position, carried, now);
+    }
+
+    pub(super) fn on_gone(&mut self, node: NodeId) {
+        self.detector.on_gone(&mut self.liveness, node);
+    }
+
+    pub(super) fn silent(&self, now: Monotonic, profile: &Profile) -> Vec<NodeId> {
+        self.detector.silent(&self.liveness, now, profile)
+    }
+
+    fn resting(&self, membership: &Membership, now: Monotonic, profile: &Profile) -> BTreeMap<NodeId, Rest> {
+        self.detector.resting(&self.liveness, membership, now, profile)
+    }
+
+    fn wish(&self, membership: &Membership, is_fenced: bool, now: Monotonic, profile: &Profile) -> Option<Vec<NodeId>> {
+        self.detector.wish(&self.liveness, membership, is_fenced, now, profile)
+    }
+}
+
 fn at(ms: u64) -> Monotonic {
     Monotonic(ms * 1000)
 }
@@ -29,8 +85,8 @@ fn nodes(numbers: &[u32]) -> Option<Vec<NodeId>> {
 
 /// A detector of node 1 in an idle cluster at 3 s. Nodes 2 and 3 have just moved, node 4 was just
 /// heard, and node 5 is silent.
-fn idle() -> Detector {
-    let mut detector = Detector::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0));
+fn idle() -> Watcher {
+    let mut detector = Watcher::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0));
     detector.on_moved(node(2), hlc(3000), Duration::ZERO, at(3000));
     detector.on_moved(node(3), hlc(3000), Duration::ZERO, at(3000));
     detector.on_heard(node(4), at(3000), &Profile::wan());
@@ -39,7 +95,7 @@ fn idle() -> Detector {
 
 /// Runs an active cluster from `from` to `until`, in ms. The streams of `moving` grow in every
 /// tick. Returns the first wish of the detector, and when it came.
-fn active(detector: &mut Detector, moving: &[u32], from: u64, until: u64) -> Option<(u64, Vec<NodeId>)> {
+fn active(detector: &mut Watcher, moving: &[u32], from: u64, until: u64) -> Option<(u64, Vec<NodeId>)> {
     let (all, profile) = (membership(&[1, 2, 3, 4, 5]), Profile::lan());
     (from..until).find_map(|time| {
         detector.on_step(Duration::ZERO, Some(at(0)), at(time), &profile);
@@ -70,7 +126,7 @@ fn a_coordinator_that_is_heard_but_does_not_move_is_suspected_unless_the_epoch_i
 
 #[test]
 fn in_an_active_cluster_a_tenth_of_the_time_is_enough() {
-    let mut detector = Detector::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0));
+    let mut detector = Watcher::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0));
     assert_eq!(active(&mut detector, &[2, 3, 4, 5], 0, 1000), None);
     let (time, wish) = active(&mut detector, &[2, 3, 4], 1000, 2000).unwrap();
     assert_eq!((Some(wish), time), (nodes(&[1, 2, 3, 4]), 999 + 50));
@@ -80,8 +136,8 @@ fn in_an_active_cluster_a_tenth_of_the_time_is_enough() {
 fn the_pauses_of_all_teach_patience_and_those_of_one_do_not() {
     let all = [2, 3, 4, 5];
     let (mut busy, mut hiccup) = (
-        Detector::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0)),
-        Detector::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0)),
+        Watcher::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0)),
+        Watcher::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0)),
     );
     for round in 0..10 {
         let from = round * 100;
@@ -90,7 +146,7 @@ fn the_pauses_of_all_teach_patience_and_those_of_one_do_not() {
         assert_eq!(active(&mut hiccup, &all, from, from + 60), None);
         assert_eq!(active(&mut hiccup, &[2, 3, 4], from + 60, from + 100), None);
     }
-    let silence = |detector: &mut Detector| {
+    let silence = |detector: &mut Watcher| {
         assert_eq!(active(detector, &all, 1000, 1001), None);
         active(detector, &[2, 3, 4], 1001, 2000).unwrap().0 - 1000
     };
@@ -99,8 +155,8 @@ fn the_pauses_of_all_teach_patience_and_those_of_one_do_not() {
 }
 
 /// A detector in an active cluster until 1 s, where node 5 alone has made a pause, of 41 ms.
-fn with_one_pause() -> Detector {
-    let mut detector = Detector::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0));
+fn with_one_pause() -> Watcher {
+    let mut detector = Watcher::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0));
     assert_eq!(active(&mut detector, &[2, 3, 4, 5], 0, 500), None);
     assert_eq!(active(&mut detector, &[2, 3, 4], 500, 540), None);
     assert_eq!(active(&mut detector, &[2, 3, 4, 5], 540, 1000), None);
@@ -108,7 +164,7 @@ fn with_one_pause() -> Detector {
 }
 
 /// After how long node 5 is suspected that was heard at `from`, in ms.
-fn suspected_after(detector: &mut Detector, from: u64) -> u64 {
+fn suspected_after(detector: &mut Watcher, from: u64) -> u64 {
     assert_eq!(active(detector, &[2, 3, 4, 5], from, from + 1), None);
     active(detector, &[2, 3, 4], from + 1, from + 1000).unwrap().0 - from
 }
@@ -156,16 +212,28 @@ fn a_time_in_which_no_node_was_heard_is_the_silence_of_none_unless_it_comes_agai
 #[test]
 fn a_pause_is_forgotten_after_a_minute_also_where_none_follows() {
     let mut detector = with_one_pause();
-    detector.on_slept(ms(84));
-    detector.learn_from_sleep(node(2), hlc(1042), at(1000));
-    assert_eq!(detector.patience(at(1000), &Profile::lan()), 3 * ms(41));
-    assert_eq!(detector.patience(at(62_000), &Profile::lan()), ms(50));
+    detector.detector.on_slept(ms(84));
+    detector
+        .detector
+        .learn_from_sleep(&mut detector.liveness, node(2), hlc(1042), at(1000));
+    assert_eq!(
+        detector
+            .detector
+            .patience(&detector.liveness, at(1000), &Profile::lan()),
+        3 * ms(41)
+    );
+    assert_eq!(
+        detector
+            .detector
+            .patience(&detector.liveness, at(62_000), &Profile::lan()),
+        ms(50)
+    );
 }
 
 #[test]
 fn no_pause_teaches_more_patience_than_suspect_after() {
     let (all, profile) = (membership(&[1, 2, 3, 4, 5]), Profile::lan());
-    let mut detector = Detector::new(node(1), &all, at(0));
+    let mut detector = Watcher::new(node(1), &all, at(0));
     let mut time = 0;
     for pause in [10, 300, 40, 450, 900, 120, 480, 2_000] {
         time += pause;
@@ -175,7 +243,10 @@ fn no_pause_teaches_more_patience_than_suspect_after() {
             detector.on_moved(node(peer), hlc(time), Duration::ZERO, at(time));
         }
     }
-    assert_eq!(detector.patience(at(time), &profile), profile.suspect_after);
+    assert_eq!(
+        detector.detector.patience(&detector.liveness, at(time), &profile),
+        profile.suspect_after
+    );
     let (suspected_at, _) = active(&mut detector, &[2, 3, 4], time + 1, time + 1_000).unwrap();
     assert!(suspected_at <= time + 500, "{} ms", suspected_at - time);
 }
@@ -183,7 +254,7 @@ fn no_pause_teaches_more_patience_than_suspect_after() {
 #[test]
 fn what_this_node_slept_through_is_nobodys_silence() {
     let (all, profile) = (membership(&[1, 2, 3, 4, 5]), Profile::lan());
-    let mut detector = Detector::new(node(1), &all, at(0));
+    let mut detector = Watcher::new(node(1), &all, at(0));
     assert_eq!(active(&mut detector, &[2, 3, 4, 5], 0, 100), None);
     detector.on_step(ms(400), Some(at(0)), at(500), &profile);
     assert_eq!(detector.wish(&all, false, at(500), &profile), None);
@@ -192,7 +263,7 @@ fn what_this_node_slept_through_is_nobodys_silence() {
 #[test]
 fn a_process_that_has_ended_is_out_at_once() {
     let (all, profile) = (membership(&[1, 2, 3, 4, 5]), Profile::lan());
-    let mut detector = Detector::new(node(1), &all, at(0));
+    let mut detector = Watcher::new(node(1), &all, at(0));
     detector.on_gone(node(3));
     assert_eq!(detector.wish(&all, false, at(1), &profile), nodes(&[1, 2, 4, 5]));
     detector.on_heard(node(3), at(2), &profile);
@@ -201,11 +272,13 @@ fn a_process_that_has_ended_is_out_at_once() {
 
 #[test]
 fn who_holds_the_others_back_for_a_fifth_of_the_time_is_out() {
-    let mut detector = Detector::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0));
+    let mut detector = Watcher::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0));
     let mut limp = |behind: u64, from: u64, until: u64| {
         (from..until).find_map(|time| {
-            if detector.compares_streams(at(time)) {
-                detector.on_compared([(node(5), ms(behind)), (node(2), ms(0))], at(time));
+            if detector.detector.compares_streams(&detector.liveness, at(time)) {
+                detector
+                    .detector
+                    .on_compared(&detector.liveness, [(node(5), ms(behind)), (node(2), ms(0))], at(time));
             }
             active(&mut detector, &[2, 3, 4, 5], time, time + 1)
         })
@@ -229,8 +302,8 @@ fn who_holds_the_others_back_for_a_fifth_of_the_time_is_out() {
 #[test]
 fn who_was_put_out_rests_longer_each_time_and_does_not_ask_for_himself() {
     let (all, four, profile) = (membership(&[1, 2, 3, 4, 5]), membership(&[1, 2, 3, 4]), Profile::lan());
-    let mut detector = Detector::new(node(1), &all, at(0));
-    let mut own = Detector::new(node(5), &all, at(0));
+    let mut detector = Watcher::new(node(1), &all, at(0));
+    let mut own = Watcher::new(node(5), &all, at(0));
     for (round, rest) in [(0, 1000), (1, 2000), (2, 4000)] {
         // It is heard again after it has restarted.
         let from = round * 10_000 + 600;
@@ -263,7 +336,7 @@ fn who_was_put_out_rests_longer_each_time_and_does_not_ask_for_himself() {
 fn a_node_that_is_heard_right_after_its_removal_is_slow_and_rests_for_longer() {
     let (all, four, profile) = (membership(&[1, 2, 3, 4, 5]), membership(&[1, 2, 3, 4]), Profile::lan());
     let rest = |heard_at| {
-        let mut detector = Detector::new(node(1), &all, at(0)).succeed(&all, &four, at(0));
+        let mut detector = Watcher::new(node(1), &all, at(0)).succeed(&all, &four, at(0));
         detector.on_heard(node(5), at(heard_at), &profile);
         let rest = detector.resting(&four, at(heard_at), &profile)[&node(5)];
         (rest.was_limping, rest.left_ms / 1_000)
@@ -278,10 +351,10 @@ fn who_fills_in_for_the_wanted_coordinator_rests_as_well_once_it_was_silent() {
         ..membership(coordinators)
     };
     let (wanted, others, three) = (of_five(&[5]), of_five(&[1, 2, 3, 4]), of_five(&[1, 2, 3]));
-    let resting = |detector: &Detector, now: &Membership| -> Vec<NodeId> {
+    let resting = |detector: &Watcher, now: &Membership| -> Vec<NodeId> {
         detector.resting(now, at(0), &Profile::lan()).into_keys().collect()
     };
-    let all = Detector::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0));
+    let all = Watcher::new(node(1), &membership(&[1, 2, 3, 4, 5]), at(0));
     let chosen = all.succeed(&membership(&[1, 2, 3, 4, 5]), &wanted, at(0));
     assert_eq!(resting(&chosen, &wanted), [], "the others were left out by choice");
     let filled_in = chosen.succeed(&wanted, &others, at(0));
@@ -299,7 +372,7 @@ fn who_fills_in_for_the_wanted_coordinator_rests_as_well_once_it_was_silent() {
 #[test]
 fn a_member_that_died_stays_out_and_the_rest_are_a_majority_with_who_rests() {
     let (all, profile) = (membership(&[1, 2, 3]), Profile::lan());
-    let mut detector = Detector::new(node(1), &all, at(0));
+    let mut detector = Watcher::new(node(1), &all, at(0));
     for time in [0, 400, 800] {
         detector.on_heard(node(4), at(time), &profile);
         detector.on_moved(node(2), hlc(time + 1), Duration::ZERO, at(time));
@@ -313,7 +386,7 @@ fn a_member_that_died_stays_out_and_the_rest_are_a_majority_with_who_rests() {
 
 /// The detectors of node 1 for the root group and for another group. Nodes 1 and 2 are the fronts,
 /// and nodes 1, 4 and 5 the members of that group.
-fn of_process(coordinators: &[u32]) -> (Detector, Detector, Membership) {
+fn of_process(coordinators: &[u32]) -> (Watcher, Detector, Membership) {
     let fronts = Membership::new(Epoch::FIRST, [1, 2].map(node), [1, 2].map(node)).unwrap();
     let members = Membership::new(
         Epoch::FIRST,
@@ -325,19 +398,17 @@ fn of_process(coordinators: &[u32]) -> (Detector, Detector, Membership) {
         placement: Placement::Nodes(fronts.members.clone()),
         ..members
     };
-    let mut root = Detector::new(node(1), &fronts, at(0));
-    root.listen_to(&[2, 4, 5].map(node));
+    let mut root = Watcher::new(node(1), &fronts, at(0));
+    root.detector.listen_to(&mut root.liveness, &[2, 4, 5].map(node));
     let mut group = Detector::new(node(1), &members, at(0));
-    group.borrow_hearing();
+    group.join_process();
     group.follow(&fronts.members, at(0));
     (root, group, members)
 }
 
-fn wish_of_group((root, group, members): &mut (Detector, Detector, Membership), time: u64) -> Option<Vec<NodeId>> {
-    root.swap_hearing(group, at(time));
-    let wish = group.wish(members, false, at(time), &Profile::lan());
-    group.swap_hearing(root, at(time));
-    wish
+fn wish_of_group((root, group, members): &mut (Watcher, Detector, Membership), time: u64) -> Option<Vec<NodeId>> {
+    group.take_in_forgiven(&root.liveness, at(time));
+    group.wish(&root.liveness, members, false, at(time), &Profile::lan())
 }
 
 #[test]
@@ -367,7 +438,10 @@ fn a_front_that_only_other_fronts_hear_does_not_return_to_a_group() {
     let (mut process, profile) = (of_process(&[1]), Profile::lan());
     process.0.on_heard(node(4), at(2000), &profile);
     process.0.on_moved(node(2), hlc(2000), Duration::ZERO, at(2000));
-    process.0.on_seen(node(2), at(2000), &profile);
+    process
+        .0
+        .detector
+        .on_seen(&mut process.0.liveness, node(2), at(2000), &profile);
     assert_eq!(wish_of_group(&mut process, 2000), None);
     process.0.on_heard(node(2), at(2000), &profile);
     assert_eq!(wish_of_group(&mut process, 2000), nodes(&[1, 2]));

@@ -1,6 +1,6 @@
 //! One group at one host: its node, and what the host notes about it.
 
-use super::super::node::Node;
+use super::super::node::{GroupState, Node, Process};
 use super::super::{Effect, LogEntry, Refusal, SyncMark};
 use crate::id::GroupId;
 use crate::lattice::Row;
@@ -40,19 +40,24 @@ impl Group {
         }
     }
 
-    /// Does something with the node, as a part of its step.
+    /// Runs handlers of the group as a part of its step, with the process of `root` (I-20).
     pub(super) fn with<T>(
         &mut self,
         root: &mut Node,
         raw: Now,
-        act: impl FnOnce(&mut Node, &mut Vec<Effect>) -> T,
+        act: impl FnOnce(&mut GroupState, &mut Process, &mut Vec<Effect>) -> T,
     ) -> T {
-        root.lend(&mut self.node, |node| {
-            if !std::mem::replace(&mut self.is_stepping, true) {
-                node.note_step(raw.monotonic);
-            }
-            act(node, &mut self.effects)
-        })
+        let (now, held) = (raw.monotonic, self.node.counters().records_held);
+        let state = &mut self.node.state;
+        state.take_in_forgiven(&root.process, now);
+        if !std::mem::replace(&mut self.is_stepping, true) {
+            state.note_step(&mut root.process, now);
+        }
+        let result = act(state, &mut root.process, &mut self.effects);
+        root.state.take_in_forgiven(&root.process, now);
+        let has_records = self.node.counters().records_held > held;
+        root.schedule_for(&mut self.node.state, has_records);
+        result
     }
 
     /// An entry of the node as the log of the process keeps it, if it does. A coordinator that is

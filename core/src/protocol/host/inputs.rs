@@ -78,7 +78,9 @@ impl Step<'_> {
     fn take_in(&mut self, group: GroupId, input: Input) {
         (self.observe)(Seen::Input(self.root.id(), group, &input));
         let clocks = (self.raw, self.now);
-        self.with(group, |node, effects| node.take(clocks, input, effects));
+        self.with(group, |state, process, effects| {
+            state.take(process, clocks, input, effects)
+        });
     }
 
     /// Takes in a frame. The root group's node judges its sender for all groups.
@@ -97,9 +99,9 @@ impl Step<'_> {
                 Message::Host(HostMessage::Started(start)) => self.root.on_started(start),
                 Message::Host(_) if !self.host.is_settled_in => return,
                 Message::Host(HostMessage::Group(group)) if self.host.groups.contains_key(&group) => {
-                    self.with(group, |node, effects| {
+                    self.with(group, |state, process, effects| {
                         while let Some(message) = messages.next_if(|next| !matches!(next, Message::Host(_))) {
-                            node.take_message(now, (from, None), message, effects);
+                            state.take_message(process, now, (from, None), message, effects);
                         }
                     });
                 }
@@ -136,7 +138,7 @@ impl Step<'_> {
             HostMessage::Found { group, id, values } if speaks_for(group) => self.on_found(group, id, values),
             HostMessage::Stranded { group, epoch } if speaks_for(GroupId::ROOT) && holds(group) => {
                 let now = self.now.monotonic;
-                self.with(group, |node, _| node.on_stranded(epoch, now));
+                self.with(group, |state, _, _| state.on_stranded(epoch, now));
             }
             _ => self.root.count_stranger(),
         }
@@ -148,7 +150,7 @@ impl Step<'_> {
             // The snapshot that is being installed takes the place of these batches.
             News::Node(Input::Evaluated(_)) if node.handed().is_none() => {}
             News::Node(input) => self.take_in(group, input),
-            News::Forgotten(at) => self.with(group, |node, _| node.on_forgotten(at.hlc)),
+            News::Forgotten(at) => self.with(group, |state, _, _| state.on_forgotten(at.hlc)),
             News::Missing(missing) => missing
                 .into_iter()
                 .for_each(|(giver, records)| self.ask(group, giver, records)),

@@ -122,7 +122,7 @@ impl Step<'_> {
         for group in route.participants.iter() {
             let group = &self.host.groups[&group];
             group.check_available(self.root, now)?;
-            is_open &= group.node.check_takes(now)?;
+            is_open &= group.node.state.check_takes(&self.root.process, now)?;
             is_open &= !self
                 .root
                 .check_code(Some(&group.node.membership().members), now, transaction)?;
@@ -162,7 +162,7 @@ impl Step<'_> {
         let (node, hlc, now, groups) = (self.root.id(), record.hlc, self.now, submission.route.participants);
         tracing::trace!(target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, ?groups, "transaction issued");
         for group in groups.iter() {
-            self.with(group, |node, _| node.place(&record, now));
+            self.with(group, |state, process, _| state.place(process, &record, now));
         }
         let before = self.host.issuing.issued.insert(hlc, (submission, record));
         assert!(before.is_none(), "I-20: two transactions at {hlc}");
@@ -272,13 +272,13 @@ impl Step<'_> {
 
     fn forget(&mut self, group: GroupId, upto: Hlc) {
         let now = self.now;
-        let is_open = self.root.is_seated() && self.host.groups[&group].node.is_seated();
+        let is_open = self.root.is_seated() && self.host.groups[&group].node.state.is_seated(&self.root.process);
         if let Some(hlc) = is_open.then(|| self.root.stamp(now)).flatten() {
             let record = Arc::new(Record {
                 hlc,
                 transaction: Forget(upto).transaction(),
             });
-            self.with(group, |node, _| node.place(&record, now));
+            self.with(group, |state, process, _| state.place(process, &record, now));
             let litter = self.host.issuing.litter.entry(group).or_default();
             *litter = Litter {
                 count: 0,

@@ -27,7 +27,7 @@ pub use tasks::{Gathered, HostEffects, HostInput, News, Seen, Task};
 
 use super::config::{Membership, NodeConfig, Start};
 use super::message::{HostMessage, Message};
-use super::node::Node;
+use super::node::{GroupState, Node, Process};
 use super::{Effect, Input, LogEntry, Placement, Recovered, Refusal};
 use crate::groups::{GroupBug, Layout, Route};
 use crate::id::{Epoch, GroupId, NodeId};
@@ -311,7 +311,7 @@ struct Step<'a> {
 }
 
 impl Step<'_> {
-    fn with<T>(&mut self, group: GroupId, act: impl FnOnce(&mut Node, &mut Vec<Effect>) -> T) -> T {
+    fn with<T>(&mut self, group: GroupId, act: impl FnOnce(&mut GroupState, &mut Process, &mut Vec<Effect>) -> T) -> T {
         self.host.group_mut(group).with(self.root, self.raw, act)
     }
 
@@ -321,7 +321,9 @@ impl Step<'_> {
         let was_settled_in = std::mem::replace(&mut self.host.is_settled_in, self.root.is_settled_in(now));
         if self.host.is_settled_in && !was_settled_in {
             for group in self.host.groups.values_mut() {
-                group.with(self.root, self.raw, |node, _| node.on_time_known(now));
+                group.with(self.root, self.raw, |state, process, _| {
+                    state.on_time_known(process, now)
+                });
             }
         }
     }
@@ -400,9 +402,9 @@ impl Step<'_> {
                 continue;
             }
             group.node.follow(limit, &self.root.membership().coordinators, now);
-            group.wake_at = group.with(self.root, self.raw, |node, effects| {
-                node.ride(clocks, peers, effects);
-                node.wake_at()
+            group.wake_at = group.with(self.root, self.raw, |state, process, effects| {
+                state.ride(process, clocks, peers, effects);
+                state.wake_at(process)
             });
             group.is_stepping = false;
             group.chase(self.root, now);

@@ -110,7 +110,7 @@ impl Step<'_> {
         let wanted = self.root.row_of(self.root.id()).map_or(Hlc::ZERO, |row| row.wanted);
         groups
             .iter()
-            .for_each(|group| self.with(group, |node, _| node.want(wanted, now)));
+            .for_each(|group| self.with(group, |state, process, _| state.want(process, wanted, now)));
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use super::super::config::Membership;
 use super::super::declared::Verdict;
 use super::super::message::{Declared, Message};
 use super::super::{Batch, Change, ChangeError, Doubt, Effect, Refusal};
-use super::{Hosted, Node, Stop};
+use super::{GroupState, Hosted, Node, Process, Stop};
 use crate::id::NodeId;
 use crate::names::tracing;
 use crate::thunk::{Skipped, Wrapped, required};
@@ -20,24 +20,46 @@ use crate::time::{Monotonic, Now, Timestamp};
 use crate::transaction::{Record, ThunkId, Transaction};
 
 impl Node {
+    /// The members because of which this node refuses a transaction of the thunk. With groups,
+    /// these are the members of all of them.
+    pub fn lacking(&self, thunk: &ThunkId, now: Monotonic) -> Vec<NodeId> {
+        let mut members = self.membership().members.clone();
+        members.extend(self.state.hosted.iter().flat_map(|hosted| &hosted.peers));
+        members.sort_unstable();
+        members.dedup();
+        self.process
+            .declarations
+            .lacking(thunk, self.state.present(&self.process, &members, now))
+    }
+
+    /// The transaction at this timestamp, if this node holds its record and has not evaluated it
+    /// yet; none otherwise.
+    pub fn transaction_at(&self, at: Timestamp) -> Option<&Transaction> {
+        let mut streams = self.state.periods().filter_map(|period| period.streams().get(&at.node));
+        let record = streams.find_map(|stream| stream.record_at(at.hlc))?;
+        (at.hlc > self.evaluated()).then_some(&record.transaction)
+    }
+}
+
+impl GroupState {
     /// Notes that these thunks are registered here from now on.
-    pub(super) fn on_declare(&mut self, thunks: Vec<ThunkId>) {
-        self.declarations.declare(thunks);
+    pub(super) fn on_declare(&mut self, process: &mut Process, thunks: Vec<ThunkId>) {
+        process.declarations.declare(thunks);
         self.evaluation.retry();
     }
 
     /// Declares this node's code, if that is due and the clock gives a stamp.
-    pub(super) fn stamp_declaration(&mut self, now: Now) {
+    pub(super) fn stamp_declaration(&mut self, process: &mut Process, now: Now) {
         if self.leads()
-            && self.declarations.wants_stamp()
-            && let Some(stamp) = self.clock.issue(now.wall)
+            && process.declarations.wants_stamp()
+            && let Some(stamp) = process.clock.issue(now.wall)
         {
-            self.declarations.stamp(stamp);
-            self.pacing.hurry_all();
+            process.declarations.stamp(stamp);
+            self.schedule.hurry_all();
         }
     }
 
-    pub(super) fn on_declared(&mut self, from: NodeId, declared: Declared) {
+    pub(super) fn on_declared(&mut self, process: &mut Process, from: NodeId, declared: Declared) {
         let is_kept = talked_to(self.period.membership(), &self.guests, self.hosted.as_deref());
         if !is_kept(from) || !self.leads() {
             // The other messages of such a node make it a guest. Then the two nodes exchange
@@ -45,13 +67,13 @@ impl Node {
             self.counters.not_for_us += 1;
             return;
         }
-        if self.declarations.on_declared(from, declared, is_kept) {
-            self.pacing.hurry(from);
+        if process.declarations.on_declared(from, declared, is_kept) {
+            self.schedule.hurry(from);
         }
     }
 
     /// The message about declarations that is due for `peer`, if there is one.
-    pub(super) fn declared_for(&mut self, peer: NodeId, now: Monotonic) -> Option<Message> {
+    pub(super) fn declared_for(&mut self, process: &mut Process, peer: NodeId, now: Monotonic) -> Option<Message> {
         let membership = self.period.membership();
         let carried = match &self.hosted {
             None => &membership.members[..],
@@ -60,7 +82,7 @@ impl Node {
             Some(hosted) if membership.is_member(peer) => &hosted.peers,
             Some(_) => &[],
         };
-        let declared = self
+        let declared = process
             .declarations
             .message_for(peer, membership.epoch, carried, now, &self.config.profile)?;
         self.counters.declarations += 1;
@@ -68,17 +90,20 @@ impl Node {
     }
 
     /// Removes the declarations of nodes that this node no longer talks to.
-    pub(super) fn forget_declarations(&mut self) {
+    pub(super) fn forget_declarations(&mut self, process: &mut Process) {
         // The peers of a process with groups are fixed.
         if self.hosted.is_none() {
-            self.declarations
+            process
+                .declarations
                 .retain(talked_to(self.period.membership(), &self.guests, None));
         }
     }
 
     /// Whether a member that counts has not declared its code yet.
-    pub(super) fn awaits_declarations(&self, now: Monotonic) -> bool {
-        self.declarations.awaits(self.present(&self.membership().members, now))
+    pub(super) fn awaits_declarations(&self, process: &Process, now: Monotonic) -> bool {
+        process
+            .declarations
+            .awaits(self.present(process, &self.membership().members, now))
     }
 
     /// Checks that no member that counts lacks the transaction's code. Returns whether one of them
@@ -86,6 +111,7 @@ impl Node {
     /// node judges for it.
     pub(crate) fn check_code(
         &mut self,
+        process: &Process,
         members: Option<&[NodeId]>,
         now: Monotonic,
         transaction: &Transaction,
@@ -94,11 +120,11 @@ impl Node {
         // Handles can do without the wrapper, so members that are away count for it too: one that
         // returns with the same release could evaluate nothing.
         let wrapper = Wrapped::is(&transaction.thunk).then(|| transaction.thunk.clone());
-        let verdict = match self.declarations.judge(wrapper.into_iter(), members.iter().copied()) {
+        let verdict = match process.declarations.judge(wrapper.into_iter(), members.iter().copied()) {
             lacking @ Verdict::Lacking { .. } => lacking,
             Verdict::Known | Verdict::Awaited => {
-                let present = self.present(members, now);
-                self.declarations.judge(required(transaction), present)
+                let present = self.present(process, members, now);
+                process.declarations.judge(required(transaction), present)
             }
         };
         match verdict {
@@ -111,34 +137,15 @@ impl Node {
         }
     }
 
-    /// The members because of which this node refuses a transaction of the thunk. With groups,
-    /// these are the members of all of them.
-    pub fn lacking(&self, thunk: &ThunkId, now: Monotonic) -> Vec<NodeId> {
-        let mut members = self.membership().members.clone();
-        members.extend(self.hosted.iter().flat_map(|hosted| &hosted.peers));
-        members.sort_unstable();
-        members.dedup();
-        self.declarations.lacking(thunk, self.present(&members, now))
-    }
-
     /// The members that count: those that were heard recently, and the coordinators that have not
     /// resigned.
-    fn present(&self, members: &[NodeId], now: Monotonic) -> impl Iterator<Item = NodeId> + Clone {
+    fn present(&self, process: &Process, members: &[NodeId], now: Monotonic) -> impl Iterator<Item = NodeId> + Clone {
         let (succession, profile) = (&self.succession, &self.config.profile);
         let members = members.iter().copied();
-        members.filter(move |member| succession.is_present(*member, now, profile))
+        members.filter(move |member| succession.is_present(&process.liveness, *member, now, profile))
     }
 
-    /// The transaction at this timestamp, if this node holds its record and has not evaluated it
-    /// yet; none otherwise.
-    pub fn transaction_at(&self, at: Timestamp) -> Option<&Transaction> {
-        let mut streams = self.periods().filter_map(|period| period.streams().get(&at.node));
-        let record = streams.find_map(|stream| stream.record_at(at.hlc))?;
-        (at.hlc > self.evaluated()).then_some(&record.transaction)
-    }
-
-    /// The record before which evaluation has stopped here; none if it goes on.
-    pub fn stands_before(&self) -> Option<Stop> {
+    pub(crate) fn stands_before(&self, process: &Process) -> Option<Stop> {
         if self.hosted.is_some() {
             return self.stop().cloned();
         }
@@ -152,16 +159,16 @@ impl Node {
             at: Timestamp { hlc: record.hlc, node },
             id: record.transaction.id,
             thunk: thunk.clone(),
-            is_registered: self.declarations.has(thunk),
+            is_registered: process.declarations.has(thunk),
         })
     }
 
     /// If the change is a skip, this checks that evaluation has stopped before the record.
-    pub(super) fn check_stands_before(&self, change: &Change) -> Result<(), Refusal> {
+    pub(super) fn check_stands_before(&self, process: &Process, change: &Change) -> Result<(), Refusal> {
         let Change::Skip(record) = *change else { return Ok(()) };
         let stands = match &self.hosted {
             Some(hosted) => hosted.stops.has(record),
-            None => self.stands_before().is_some_and(|stop| stop.at == record),
+            None => self.stands_before(process).is_some_and(|stop| stop.at == record),
         };
         stands
             .then_some(())
@@ -202,7 +209,7 @@ impl Node {
 
     /// Reports that evaluation has stopped, or goes on. `before` is the thunk that had stopped it
     /// until now.
-    pub(super) fn note_blocked(&mut self, before: Option<&ThunkId>) {
+    pub(super) fn note_blocked(&mut self, process: &mut Process, before: Option<&ThunkId>) {
         let (node, blocked) = (self.config.id, self.blocked_by().cloned());
         if blocked.as_ref() == before {
             return;
@@ -216,13 +223,13 @@ impl Node {
             None => tracing::info!(%node, "evaluation resumed"),
         }
         if self.hosted.is_none() {
-            self.declare_blocked(blocked.as_ref());
+            self.declare_blocked(process, blocked.as_ref());
         }
     }
 
     /// Declares which thunk keeps this process from evaluating, or that none does.
-    pub(crate) fn declare_blocked(&mut self, thunk: Option<&ThunkId>) {
-        self.declarations.on_blocked(thunk);
+    pub(crate) fn declare_blocked(&mut self, process: &mut Process, thunk: Option<&ThunkId>) {
+        process.declarations.on_blocked(thunk);
     }
 
     /// If a missing thunk has stopped evaluation, this answers the callers that wait for it. They

@@ -7,34 +7,23 @@
 //! durable. It takes part in nothing before a majority of the members has answered this run. Only
 //! then does it know the time, and that the others still accept it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::super::decree::Decree;
-use super::super::hello::{Chain, Hello, Reception, Run, Unwelcome};
+use super::super::hello::{Chain, Hello, Reception, Unwelcome};
 use super::super::message::{Acquainted, Decided, Message};
-use super::super::peers::{Met, Peers};
+use super::super::peers::Met;
 use super::super::{Bug, Change, ChangeError, Effect, LogEntry, Recovered, Refusal, SyncMark};
-use super::Node;
+use super::{GroupState, Node, Process};
 use crate::id::{Epoch, NodeId};
 use crate::names::tracing;
 use crate::protocol::config::{Membership, NodeConfig, Start};
 use crate::quorum::majority;
 use crate::time::{Hlc, Monotonic, Now, WallTime};
 
-/// This node's identity, and what it knows of the identities of the others.
+/// The epochs through which a group has come, by which its messages and their senders are judged.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Door {
-    run: Run,
-    /// The persisted clock bound with which the run began.
-    floor: Hlc,
-    /// The last mark in the log with which the run began.
-    began: SyncMark,
-    /// The last mark that is durable.
-    written: SyncMark,
-    entry: Entry,
-    peers: Peers,
-    /// The nodes that take nothing from this run, and why.
-    refused_by: BTreeMap<NodeId, Unwelcome>,
+pub(super) struct History {
     /// The history of every epoch, from the first on.
     chains: Vec<Chain>,
     /// The nodes of earlier epochs.
@@ -43,50 +32,20 @@ pub(super) struct Door {
     hearsay: Option<(Decree, BTreeSet<NodeId>)>,
 }
 
-/// Whether the run may say anything to other nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Entry {
-    /// The log does not say yet that the run has begun.
-    Unwritten,
-    /// The run may speak once this mark is durable.
-    Awaited(SyncMark),
-    Open,
-}
-
-impl Door {
-    /// The state at the start of a run. `recovered` holds what earlier runs wrote, and is empty for
-    /// a new storage.
+impl History {
+    /// The epochs that `recovered` has a record of. It is empty for a new storage.
     pub(super) fn new(config: &NodeConfig, genesis: &Membership, recovered: &Recovered) -> Self {
-        let run = Run {
-            number: recovered.run() + 1,
-            session: config.seed,
-        };
-        let mut door = Self {
-            run,
-            floor: recovered.ceiling(),
-            began: recovered.written(),
-            written: recovered.written(),
-            entry: match config.start {
-                Start::Asking => Entry::Unwritten,
-                Start::AtOnce => Entry::Open,
-            },
-            peers: Peers::recover(recovered.acquaintances()),
-            refused_by: BTreeMap::new(),
+        let mut history = Self {
             chains: vec![Chain::of_genesis(config.genesis, genesis)],
             former: BTreeSet::new(),
             hearsay: None,
         };
         let mut membership = genesis.clone();
         for decree in recovered.decrees() {
-            door.on_installed(&membership, decree);
+            history.on_installed(&membership, decree);
             membership = decree.membership();
         }
-        door
-    }
-
-    /// The persisted clock bound with which the run began.
-    pub(super) fn floor(&self) -> Hlc {
-        self.floor
+        history
     }
 
     /// The history of the current epoch.
@@ -106,69 +65,60 @@ impl Door {
         self.former.extend(ended.members.iter().chain(&ended.coordinators));
         self.hearsay = None;
     }
-
-    /// What must survive a restart, besides what the log holds in any case.
-    pub(super) fn restate(&self) -> impl Iterator<Item = LogEntry> {
-        let run = matches!(self.entry, Entry::Awaited(_) | Entry::Open).then_some(LogEntry::Run(self.run.number));
-        run.into_iter().chain(self.acquaintances())
-    }
-
-    /// What this node remembers of its peers, for the log.
-    pub(super) fn acquaintances(&self) -> impl Iterator<Item = LogEntry> {
-        self.peers.acquaintances().map(LogEntry::Met)
-    }
-
-    /// Whether frames may leave.
-    pub(super) fn is_open(&self) -> bool {
-        self.entry == Entry::Open
-    }
 }
 
 impl Node {
     /// The history of the first epoch, which identifies the cluster.
     pub fn genesis(&self) -> Chain {
-        self.door.chains[0]
+        self.state.history.chains[0]
     }
 
     /// The history of the epoch that this node is in.
     pub fn chain(&self) -> Chain {
-        self.door.chain()
+        self.state.history.chain()
     }
 
     /// The nodes from which this node takes nothing, ascending, and why.
     pub fn refused_peers(&self) -> impl Iterator<Item = (NodeId, Unwelcome)> {
-        self.door.peers.refused()
-    }
-
-    /// The nodes that take nothing from this node, ascending, and why.
-    pub fn refused_by(&self) -> impl Iterator<Item = (NodeId, Unwelcome)> {
-        self.door.refused_by.iter().map(|(node, why)| (*node, *why))
+        self.process.identity.peers.refused()
     }
 
     /// By how many milliseconds the machine's wall clock is ahead of the cluster's time. None while
     /// that time is not known.
     pub fn clock_ahead_ms(&self, raw: Now) -> Option<i64> {
-        self.time.own_ahead_ms(raw)
+        self.process.time.own_ahead_ms(raw)
     }
 
     /// The time, as far as this node knows it. `raw` is what the machine's own clocks show.
     pub fn time(&self, raw: Now) -> WallTime {
-        self.time.corrected(raw).wall
+        self.process.time.corrected(raw).wall
+    }
+
+    /// Whether this run may identify itself. It may once its beginning is durable.
+    pub fn is_introduced(&self) -> bool {
+        self.process.identity.is_open()
+    }
+}
+
+impl GroupState {
+    pub(crate) fn refused_by(&self, process: &Process) -> impl Iterator<Item = (NodeId, Unwelcome)> {
+        process.identity.refused_by.iter().map(|(node, why)| (*node, *why))
     }
 
     /// Takes in a frame. Returns the clocks that the rest of the step uses.
     pub(super) fn on_frame(
         &mut self,
+        process: &mut Process,
         raw: Now,
         from: NodeId,
         messages: Vec<Message>,
         effects: &mut Vec<Effect>,
     ) -> Now {
         let mut messages = messages.into_iter();
-        let greeted = self.greet(raw, from, &mut messages, effects);
-        let now = self.keep_time(raw);
+        let greeted = self.greet(process, raw, from, &mut messages, effects);
+        let now = self.keep_time(process, raw);
         if let Some(hello) = greeted {
-            messages.for_each(|message| self.take_message(now, (from, hello.as_ref()), message, effects));
+            messages.for_each(|message| self.take_message(process, now, (from, hello.as_ref()), message, effects));
         }
         now
     }
@@ -177,6 +127,7 @@ impl Node {
     /// the hello, if frames have one.
     pub(crate) fn greet(
         &mut self,
+        process: &mut Process,
         raw: Now,
         from: NodeId,
         messages: &mut impl Iterator<Item = Message>,
@@ -189,21 +140,23 @@ impl Node {
             self.count_stranger();
             return None;
         };
-        self.on_hello(raw, from, &hello, effects).then_some(Some(hello))
+        self.on_hello(process, raw, from, &hello, effects)
+            .then_some(Some(hello))
     }
 
     /// Takes in a further message of that frame, if its sender may say it.
     pub(crate) fn take_message(
         &mut self,
+        process: &mut Process,
         now: Now,
         (from, hello): (NodeId, Option<&Hello>),
         message: Message,
         effects: &mut Vec<Effect>,
     ) {
-        if !self.is_timely(hello, &message) {
+        if !self.is_timely(process, hello, &message) {
             self.counters.other_epoch += 1;
-        } else if self.may_say(from, &message) || self.planted.is(Bug::AppendFromStranger) {
-            self.on_message(now, from, message, effects);
+        } else if self.may_say(process, from, &message) || self.planted.is(Bug::AppendFromStranger) {
+            self.on_message(process, now, from, message, effects);
         } else {
             self.counters.strangers += 1;
             let (node, epoch) = (self.config.id, self.membership().epoch);
@@ -219,95 +172,93 @@ impl Node {
     /// Notes that the transport reaches a node. If this node hears no majority of the nodes it
     /// knows, it introduces itself to every node. While it was away, or before it joined, others
     /// may have taken the place of all the nodes it knows. These others may not know of it.
-    pub(super) fn on_reachable(&mut self, now: Now, node: NodeId) {
-        if node != self.config.id && !self.time.is_known(now.monotonic) {
+    pub(super) fn on_reachable(&mut self, process: &Process, now: Now, node: NodeId) {
+        if node != self.config.id && !process.time.is_known(now.monotonic) {
             self.welcome(node, now.monotonic);
         }
     }
 
     /// Compares the clocks if that is due, and returns the time.
-    pub(crate) fn keep_time(&mut self, raw: Now) -> Now {
+    pub(crate) fn keep_time(&mut self, process: &mut Process, raw: Now) -> Now {
         let offset_max = self.config.profile.clock_offset_max;
         let is_fastest = self.planted.is(Bug::StartFromFastest);
-        if self.time.look(raw, self.period.membership(), offset_max, is_fastest) {
+        if process.time.look(raw, self.period.membership(), offset_max, is_fastest) {
             // A peer that was silent until now may have waited for the time as well.
-            self.succession.begin(raw.monotonic);
-            self.pacing.hurry_all();
+            self.succession.begin(&mut process.liveness, raw.monotonic);
+            self.schedule.hurry_all();
         }
-        self.time.corrected(raw)
+        process.time.corrected(raw)
     }
 
     /// Whether a majority of the members has answered this run. Then this node knows the time, and
     /// that the others still accept it.
-    pub(crate) fn is_settled_in(&self, now: Monotonic) -> bool {
-        self.door.is_open() && self.time.is_known(now)
+    pub(crate) fn is_settled_in(&self, process: &Process, now: Monotonic) -> bool {
+        self.may_send(process) && process.time.is_known(now)
     }
 
-    /// Writes to the log, once, that this run has begun.
-    pub(super) fn begin_run(&mut self) {
-        if self.door.entry == Entry::Unwritten {
-            self.log.push(LogEntry::Run(self.door.run.number));
-            self.door.entry = Entry::Awaited(self.mark);
+    /// Whether this group may send. One that owns keys always may, because its host holds back the
+    /// frames of all groups until the run is durable.
+    pub(super) fn may_send(&self, process: &Process) -> bool {
+        !self.leads() || process.identity.is_open()
+    }
+
+    pub(super) fn on_run_persisted(&mut self, process: &mut Process, mark: SyncMark) {
+        if process.identity.on_persisted(mark) {
+            self.schedule.hurry_all();
+        }
+        for peer in process.identity.peers.on_persisted(mark) {
+            self.schedule.hurry(peer);
         }
     }
 
     /// The number of this run, which no other run of the storage has.
-    pub(crate) fn run_number(&self) -> u64 {
-        self.door.run.number
+    pub(crate) fn run_number(&self, process: &Process) -> u64 {
+        process.identity.run.number
     }
 
-    pub(super) fn on_run_persisted(&mut self, mark: SyncMark) {
-        self.door.written = mark;
-        if let Entry::Awaited(awaited) = self.door.entry
-            && awaited <= mark
-        {
-            self.door.entry = Entry::Open;
-            self.pacing.hurry_all();
-        }
-        for peer in self.door.peers.on_persisted(mark) {
-            self.pacing.hurry(peer);
-        }
-    }
-
-    /// Whether this run may identify itself. It may once its beginning is durable.
-    pub fn is_introduced(&self) -> bool {
-        self.door.is_open()
-    }
-
-    /// The first message of a frame to `peer`. There is none if the node was started with
-    /// [`Start::AtOnce`].
-    pub fn introduction(&self, peer: NodeId, raw: Now) -> Option<Message> {
-        let door = &self.door;
-        assert!(door.is_open(), "I-15: run {:?} speaks before it is durable", door.run);
+    pub(crate) fn introduction(&self, process: &Process, peer: NodeId, raw: Now) -> Option<Message> {
+        let (identity, history) = (&process.identity, &self.history);
+        assert!(
+            self.may_send(process),
+            "I-15: run {:?} speaks before it is durable",
+            identity.run
+        );
         (self.config.start == Start::Asking).then(|| {
             Message::Hello(Hello {
-                genesis: door.chains[0],
+                genesis: history.chains[0],
                 epoch: self.membership().epoch,
-                chain: door.chain(),
+                chain: history.chain(),
                 storage: self.config.storage,
-                run: door.run,
-                began: door.began,
-                written: door.written,
+                run: identity.run,
+                began: identity.began,
+                written: identity.written,
                 wall: raw.wall,
                 sent: raw.monotonic,
-                reception: door.peers.reception(peer, raw.monotonic),
+                reception: identity.peers.reception(peer, raw.monotonic),
             })
         })
     }
 
     /// Takes in a hello. Returns whether the rest of the frame may be used.
-    fn on_hello(&mut self, raw: Now, from: NodeId, hello: &Hello, effects: &mut Vec<Effect>) -> bool {
-        if !self.pacing.contains(from) {
+    fn on_hello(
+        &mut self,
+        process: &mut Process,
+        raw: Now,
+        from: NodeId,
+        hello: &Hello,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        if !self.schedule.contains(from) {
             self.welcome(from, raw.monotonic);
         }
-        self.on_reception(raw, from, hello, effects);
-        match self.judge(raw, from, hello) {
+        self.on_reception(process, raw, from, hello, effects);
+        match self.judge(process, raw, from, hello) {
             Ok(Met::Again) => true,
             Ok(Met::Pending) => false,
             Ok(Met::Anew(met)) => {
                 self.log.push(LogEntry::Met(met));
-                self.pacing.stay_awake(raw.monotonic);
-                let acquainted = self.acquainted();
+                process.pacing.stay_awake(raw.monotonic);
+                let acquainted = self.acquainted(process);
                 self.say(from, acquainted);
                 false
             }
@@ -315,25 +266,25 @@ impl Node {
                 self.counters.refused += 1;
                 let node = self.config.id;
                 tracing::debug!(%node, %from, %why, "ignoring messages from a rejected peer");
-                self.pacing.hurry(from);
+                self.schedule.hurry(from);
                 false
             }
         }
     }
 
     /// The nodes that this node has met, as a message to the others.
-    fn acquainted(&self) -> Message {
+    fn acquainted(&self, process: &Process) -> Message {
         Message::Acquainted(Acquainted {
             epoch: self.membership().epoch,
-            met: self.door.peers.acquaintances().collect(),
+            met: process.identity.peers.acquaintances().collect(),
         })
     }
 
     /// Writes to the log what the peers have acknowledged, and tells the other nodes.
-    pub(super) fn share_acquaintances(&mut self) {
+    pub(super) fn share_acquaintances(&mut self, process: &Process) {
         if self.config.start == Start::Asking {
-            self.log.extend(self.door.acquaintances());
-            let acquainted = self.acquainted();
+            self.log.extend(process.identity.acquaintances());
+            let acquainted = self.acquainted(process);
             for peer in self.membership().peers_of(self.config.id) {
                 self.say(peer, acquainted.clone());
             }
@@ -341,15 +292,23 @@ impl Node {
     }
 
     /// Takes in the list of nodes that another node has met.
-    pub(super) fn on_acquainted(&mut self, acquainted: &Acquainted) {
-        let news = self.door.peers.on_told(self.config.id, &acquainted.met, self.mark);
+    pub(super) fn on_acquainted(&mut self, process: &mut Process, acquainted: &Acquainted) {
+        if !self.leads() {
+            // Peers say this in the root group only.
+            self.counters.not_for_us += 1;
+            return;
+        }
+        let news = process
+            .identity
+            .peers
+            .on_told(self.config.id, &acquainted.met, process.mark);
         self.log.extend(news.into_iter().map(LogEntry::Met));
     }
 
-    fn judge(&mut self, raw: Now, from: NodeId, hello: &Hello) -> Result<Met, Unwelcome> {
-        let (own, found) = (self.door.chains[0], hello.genesis);
+    fn judge(&mut self, process: &mut Process, raw: Now, from: NodeId, hello: &Hello) -> Result<Met, Unwelcome> {
+        let (own, found) = (self.history.chains[0], hello.genesis);
         let is_other_history = self
-            .door
+            .history
             .chain_of(hello.epoch)
             .is_some_and(|chain| chain != hello.chain);
         let why = if found != own {
@@ -357,27 +316,34 @@ impl Node {
         } else if is_other_history && !self.planted.is(Bug::EpochByNumber) {
             Unwelcome::History { epoch: hello.epoch }
         } else {
-            let (mark, planted) = (self.mark, self.planted);
-            let time = Hlc::from_unix_millis(self.time.corrected(raw).wall.unix_millis());
-            return self
-                .door
+            let (mark, planted) = (process.mark, self.planted);
+            let time = Hlc::from_unix_millis(process.time.corrected(raw).wall.unix_millis());
+            return process
+                .identity
                 .peers
                 .on_hello(from, hello, mark, (raw.monotonic, time), planted);
         };
-        self.door.peers.refuse(from, hello.run, why);
+        process.identity.peers.refuse(from, hello.run, why);
         Err(why)
     }
 
     /// Notes how another node takes this one.
-    fn on_reception(&mut self, raw: Now, from: NodeId, hello: &Hello, effects: &mut Vec<Effect>) {
+    fn on_reception(
+        &mut self,
+        process: &mut Process,
+        raw: Now,
+        from: NodeId,
+        hello: &Hello,
+        effects: &mut Vec<Effect>,
+    ) {
         match hello.reception {
-            Reception::Taken { run, sent, held_us } if run == self.door.run => {
-                self.door.refused_by.remove(&from);
+            Reception::Taken { run, sent, held_us } if run == process.identity.run => {
+                process.identity.refused_by.remove(&from);
                 let held = std::time::Duration::from_micros(held_us);
-                self.time.on_answer(from, hello.wall, sent, held, raw.monotonic);
+                process.time.on_answer(from, hello.wall, sent, held, raw.monotonic);
             }
-            Reception::Refused { run, why } if run == self.door.run => {
-                if self.door.refused_by.insert(from, why) != Some(why) {
+            Reception::Refused { run, why } if run == process.identity.run => {
+                if process.identity.refused_by.insert(from, why) != Some(why) {
                     let node = self.config.id;
                     tracing::error!(%node, by = %from, %why, "a peer rejects this node");
                     if why.is_of_two_processes() {
@@ -389,14 +355,14 @@ impl Node {
             }
             // The peer speaks of an earlier run, or has heard of none. A frame tells it of this run
             // soon.
-            Reception::Taken { .. } | Reception::Refused { .. } | Reception::Unheard => self.pacing.hurry(from),
+            Reception::Taken { .. } | Reception::Refused { .. } | Reception::Unheard => self.schedule.hurry(from),
         }
     }
 
     /// Whether a message can be judged now. `hello` is the beginning of its frame. If the sender is
     /// in an epoch that is not known here, it first sends the decrees that led there. Before that,
     /// this node cannot distinguish its messages from those of another history.
-    fn is_timely(&self, hello: Option<&Hello>, message: &Message) -> bool {
+    fn is_timely(&self, process: &Process, hello: Option<&Hello>, message: &Message) -> bool {
         let Some(hello) = hello else { return true };
         if matches!(
             message,
@@ -404,24 +370,25 @@ impl Node {
         ) {
             return true;
         }
-        let is_known = match self.door.chain_of(hello.epoch) {
+        let is_known = match self.history.chain_of(hello.epoch) {
             Some(chain) => chain == hello.chain || self.planted.is(Bug::EpochByNumber),
             None => false,
         };
-        is_known && self.time.is_known(self.last_step)
+        is_known && process.time.is_known(self.last_step)
     }
 
     /// Whether `from` may say this. Every node with a certificate may say how far it has come, and
     /// may ask for streams and snapshots. This is how a learner begins.
-    fn may_say(&self, from: NodeId, message: &Message) -> bool {
+    fn may_say(&self, process: &Process, from: NodeId, message: &Message) -> bool {
         let membership = self.membership();
         let is_known =
-            || membership.is_member(from) || membership.is_coordinator(from) || self.door.former.contains(&from);
+            || membership.is_member(from) || membership.is_coordinator(from) || self.history.former.contains(&from);
+        let is_refused = |node| self.leads() && process.identity.peers.is_refused(node);
         match message {
             Message::Fetch(_) | Message::SnapshotRequest(_) | Message::Declared(_) => true,
             // If this node takes nothing from a node, it does not take that node's row from a third
             // one either.
-            Message::Row(row) => row.node == from || is_known() && !self.door.peers.is_refused(row.node),
+            Message::Row(row) => row.node == from || is_known() && !is_refused(row.node),
             // `heard_decree` judges how many nodes say the same.
             Message::Decided(_) => true,
             Message::Prepare(_)
@@ -450,7 +417,7 @@ impl Node {
         if decree.ends() != self.membership().epoch {
             return None;
         }
-        if follows != self.door.chain() && !self.planted.is(Bug::EpochByNumber) {
+        if follows != self.history.chain() && !self.planted.is(Bug::EpochByNumber) {
             self.counters.decrees_refused += 1;
             let (node, epoch) = (self.config.id, decree.epoch);
             tracing::error!(%node, %from, %epoch, "rejected an epoch change: the sender has a different epoch history than this node");
@@ -464,14 +431,14 @@ impl Node {
         }
         let membership = self.membership();
         let is_known =
-            membership.is_member(from) || membership.is_coordinator(from) || self.door.former.contains(&from);
-        let is_learning = !membership.is_member(self.config.id) && !self.door.former.contains(&self.config.id);
+            membership.is_member(from) || membership.is_coordinator(from) || self.history.former.contains(&from);
+        let is_learning = !membership.is_member(self.config.id) && !self.history.former.contains(&self.config.id);
         if is_known || is_learning {
             return Some(decree);
         }
         let (members, needed) = (membership.members.len(), majority(membership.members.len()));
         let (heard, tellers) = self
-            .door
+            .history
             .hearsay
             .get_or_insert_with(|| (decree.clone(), BTreeSet::new()));
         if *heard != decree {
@@ -495,7 +462,7 @@ impl Node {
         if decree.start <= self.watermark() {
             return Err("I-6: it starts below this node's watermark");
         }
-        let returns = |member: &NodeId| !self.membership().is_member(*member) && self.door.former.contains(member);
+        let returns = |member: &NodeId| !self.membership().is_member(*member) && self.history.former.contains(member);
         match decree.members.iter().any(returns) {
             true => Err("it lists a removed member, whose node id cannot be reused"),
             false => Ok(()),
@@ -512,29 +479,30 @@ impl Node {
 
     /// Whether a member that has left had the number of `node`.
     pub(super) fn is_used_up(&self, node: NodeId) -> bool {
-        !self.membership().is_member(node) && self.door.former.contains(&node)
+        !self.membership().is_member(node) && self.history.former.contains(&node)
     }
 
     /// The nodes that take nothing from this node and whose refusal counts, and why. These are the
     /// members. If there is only one member, every other node of the cluster counts. That member's
     /// disk may be a copy from a time before they joined.
-    pub(super) fn refused_by_who_counts(&self) -> impl Iterator<Item = (NodeId, Unwelcome)> {
+    pub(super) fn refused_by_who_counts(&self, process: &Process) -> impl Iterator<Item = (NodeId, Unwelcome)> {
         let membership = self.membership();
         let is_alone = membership.members.len() == 1;
-        self.refused_by()
-            .filter(move |(node, why)| membership.is_member(*node) || is_alone && why.is_of_one_cluster())
+        // The root group judges for the whole process.
+        let refusals = self.refused_by(process).filter(|_| self.leads());
+        refusals.filter(move |(node, why)| membership.is_member(*node) || is_alone && why.is_of_one_cluster())
     }
 
     /// Checks that the members accept this node. It fails if so many of them refuse it that no
     /// majority with it is possible. It also fails if one refuses it and no majority has answered
     /// yet.
-    pub(super) fn check_admitted(&self) -> Result<(), Refusal> {
+    pub(super) fn check_admitted(&self, process: &Process) -> Result<(), Refusal> {
         let members = self.membership().members.len();
-        let refusing: Vec<_> = self.refused_by_who_counts().collect();
+        let refusing: Vec<_> = self.refused_by_who_counts(process).collect();
         match refusing.first().copied() {
             Some((by, why))
                 if members.saturating_sub(refusing.len()) < majority(members)
-                    || !self.time.is_known(self.last_step) =>
+                    || !process.time.is_known(self.last_step) =>
             {
                 let node = self.config.id;
                 Err(Refusal::Outcast { node, by, why })

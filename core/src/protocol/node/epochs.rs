@@ -8,11 +8,12 @@
 use super::super::decree::Decree;
 use super::super::evaluation::Limit;
 use super::super::message::{Decided, Message};
+use super::super::pacing::Pacing;
 use super::super::reconfiguration::Progress;
 use super::super::{Batch, Bug, Effect, LogEntry, Query, Refusal, Reply, SyncMark};
 use super::period::{Appended, Period};
 use super::succession::{Aim, Reached};
-use super::{Agreement, Evaluation, Hosted, Node, Now, Pacing};
+use super::{Agreement, Evaluation, GroupState, Hosted, Now, Process, Schedule};
 use crate::id::{NodeId, RequestId};
 use crate::limits::CEILING_AHEAD_MAX;
 use crate::names::tracing;
@@ -35,15 +36,15 @@ pub(super) enum HeldBack {
     Strict { request: RequestId, query: Query },
 }
 
-impl Node {
+impl GroupState {
     /// Whether this node may issue timestamps, if it coordinates. It may not while the epoch is
     /// fenced, before the epoch's decree is durable, or after a restart in the epoch. It also may
     /// not before a majority has answered this run, or after it has resigned.
-    pub(super) fn is_issuing(&self) -> bool {
+    pub(super) fn is_issuing(&self, process: &Process) -> bool {
         self.period.is_open()
             && !self.period.is_resumed()
             && self.installing.is_none()
-            && self.is_settled_in(self.last_step)
+            && self.is_settled_in(process, self.last_step)
             && self.period.promised() != Some(Hlc::MAX)
     }
 
@@ -57,18 +58,18 @@ impl Node {
     /// The time, but not before the epoch's start, on which a majority has agreed. It is also not
     /// before the bound with which this run began. What was issued stays issued, however fast the
     /// clocks were.
-    pub(super) fn latest_wall(&self, wall: WallTime) -> WallTime {
-        let latest = self.epoch_start().max(self.door.floor()).max(self.started());
+    pub(super) fn latest_wall(&self, process: &Process, wall: WallTime) -> WallTime {
+        let latest = self.epoch_start().max(process.floor).max(process.started);
         wall.max(WallTime(latest.unix_millis() * 1000))
     }
 
     /// Whether `hlc` lies further ahead than the clock of any sound node can be, its persisted
     /// bound included. Such messages are counted.
-    fn is_beyond_clocks(&mut self, hlc: Hlc, from: NodeId, now: Now) -> bool {
+    fn is_beyond_clocks(&mut self, process: &Process, hlc: Hlc, from: NodeId, now: Now) -> bool {
         let bound = self.config.profile.clock_offset_max + CEILING_AHEAD_MAX;
         let ahead_ms = hlc
             .unix_millis()
-            .saturating_sub(self.latest_wall(now.wall).unix_millis());
+            .saturating_sub(self.latest_wall(process, now.wall).unix_millis());
         let is_beyond = u128::from(ahead_ms) > bound.as_millis();
         if is_beyond {
             self.counters.ahead_of_clock += 1;
@@ -111,7 +112,7 @@ impl Node {
         Ok(())
     }
 
-    pub(super) fn on_succession(&mut self, now: Now, from: NodeId, message: Message) {
+    pub(super) fn on_succession(&mut self, process: &mut Process, now: Now, from: NodeId, message: Message) {
         let mut said = Vec::new();
         match message {
             Message::Prepare(prepare) => {
@@ -119,11 +120,12 @@ impl Node {
                     return;
                 }
                 let (period, clock, evaluation) =
-                    (&self.period, &self.clock, (&self.evaluation, self.hosted.as_deref()));
+                    (&self.period, &process.clock, (&self.evaluation, self.hosted.as_deref()));
                 let held = |skip| Self::reached(period, clock, evaluation, skip);
                 let is_new = self.succession.on_prepare(
+                    &process.liveness,
                     (prepare.ballot, prepare.skip),
-                    self.mark,
+                    process.mark,
                     now.monotonic,
                     &self.config.profile,
                     held,
@@ -133,11 +135,11 @@ impl Node {
                     self.period.fence();
                     self.log_vote();
                     if self.planted.is(Bug::LateSyncRaisesFencedRow) {
-                        self.on_succession_persisted(self.mark);
+                        self.on_succession_persisted(process, process.mark);
                     }
                 }
             }
-            Message::Promise(promise) if self.is_beyond_clocks(promise.answer.clock, from, now) => {}
+            Message::Promise(promise) if self.is_beyond_clocks(process, promise.answer.clock, from, now) => {}
             Message::Promise(promise) => {
                 if from != self.config.id {
                     // A member must hold all streams up to the cut before it votes. So this node
@@ -149,7 +151,8 @@ impl Node {
                     .on_promise(from, promise, now.monotonic, &self.config.profile);
             }
             Message::Accept(accept) => {
-                if self.membership().is_member(self.config.id) && self.is_acceptable(&accept.decree, from, now) {
+                if self.membership().is_member(self.config.id) && self.is_acceptable(process, &accept.decree, from, now)
+                {
                     let decree = accept.decree.clone();
                     let was_asked = self.succession.asked() == Some(&decree);
                     self.succession.on_accept(accept, &mut said);
@@ -167,19 +170,19 @@ impl Node {
                         .iter()
                         .filter(|member| !self.membership().is_member(**member));
                     told.extend(joins);
-                    let follows = self.door.chain();
+                    let follows = self.history.chain();
                     let decided = |peer| {
                         let decree = decree.clone();
                         (peer, Message::Decided(Decided { follows, decree }))
                     };
                     said.extend(told.into_iter().map(decided));
-                    self.install(now, decree);
+                    self.install(process, now, decree);
                 }
             }
             Message::Outbid(outbid) => self.succession.on_outbid(&outbid),
             Message::Decided(decided) => {
                 if let Some(decree) = self.heard_decree(from, decided) {
-                    self.install(now, decree);
+                    self.install(process, now, decree);
                 }
             }
             Message::Append(_)
@@ -200,8 +203,8 @@ impl Node {
     }
 
     /// Whether this member may vote for the decree.
-    fn is_acceptable(&mut self, decree: &Decree, from: NodeId, now: Now) -> bool {
-        if self.is_beyond_clocks(decree.start, from, now) {
+    fn is_acceptable(&mut self, process: &Process, decree: &Decree, from: NodeId, now: Now) -> bool {
+        if self.is_beyond_clocks(process, decree.start, from, now) {
             return false;
         }
         let is_planted = self.planted.is(Bug::LowestCut) || self.planted.is(Bug::StartBelowPromise);
@@ -219,7 +222,14 @@ impl Node {
     /// Handles a message of another epoch. If the epoch has ended here, this node completes and
     /// serves its streams, and tells nodes that are still in it which decrees followed. If it is a
     /// later epoch, this node drops the message, and waits for the decrees.
-    pub(super) fn on_other_epoch(&mut self, now: Now, from: NodeId, message: Message, effects: &mut Vec<Effect>) {
+    pub(super) fn on_other_epoch(
+        &mut self,
+        process: &Process,
+        now: Now,
+        from: NodeId,
+        message: Message,
+        effects: &mut Vec<Effect>,
+    ) {
         let epoch = message.epoch();
         self.counters.other_epoch += 1;
         if epoch > self.membership().epoch {
@@ -238,7 +248,7 @@ impl Node {
                     && (coordinator != self.config.id || period.is_resumed());
                 if is_wanted {
                     let positions = period.positions();
-                    if let Appended::Accepted(records) = period.on_append(from, append, self.mark, now.monotonic)
+                    if let Appended::Accepted(records) = period.on_append(from, append, process.mark, now.monotonic)
                         && !records.is_empty()
                     {
                         self.log.push(LogEntry::Records {
@@ -265,7 +275,7 @@ impl Node {
             (Message::Row(_) | Message::Prepare(_) | Message::Accept(_) | Message::SnapshotRequest(_), _) => {
                 let later = self.decrees.iter().filter(|decree| decree.ends() >= epoch);
                 let later = later.take(DECREES_AT_ONCE).cloned();
-                let chained = later.filter_map(|decree| Some((self.door.chain_of(decree.ends())?, decree)));
+                let chained = later.filter_map(|decree| Some((self.history.chain_of(decree.ends())?, decree)));
                 let decided = chained.map(|(follows, decree)| (from, Message::Decided(Decided { follows, decree })));
                 let said = decided.collect();
                 self.say_all(said);
@@ -280,7 +290,7 @@ impl Node {
     fn compare_decrees(&self, from: NodeId, decided: &Decided, effects: &mut Vec<Effect>) {
         let Decided { follows, decree } = decided;
         let installed = self.decrees.iter().find(|installed| installed.epoch == decree.epoch);
-        let is_same_way = self.door.chain_of(decree.ends()) == Some(*follows);
+        let is_same_way = self.history.chain_of(decree.ends()) == Some(*follows);
         if let Some(installed) = installed.filter(|installed| *installed != decree)
             && is_same_way
             && self.membership().is_member(from)
@@ -291,7 +301,7 @@ impl Node {
     }
 
     /// Carries on the change that was requested here.
-    pub(super) fn reconfigure(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn reconfigure(&mut self, process: &Process, now: Now, effects: &mut Vec<Effect>) {
         // A member that acknowledges in an epoch holds everything before it. If the watermark is
         // above the start, a majority has acknowledged.
         let is_complete = self.period.watermark().watermark() > self.epoch_start();
@@ -310,7 +320,7 @@ impl Node {
                 self.period.membership(),
                 is_complete,
                 evaluated,
-                |node| succession.is_live(node, now.monotonic, profile),
+                |node| succession.is_live(&process.liveness, node, now.monotonic, profile),
                 now.monotonic,
                 profile,
             ),
@@ -355,17 +365,17 @@ impl Node {
 
     /// If this node is being shut down and has answered all its own requests, it promises to issue
     /// nothing more in the epoch.
-    pub(super) fn resign(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn resign(&mut self, process: &Process, effects: &mut Vec<Effect>) {
         let is_busy = !self.submissions.is_empty() || !self.held_back.is_empty() || !self.forwarding.is_empty();
         if !self.is_resigning || is_busy {
             return;
         }
-        let is_issuing = self.is_issuing() && self.period.promised().is_some();
+        let is_issuing = self.is_issuing(process) && self.period.promised().is_some();
         if is_issuing {
-            self.period.issue(None, Hlc::MAX, self.mark);
+            self.period.issue(None, Hlc::MAX, process.mark);
             self.log_held();
-            self.raise_positions();
-            self.pacing.hurry_all();
+            self.raise_positions(process);
+            self.schedule.hurry_all();
         }
         let holds_nobody =
             self.period.promised().is_none() || self.period.watermark().stable(self.config.id) == Hlc::MAX;
@@ -377,39 +387,43 @@ impl Node {
 
     /// Does what is due: attempts to end the epoch, a vote that waited for records, and requests
     /// that waited for a new epoch.
-    pub(super) fn succeed(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn succeed(&mut self, process: &mut Process, now: Now, effects: &mut Vec<Effect>) {
         let mut said = Vec::new();
-        if self.succession.compares_streams(now.monotonic) {
-            self.succession
-                .on_compared(self.period.watermark().behind(now.wall), now.monotonic);
+        if self.succession.compares_streams(&process.liveness, now.monotonic) {
+            self.succession.on_compared(
+                &process.liveness,
+                self.period.watermark().behind(now.wall),
+                now.monotonic,
+            );
         }
-        if self.is_settled_in(now.monotonic) {
-            self.succession.on_time(now.monotonic, &self.config.profile, &mut said);
+        if self.is_settled_in(process, now.monotonic) {
+            self.succession
+                .on_time(&process.liveness, now.monotonic, &self.config.profile, &mut said);
         }
         self.say_all(said);
         // Messages of this node to itself arrive at once.
         while let Some(place) = self.outbox.iter().position(|(to, _)| *to == self.config.id) {
             let (own, message) = self.outbox.remove(place);
-            self.on_message(now, own, message, effects);
+            self.on_message(process, now, own, message, effects);
         }
         if let Some(decree) = self.succession.asked().cloned() {
             self.period.fence();
             self.period.fill(&decree);
             let is_held = self.period.holds(&decree) || self.planted.is(Bug::VoteWithoutRecords);
-            if is_held && self.succession.vote(self.mark) {
+            if is_held && self.succession.vote(process.mark) {
                 self.log_vote();
             }
         }
-        let is_open = self.is_issuing() || self.is_forwarding();
-        if !self.held_back.is_empty() && is_open && !self.awaits_declarations(now.monotonic) {
-            self.release_held_back(now, effects);
+        let is_open = self.is_issuing(process) || self.is_forwarding();
+        if !self.held_back.is_empty() && is_open && !self.awaits_declarations(process, now.monotonic) {
+            self.release_held_back(process, now, effects);
         }
     }
 
-    pub(super) fn on_succession_persisted(&mut self, mark: SyncMark) {
+    pub(super) fn on_succession_persisted(&mut self, process: &Process, mark: SyncMark) {
         self.installing.take_if(|installing| *installing <= mark);
         let mut said = Vec::new();
-        let (period, clock, evaluation) = (&self.period, &self.clock, (&self.evaluation, self.hosted.as_deref()));
+        let (period, clock, evaluation) = (&self.period, &process.clock, (&self.evaluation, self.hosted.as_deref()));
         let reached = |skip| Self::reached(period, clock, evaluation, skip);
         self.succession.on_persisted(mark, reached, &mut said);
         self.say_all(said);
@@ -417,8 +431,8 @@ impl Node {
 
     /// The next batch. It comes from the oldest epoch that is not completely handed out, and
     /// otherwise from the current one.
-    pub(super) fn next_batch(&mut self, now: Monotonic) -> Option<Batch> {
-        self.review_stop();
+    pub(super) fn next_batch(&mut self, process: &mut Process, now: Monotonic) -> Option<Batch> {
+        self.review_stop(process);
         let bound_out = self.evaluation.bound_out();
         let unfinished = self.ended.iter().find_map(|period| {
             let decree = period.ended_by().filter(|decree| decree.start > bound_out)?;
@@ -437,12 +451,12 @@ impl Node {
         let mut stop = None;
         let stops = |at, record: &Record| {
             let hosted = self.hosted.as_ref().filter(|_| !self.skipped.contains(&at));
-            stop = hosted.and_then(|hosted| hosted.stops.check(at, &record.transaction, &self.declarations));
+            stop = hosted.and_then(|hosted| hosted.stops.check(at, &record.transaction, &process.declarations));
             stop.is_some()
         };
         let batch = self.evaluation.next_batch((limit, waits_before), streams, now, stops);
         if stop.is_some() {
-            self.set_stop(stop);
+            self.set_stop(process, stop);
         }
         let mut batch = batch?;
         self.pass_over_skipped(&mut batch);
@@ -455,19 +469,23 @@ impl Node {
     }
 
     /// Logs which members the last decree removed from the coordinators, and why.
-    fn name_put_out(&self, now: Monotonic) {
+    fn name_put_out(&self, process: &Process, now: Monotonic) {
         let (node, epoch) = (self.config.id, self.membership().epoch);
         let was_coordinator = |member| {
             let last = self.ended.back();
             last.is_some_and(|last| last.membership().is_coordinator(member))
         };
-        for (member, rest) in self.resting(now).iter().filter(|(member, _)| was_coordinator(**member)) {
+        for (member, rest) in self
+            .resting(process, now)
+            .iter()
+            .filter(|(member, _)| was_coordinator(**member))
+        {
             tracing::warn!(%node, %member, %epoch, "{rest}");
         }
     }
 
     /// Begins the epoch of `decree`, if it is the next one here.
-    fn install(&mut self, now: Now, decree: Decree) {
+    fn install(&mut self, process: &mut Process, now: Now, decree: Decree) {
         if decree.ends() != self.membership().epoch {
             return;
         }
@@ -481,32 +499,37 @@ impl Node {
             self.watermark()
         );
         tracing::info!(node = %own, epoch = %decree.epoch, start = %decree.start, "started a new epoch");
-        self.door.on_installed(self.period.membership(), &decree);
+        self.history.on_installed(self.period.membership(), &decree);
         self.log_held();
         self.log.push(LogEntry::Decree(decree.clone()));
-        self.installing = Some(self.mark);
-        self.clock.begin_epoch(decree.start);
+        self.installing = Some(process.mark);
+        process.clock.begin_epoch(decree.start);
         let membership = decree.membership();
         let mut ended = std::mem::replace(&mut self.period, Period::new(own, membership.clone(), decree.start));
         let mut void = ended.end(&decree);
         let (last, row) = (ended.own_row(), self.period.own_row());
         (row.evaluated, row.flushed, row.digest) = (last.evaluated, last.flushed, last.digest);
         self.ended.push_back(ended);
-        self.pacing = Pacing::new(membership.peers_of(own), now.monotonic);
+        self.schedule = Schedule::new(membership.peers_of(own));
+        if self.leads() {
+            process.pacing = Pacing::new(now.monotonic);
+        }
         self.guests
             .retain(|guest, _| !membership.is_member(*guest) && !membership.is_coordinator(*guest));
-        self.guests.keys().for_each(|guest| self.pacing.add(*guest));
-        self.forget_declarations();
-        self.pacing.stay_active(now.monotonic, &self.config.profile);
+        self.guests.keys().for_each(|guest| self.schedule.add(*guest));
+        self.forget_declarations(process);
+        self.stay_active(process, now.monotonic);
         self.agreement = Agreement::new(own, membership.members.len());
-        self.succession = self.succession.succeed(&self.config, &membership, now.monotonic);
-        self.name_put_out(now.monotonic);
+        self.succession = self
+            .succession
+            .succeed(&mut process.liveness, &self.config, &membership, now.monotonic);
+        self.name_put_out(process, now.monotonic);
         self.skipped.extend(decree.skipped);
         self.decrees.push(decree);
         self.counters.epoch_changes += 1;
         self.traces.begin_epoch();
         self.counters.reissued += void.len() as u64;
-        self.begin_hosted_epoch();
+        self.begin_hosted_epoch(process);
         if let Some(hosted) = &mut self.hosted {
             hosted.void.extend(void.drain(..).map(|record| record.hlc));
         }
@@ -530,18 +553,18 @@ impl Node {
 
     /// Issues what waited for the epoch. A member that does not coordinate passes it on to a
     /// coordinator.
-    fn release_held_back(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    fn release_held_back(&mut self, process: &mut Process, now: Now, effects: &mut Vec<Effect>) {
         while let Some(held_back) = self.held_back.pop_front() {
             let (request, result) = match held_back.clone() {
                 HeldBack::Transaction { request, transaction } => (
                     request,
                     self.check_evaluates()
-                        .and_then(|()| self.check_code(None, now.monotonic, &transaction))
-                        .and_then(|_| self.issue_or_forward(now, request, transaction)),
+                        .and_then(|()| self.check_code(process, None, now.monotonic, &transaction))
+                        .and_then(|_| self.issue_or_forward(process, now, request, transaction)),
                 ),
                 HeldBack::Strict { request, query } => (
                     Some(request),
-                    self.on_read(now, request, super::ReadMode::Strict, query, effects),
+                    self.on_read(process, now, request, super::ReadMode::Strict, query, effects),
                 ),
             };
             match (result, request) {
@@ -563,6 +586,10 @@ impl Node {
 
     fn log_vote(&mut self) {
         let (epoch, acceptor) = (self.membership().epoch, self.succession.acceptor().clone());
+        assert!(
+            !self.period.is_open(),
+            "I-4: a promise or vote is written while {epoch} is not fenced"
+        );
         self.log_held();
         self.log.push(LogEntry::Vote { epoch, acceptor });
     }

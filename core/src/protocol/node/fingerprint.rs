@@ -6,22 +6,32 @@
 
 use std::hash::{Hash, Hasher};
 
-use super::Node;
+use super::{GroupState, Node, Process};
 
 /// Two nodes with one configuration and one hash behave alike from now on, except for collisions.
 impl Hash for Node {
     fn hash<H: Hasher>(&self, state: &mut H) {
         // There is no `..` here, so a new field does not compile before it is considered.
-        let Self {
-            config: _,
-            profile: _,
-            door,
+        let Self { process, state: group } = self;
+        let Process {
+            identity,
             time,
             clock,
+            floor,
+            started,
             ceiling_asked,
             ceiling_took,
-            period,
+            mark,
             pacing,
+            liveness,
+            declarations,
+        } = process;
+        let GroupState {
+            config: _,
+            profile: _,
+            history,
+            period,
+            schedule,
             parking,
             evaluation,
             submissions,
@@ -37,7 +47,6 @@ impl Hash for Node {
             installing,
             held_back,
             log,
-            mark,
             outbox,
             due: _,
             last_step,
@@ -46,26 +55,18 @@ impl Hash for Node {
             reconfiguration,
             guests,
             transfer,
-            declarations,
             hosted,
             bounds: _,
             counters: _,
             traces: _,
             planted,
-        } = self;
-        (door, hosted, time, clock.last(), clock.ceiling()).hash(state);
-        (ceiling_asked, ceiling_took, period, pacing, parking, evaluation).hash(state);
-        (submissions, forwarding, reads, agreement, quarantine, succession).hash(state);
-        (ended, decrees, installing, held_back, log, mark, outbox, last_step).hash(state);
-        (
-            is_resigning,
-            has_resigned,
-            reconfiguration,
-            guests,
-            transfer,
-            declarations,
-            planted,
-        )
-            .hash(state);
+        } = group;
+        (identity, time, clock.last(), clock.ceiling(), floor, started).hash(state);
+        (ceiling_asked, ceiling_took, mark, pacing, declarations).hash(state);
+        succession.fingerprint(liveness, state);
+        (history, hosted, period, schedule, parking, evaluation).hash(state);
+        (submissions, forwarding, reads, agreement, quarantine).hash(state);
+        (ended, decrees, installing, held_back, log, outbox, last_step).hash(state);
+        (is_resigning, has_resigned, reconfiguration, guests, transfer, planted).hash(state);
     }
 }

@@ -7,44 +7,56 @@ use super::super::forwarding::Due;
 use super::super::message::{Ask, Forward, Message, Promised};
 use super::super::read::Snapshot;
 use super::super::{Bug, Doubt, Effect, Query, Refusal, Reply};
-use super::Node;
 use super::epochs::HeldBack;
+use super::{GroupState, Process};
 use crate::id::{NodeId, RequestId};
 use crate::names::tracing;
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{LOG_TARGET, Settlement, Transaction};
 
-impl Node {
+impl GroupState {
     /// Whether this member has to pass on what its clients ask for.
     pub(super) fn is_forwarding(&self) -> bool {
         self.membership().is_member(self.config.id) && !self.membership().is_coordinator(self.config.id)
     }
 
     /// Passes the transaction on, so that a coordinator issues it.
-    pub(super) fn forward(&mut self, now: Now, request: RequestId, transaction: Transaction) -> Result<(), Refusal> {
+    pub(super) fn forward(
+        &mut self,
+        process: &mut Process,
+        now: Now,
+        request: RequestId,
+        transaction: Transaction,
+    ) -> Result<(), Refusal> {
         self.forwarding.check_capacity(self.config.profile.submissions_max)?;
         tracing::trace!(target: LOG_TARGET, node = %self.config.id, id = %transaction.id, "transaction forwarded to a coordinator");
         self.forwarding.submit(request, transaction, now.monotonic);
-        self.pacing.stay_active(now.monotonic, &self.config.profile);
+        self.stay_active(process, now.monotonic);
         Ok(())
     }
 
     /// Asks a coordinator for the promise that a strict read needs.
-    pub(super) fn ask_for_promise(&mut self, now: Now, request: RequestId, query: Query) -> Result<(), Refusal> {
+    pub(super) fn ask_for_promise(
+        &mut self,
+        process: &mut Process,
+        now: Now,
+        request: RequestId,
+        query: Query,
+    ) -> Result<(), Refusal> {
         self.forwarding.check_capacity(self.config.profile.submissions_max)?;
         self.forwarding.read(request, query, now.monotonic);
-        self.pacing.stay_active(now.monotonic, &self.config.profile);
+        self.stay_active(process, now.monotonic);
         Ok(())
     }
 
     /// Issues the transactions that this node passed on before it became a coordinator. It must not
     /// refuse them: another coordinator may have issued them.
-    fn issue_passed_on(&mut self, now: Now) {
-        if !self.is_issuing() {
+    fn issue_passed_on(&mut self, process: &mut Process, now: Now) {
+        if !self.is_issuing(process) {
             return;
         }
         for transaction in self.forwarding.unissued() {
-            if self.issue_record(now, None, transaction).is_err() {
+            if self.issue_record(process, now, None, transaction).is_err() {
                 // The ceiling will be durable soon.
                 return;
             }
@@ -71,28 +83,28 @@ impl Node {
     }
 
     /// Continues with the requests that were passed on, according to this node's part in the epoch.
-    pub(super) fn pass_on(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn pass_on(&mut self, process: &mut Process, now: Now, effects: &mut Vec<Effect>) {
         if self.forwarding.is_empty() {
             return;
         }
         if self.is_forwarding() {
-            self.ask_coordinators(now.monotonic);
+            self.ask_coordinators(process, now.monotonic);
         } else if self.membership().is_coordinator(self.config.id) {
-            self.issue_passed_on(now);
+            self.issue_passed_on(process, now);
         } else {
             self.leave_passed_on(effects);
         }
     }
 
     /// Sends the requests that are due to coordinators. The nearest one is asked first.
-    fn ask_coordinators(&mut self, now: Monotonic) {
+    fn ask_coordinators(&mut self, process: &Process, now: Monotonic) {
         if now < self.passes_on_at() {
             return;
         }
         let mut coordinators = self.membership().coordinators.clone();
         let has_resigned = |node: &NodeId| self.period.watermark().furthest(*node) == Hlc::MAX;
         coordinators.retain(|node| *node != self.config.id && !has_resigned(node));
-        coordinators.sort_by_key(|node| (self.one_way(*node), *node));
+        coordinators.sort_by_key(|node| (self.one_way(process, *node), *node));
         let epoch = self.membership().epoch;
         for due in self.forwarding.take_due(now, self.config.profile.suspect_after / 2) {
             let (message, attempt) = match due {
@@ -103,7 +115,7 @@ impl Node {
                     (Message::Forward(Forward { epoch, transaction }), attempt)
                 }
                 Due::Promise(request, attempt) => {
-                    let run = self.run_number();
+                    let run = self.run_number(process);
                     (Message::Ask(Ask { epoch, run, request }), attempt)
                 }
             };
@@ -119,28 +131,28 @@ impl Node {
 
     /// Issues a record of a member's transaction. If this coordinator cannot issue one, it does not
     /// answer, and the member asks another one.
-    pub(super) fn on_forward(&mut self, now: Now, forward: Forward) {
-        if !self.may_issue_for_others() {
+    pub(super) fn on_forward(&mut self, process: &mut Process, now: Now, forward: Forward) {
+        if !self.may_issue_for_others(process) {
             self.counters.not_for_us += 1;
             return;
         }
         self.parking.on_needed(now.monotonic, &self.config.profile);
         // If the clock has no room at the moment, the member asks again.
-        let _ = self.issue_record(now, None, forward.transaction);
+        let _ = self.issue_record(process, now, None, forward.transaction);
     }
 
     /// Makes a promise for a member, after the member's question.
-    pub(super) fn on_ask(&mut self, now: Now, from: NodeId, ask: &Ask) {
+    pub(super) fn on_ask(&mut self, process: &mut Process, now: Now, from: NodeId, ask: &Ask) {
         if let Some(at) = self
-            .may_issue_for_others()
-            .then(|| self.clock.issue(now.wall))
+            .may_issue_for_others(process)
+            .then(|| process.clock.issue(now.wall))
             .flatten()
         {
             self.parking.on_needed(now.monotonic, &self.config.profile);
-            self.period.issue(None, at, self.mark);
-            self.raise_positions();
-            self.pacing.stay_active(now.monotonic, &self.config.profile);
-            self.pacing.hurry_all();
+            self.period.issue(None, at, process.mark);
+            self.raise_positions(process);
+            self.stay_active(process, now.monotonic);
+            self.schedule.hurry_all();
             let Ask { epoch, run, request } = *ask;
             self.say(
                 from,
@@ -154,20 +166,21 @@ impl Node {
         }
     }
 
-    fn may_issue_for_others(&self) -> bool {
-        self.is_issuing()
+    fn may_issue_for_others(&self, process: &Process) -> bool {
+        self.is_issuing(process)
             && self.check_coordinates().is_ok()
             && self.check_stays().is_ok()
-            && self.check_serves().is_ok()
+            && self.check_serves(process).is_ok()
     }
 
     /// Notes that the promise has been made for which a strict read waits.
-    pub(super) fn on_promised(&mut self, now: Now, promised: &Promised) {
-        if promised.run != self.run_number() || self.check_not_in_future(promised.at, now.wall).is_err() {
+    pub(super) fn on_promised(&mut self, process: &mut Process, now: Now, promised: &Promised) {
+        if promised.run != self.run_number(process) || self.check_not_in_future(process, promised.at, now.wall).is_err()
+        {
             return;
         }
         if let Some(query) = self.forwarding.on_promised(promised.request) {
-            self.want(promised.at, now);
+            self.want(process, promised.at, now);
             self.reads
                 .wait(promised.at, promised.request, query, Snapshot::AtPromise);
         }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use super::super::message::Message;
 use super::super::{Bug, Effect};
-use super::Node;
 use super::period::Period;
+use super::{GroupState, Process};
 use crate::id::NodeId;
 use crate::limits::GUESTS_MAX;
 use crate::quorum::majority;
@@ -24,17 +24,17 @@ const TIDIED_FOR: Duration = Duration::from_secs(300);
 /// How often it makes them.
 pub(super) const TIDIED_EVERY: Duration = Duration::from_secs(5);
 
-impl Node {
+impl GroupState {
     /// Puts a message into the next frame to `peer`, which leaves soon.
     pub(super) fn say(&mut self, peer: NodeId, message: Message) {
-        if peer != self.config.id && !self.pacing.contains(peer) {
+        if peer != self.config.id && !self.schedule.contains(peer) {
             if self.hosted.is_some() {
                 return;
             }
             self.welcome(peer, self.last_step);
         }
         self.outbox.push((peer, message));
-        self.pacing.hurry(peer);
+        self.schedule.hurry(peer);
     }
 
     /// Talks for a while to a node that is no peer of the epoch.
@@ -44,32 +44,41 @@ impl Node {
             return;
         }
         self.guests.insert(guest, now.plus(self.config.profile.relay_for));
-        self.pacing.add(guest);
+        self.schedule.add(guest);
     }
 
     /// Removes the guests that were not heard for a while.
-    pub(super) fn see_off(&mut self, now: Monotonic) {
+    pub(super) fn see_off(&mut self, process: &mut Process, now: Monotonic) {
         let mut is_any = false;
         for (guest, _) in self.guests.extract_if(.., |_, until| *until <= now) {
-            self.pacing.remove(guest);
+            self.schedule.remove(guest);
             self.outbox.retain(|(to, _)| *to != guest);
             is_any = true;
         }
         if is_any {
-            self.forget_declarations();
+            self.forget_declarations(process);
         }
     }
 
+    /// Notes that there is traffic, or that a request waits, so every peer should hear of it soon.
+    pub(super) fn stay_active(&mut self, process: &mut Process, now: Monotonic) {
+        self.schedule.on_news(now, &self.config.profile);
+        process.pacing.stay_active(now, &self.config.profile);
+    }
+
     /// Notes that this node runs, and by how much later than planned.
-    pub(crate) fn note_step(&mut self, now: Monotonic) {
-        self.be_patient_with_sleepers(now);
+    pub(crate) fn note_step(&mut self, process: &mut Process, now: Monotonic) {
+        self.be_patient_with_sleepers(process, now);
         let before = std::mem::replace(&mut self.last_step, now);
         if !self.leads() {
+            // After a restart, the process knows only the epoch start of the root group.
+            process.clock.begin_epoch(self.epoch_start());
+            process.started = process.started.max(self.epoch_start());
             return;
         }
         let profile = &self.config.profile;
-        let late = self.pacing.late(before, now, profile);
-        let active_since = self.pacing.active_since(now, profile);
+        let late = process.pacing.late(before, now, profile);
+        let active_since = process.pacing.active_since(now, profile);
         // This node alone may be catching up with what happened long ago. The others are idle then.
         let active_since = active_since.filter(|_| {
             let furthest = match self.logs_records() {
@@ -79,18 +88,19 @@ impl Node {
             let is_recent = |at: Hlc| at.plus(profile.active_for) >= furthest;
             is_recent(self.period.watermark().matrix().wanted()) || is_recent(self.period.last_record())
         });
-        self.succession.on_step(late, active_since, now, profile);
+        self.succession
+            .on_step(&mut process.liveness, late, active_since, now, profile);
     }
 
     /// Makes this node tolerate longer silences while other nodes may sleep, because there is no
     /// traffic. When traffic comes, every node counts as heard just now.
-    fn be_patient_with_sleepers(&mut self, now: Monotonic) {
+    fn be_patient_with_sleepers(&mut self, process: &mut Process, now: Monotonic) {
         let is_patient = self.config.profile.suspect_after > self.profile.suspect_after;
-        match self.pacing.may_others_sleep(now, &self.profile) {
+        match process.pacing.may_others_sleep(now, &self.profile) {
             true if !is_patient => self.config.profile = self.profile.while_others_sleep(),
             false if is_patient => {
                 self.config.profile = self.profile.clone();
-                self.succession.forgive_silence(now);
+                self.succession.forgive_silence(&mut process.liveness, now);
             }
             _ => {}
         }
@@ -99,20 +109,26 @@ impl Node {
     /// Notes how far the streams of coordinators reach. This is a sign of life, unless the others
     /// passed that position long ago. A coordinator that stays so far behind holds back the
     /// watermark like one that makes no promises.
-    pub(super) fn note_moved(&mut self, positions: &[(NodeId, Hlc)], carried: Duration, now: Now) {
+    pub(super) fn note_moved(
+        &mut self,
+        process: &mut Process,
+        positions: &[(NodeId, Hlc)],
+        carried: Duration,
+        now: Now,
+    ) {
         let behind_max = self.config.profile.suspect_after + self.config.profile.clock_offset_max;
         let lowest = self.period.furthest().minus(behind_max);
         for (coordinator, position) in positions {
             if *position >= lowest {
                 self.succession
-                    .on_moved(*coordinator, *position, carried, now.monotonic);
+                    .on_moved(&mut process.liveness, *coordinator, *position, carried, now.monotonic);
             }
         }
     }
 
     /// How long a message of `peer` is on its way, as far as that was measured.
-    pub(crate) fn one_way(&self, peer: NodeId) -> Duration {
-        self.time.one_way(peer).unwrap_or_else(|| self.period.one_way(peer))
+    pub(crate) fn one_way(&self, process: &Process, peer: NodeId) -> Duration {
+        process.time.one_way(peer).unwrap_or_else(|| self.period.one_way(peer))
     }
 
     /// Whether a request waits for a bound that this coordinator has not promised yet.
@@ -127,10 +143,10 @@ impl Node {
         let wanted = self.period.watermark().matrix().wanted();
         if left < wanted {
             let wanted_by = wanted_by(&self.period, wanted, self.do_rows_say_who_waits());
-            self.pacing.on_news(self.last_step, &self.config.profile);
+            self.schedule.on_news(self.last_step, &self.config.profile);
             // A row names only the last bound that is waited for. There may be earlier ones.
-            self.pacing.tick_where(|peer| left < wanted_by(peer));
-            self.pacing
+            self.schedule.tick_where(|peer| left < wanted_by(peer));
+            self.schedule
                 .hurry_where(|peer| (left.next()..=reached).contains(&wanted_by(peer)));
         }
     }
@@ -146,7 +162,7 @@ impl Node {
                 .rows()
                 .all(|row| row.wanted <= promised || is_other_member(row.node));
         let wanted_by = wanted_by(&self.period, matrix.wanted(), self.do_rows_say_who_waits());
-        self.pacing
+        self.schedule
             .hurry_where(|peer| !are_two_enough || promised < wanted_by(peer));
     }
 
@@ -164,48 +180,49 @@ impl Node {
         let promised = self
             .period
             .promised()
-            .filter(|_| self.pacing.is_alone() && self.leads())?;
+            .filter(|_| self.schedule.is_alone() && self.leads())?;
         let in_groups = self.hosted.as_ref().map_or(Hlc::ZERO, |hosted| hosted.stamped);
         let is_fresh = promised < self.period.last_record().max(in_groups).plus(TIDIED_FOR);
         is_fresh.then(|| promised.plus(TIDIED_EVERY))
     }
 
     /// Picks the peers that get a frame in this step, and makes the promise that it carries.
-    pub(super) fn promise_if_due(&mut self, now: Now) {
+    pub(super) fn promise_if_due(&mut self, process: &mut Process, now: Now) {
         let is_awaited = self.is_promise_awaited();
         if let Some(promised) = self.period.promised().filter(|_| is_awaited) {
             self.hurry_promise(promised);
         }
-        self.pacing.take_due(now.monotonic, &self.config.profile, &mut self.due);
+        self.schedule
+            .take_due(&process.pacing, now.monotonic, &self.config.profile, &mut self.due);
         let is_untidy = || {
             let tidying = self.next_tidying();
             tidying.is_some_and(|at| at <= Hlc::from_unix_millis(now.wall.unix_millis()))
         };
-        let is_due = !self.due.is_empty() || is_awaited && self.pacing.is_alone() || is_untidy();
-        if self.period.promised().is_some() && is_due && self.is_issuing() {
-            self.promise(now);
+        let is_due = !self.due.is_empty() || is_awaited && self.schedule.is_alone() || is_untidy();
+        if self.period.promised().is_some() && is_due && self.is_issuing(process) {
+            self.promise(process, now);
         }
     }
 
-    pub(super) fn promise(&mut self, now: Now) {
+    pub(super) fn promise(&mut self, process: &mut Process, now: Now) {
         let lead = self.parking.lead(now.monotonic, &self.config.profile);
         // Groups share the clock, so the others would promise ahead too, without saying so.
         let lead = lead.filter(|_| self.hosted.is_none());
-        let ahead = lead.and_then(|lead| self.clock.promise_ahead(now.wall, lead));
+        let ahead = lead.and_then(|lead| process.clock.promise_ahead(now.wall, lead));
         // The durable ceiling may leave no room for the lead, but enough for a promise without it.
-        if let Some(promise) = ahead.or_else(|| self.clock.issue(now.wall)) {
+        if let Some(promise) = ahead.or_else(|| process.clock.issue(now.wall)) {
             let ahead_ms = self.parking.on_promised(promise, now.wall, lead);
             let is_declared = !self.planted.is(Bug::PromiseAheadUndeclared);
             self.period
-                .promise(promise, if is_declared { ahead_ms } else { 0 }, self.mark);
-            self.raise_positions();
+                .promise(promise, if is_declared { ahead_ms } else { 0 }, process.mark);
+            self.raise_positions(process);
             // The frames of this step carry the row with the promise in it.
-            self.pacing.on_told(&self.due);
+            self.schedule.on_told(&self.due);
         }
     }
 
-    pub(super) fn send(&mut self, raw: Now, effects: &mut Vec<Effect>) {
-        if !self.door.is_open() {
+    pub(super) fn send(&mut self, process: &mut Process, raw: Now, effects: &mut Vec<Effect>) {
+        if !self.may_send(process) {
             // `on_run_persisted` makes these frames due again once the run is durable.
             return;
         }
@@ -213,18 +230,18 @@ impl Node {
         for &peer in &due {
             // Usually a hello, an append and a row, and now and then another message.
             let mut messages = Vec::with_capacity(4);
-            messages.extend(self.introduction(peer, raw));
+            messages.extend(self.introduction(process, peer, raw));
             let for_peer = self.outbox.extract_if(.., |(to, _)| *to == peer);
             messages.extend(for_peer.map(|(_, message)| message));
             if self
                 .period
                 .messages_for(peer, raw.monotonic, &self.config.profile, &mut messages)
             {
-                self.pacing.hurry(peer);
+                self.schedule.hurry(peer);
             }
             // It follows the row, because the row introduces a node that the peer does not know
             // yet.
-            messages.extend(self.declared_for(peer, raw.monotonic));
+            messages.extend(self.declared_for(process, peer, raw.monotonic));
             self.counters.frames += 1;
             effects.push(Effect::Send { to: peer, messages });
         }

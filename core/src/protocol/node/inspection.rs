@@ -6,9 +6,9 @@ use super::super::acceptor::Acceptor;
 use super::super::config::Membership;
 use super::super::decree::Decree;
 use super::super::stream::Stream;
-use super::Node;
 use super::counters::Counters;
 use super::period::Period;
+use super::{GroupState, Node};
 use crate::id::{Epoch, NodeId};
 use crate::time::Hlc;
 use crate::transaction::ThunkId;
@@ -16,64 +16,24 @@ use crate::transaction::ThunkId;
 impl Node {
     /// This node's id.
     pub fn id(&self) -> NodeId {
-        self.config.id
-    }
-
-    /// The highest bound below which the set of transactions is final, as far as this node knows.
-    pub fn watermark(&self) -> Hlc {
-        self.period.watermark().watermark()
-    }
-
-    /// Everything at or below it is in this replica's versions.
-    pub fn evaluated(&self) -> Hlc {
-        self.evaluation.evaluated()
-    }
-
-    /// The current epoch, with its members and coordinators.
-    pub fn membership(&self) -> &Membership {
-        self.period.membership()
-    }
-
-    /// Every timestamp of the current epoch lies above it. It is [`Hlc::ZERO`] in the first epoch.
-    pub fn epoch_start(&self) -> Hlc {
-        self.decrees.last().map_or(Hlc::ZERO, |decree| decree.start)
+        self.state.config.id
     }
 
     /// The difference from a majority because of which this replica has stopped serving clients;
     /// none in a sound replica.
     pub fn quarantine(&self) -> Option<&Divergence> {
-        self.quarantine.as_ref()
-    }
-
-    /// The thunk that is not registered here and stops this replica's evaluation; none if
-    /// evaluation goes on.
-    pub fn blocked_by(&self) -> Option<&ThunkId> {
-        self.evaluation.blocked_by().or(self.stop().map(|stop| &stop.thunk))
-    }
-
-    /// The size of all records of streams that this node keeps for nodes that may need them, in
-    /// bytes.
-    pub fn records_bytes_kept(&self) -> usize {
-        self.periods().map(Period::bytes).sum()
+        self.state.quarantine.as_ref()
     }
 
     /// The number of records of all nodes that are not evaluated here, and the number from which on
     /// this node may refuse transactions.
     pub(crate) fn records_waiting(&self) -> (usize, usize) {
-        (self.waiting_for_evaluation(), self.waiting_max())
+        (self.state.waiting_for_evaluation(), self.state.waiting_max())
     }
 
     /// The number of reads that wait for their snapshot.
     pub(crate) fn reads_waiting(&self) -> usize {
-        self.reads.count()
-    }
-
-    /// The size of this node's own records that a majority does not hold yet, and of those whose
-    /// versions are not flushed, in bytes.
-    pub(crate) fn own_bytes_waiting(&self) -> (usize, usize) {
-        let flushed = self.flushed();
-        let kept = self.periods().map(|period| period.kept_bytes(flushed)).sum();
-        (self.period.unstable_bytes(), kept)
+        self.state.reads.count()
     }
 
     /// Up to where a majority durably holds the stream of each coordinator, as far as this node
@@ -86,37 +46,71 @@ impl Node {
 
     /// What this node has counted since it started.
     pub fn counters(&self) -> &Counters {
-        &self.counters
+        &self.state.counters
     }
 
     /// Every decree installed here, ascending.
     pub(crate) fn decrees(&self) -> &[Decree] {
-        &self.decrees
+        &self.state.decrees
     }
 
     /// What this member has promised and accepted for the end of the current epoch.
     pub(crate) fn vote(&self) -> &Acceptor {
-        self.succession.acceptor()
+        self.state.succession.acceptor()
     }
 
     /// What a majority durably holds of the stream of `coordinator` in the current epoch, as far as
     /// this node knows.
     pub(crate) fn stable(&self, coordinator: NodeId) -> Hlc {
-        self.period.watermark().stable(coordinator)
+        self.state.period.watermark().stable(coordinator)
     }
 
     /// Whether that lies above `bound`, for the stream with this place and coordinator.
     pub(crate) fn is_stable_above(&self, bound: Hlc, coordinator: NodeId) -> bool {
-        self.period.watermark().is_stable_above(bound, coordinator)
+        self.state.period.watermark().is_stable_above(bound, coordinator)
     }
 
     /// The streams of the epochs that this node still keeps. The oldest epoch comes first, and its
     /// streams ascend by coordinator.
     pub(crate) fn streams_held(&self) -> impl Iterator<Item = (Epoch, NodeId, &Stream)> {
-        self.periods().flat_map(|period| {
+        self.state.periods().flat_map(|period| {
             let epoch = period.membership().epoch;
             let streams = period.streams().iter();
             streams.map(move |(coordinator, stream)| (epoch, *coordinator, stream))
         })
+    }
+}
+
+impl GroupState {
+    pub(crate) fn watermark(&self) -> Hlc {
+        self.period.watermark().watermark()
+    }
+
+    pub(crate) fn evaluated(&self) -> Hlc {
+        self.evaluation.evaluated()
+    }
+
+    pub(crate) fn membership(&self) -> &Membership {
+        self.period.membership()
+    }
+
+    pub(crate) fn epoch_start(&self) -> Hlc {
+        self.decrees.last().map_or(Hlc::ZERO, |decree| decree.start)
+    }
+
+    pub(crate) fn blocked_by(&self) -> Option<&ThunkId> {
+        self.evaluation.blocked_by().or(self.stop().map(|stop| &stop.thunk))
+    }
+
+    pub(crate) fn records_bytes_kept(&self) -> usize {
+        self.periods().map(Period::bytes).sum()
+    }
+
+    /// The size of this node's own records that a majority does not hold yet, and of those whose
+    /// versions are not flushed, in bytes.
+    pub(crate) fn own_bytes_waiting(&self) -> (usize, usize) {
+        let flushed = self.flushed();
+        let kept = self.periods().map(|period| period.kept_bytes(flushed)).sum();
+        (self.period.unstable_bytes(), kept)
     }
 }

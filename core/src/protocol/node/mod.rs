@@ -6,18 +6,24 @@
 //! frame includes everything that the step has learned. Some content must be durable before a frame
 //! says it. The positions ensure this: they rise only after their sync mark has come back.
 //!
+//! A [`Node`] has two parts: what its process has once (`Process`), and the state of one group
+//! (`GroupState`). Handlers are methods of the second, and borrow the first if they need it.
+//!
 //! The tests of whole nodes are in `tests/protocol.rs` and in the simulator.
 
 mod code;
 mod counters;
+mod delegation;
 mod door;
 mod epochs;
 mod fingerprint;
 mod forwards;
 mod frames;
 mod hosted;
+mod identity;
 mod inspection;
 mod period;
+mod process;
 mod requests;
 mod restatement;
 mod snapshots;
@@ -32,23 +38,22 @@ use std::time::Duration;
 
 pub use super::detector::Rest;
 pub use counters::Counters;
-use door::Door;
+use door::History;
 use epochs::HeldBack;
 use hosted::Hosted;
 use period::{Appended, Period};
+pub(crate) use process::Process;
 pub(crate) use requests::check_size;
 pub use standing::{Standing, Stop};
 use succession::Succession;
 
 use super::agreement::Agreement;
-use super::cluster_time::ClusterTime;
 use super::config::{Membership, NodeConfig, Profile, Start};
-use super::declared::Declarations;
 use super::decree::Decree;
 use super::evaluation::Evaluation;
 use super::forwarding::Forwarding;
 use super::message::{Append, Message};
-use super::pacing::Pacing;
+use super::pacing::Schedule;
 use super::parking::Parking;
 use super::read::Reads;
 use super::reconfiguration::Reconfiguration;
@@ -60,7 +65,7 @@ use super::{
 };
 use crate::id::{GroupId, NodeId, RequestId};
 use crate::lattice::Row;
-use crate::limits::{CEILING_AHEAD_MAX, UNSTABLE_BYTES_MAX};
+use crate::limits::UNSTABLE_BYTES_MAX;
 use crate::names::tracing;
 use crate::time::{Hlc, HybridClock, Monotonic, Now, Timestamp};
 use crate::transaction::{LOG_TARGET, Settlement};
@@ -68,20 +73,23 @@ use crate::transaction::{LOG_TARGET, Settlement};
 /// The protocol state of one node.
 #[derive(Clone)]
 pub struct Node {
+    /// In the node of a group that owns keys, this one stays idle, because the group borrows that
+    /// of the root group's node. It is there for the public methods, which every node has.
+    pub(super) process: Process,
+    pub(super) state: GroupState,
+}
+
+/// What a process knows of one group: its epochs, streams and watermark, and the requests that wait
+/// for them. A cluster without groups has only the root group.
+#[derive(Clone)]
+pub(crate) struct GroupState {
     config: NodeConfig,
     /// The time constants that the node was given. Those in `config` allow longer silences while
     /// other nodes may sleep.
     profile: Profile,
-    /// This node's identity, and the nodes from which it takes messages.
-    door: Door,
-    time: Box<ClusterTime>,
-    clock: HybridClock,
-    /// The ceiling that is being written to the disk, and since when.
-    ceiling_asked: Option<(SyncMark, Hlc, Monotonic)>,
-    /// How long the last ceiling took to become durable.
-    ceiling_took: Duration,
+    history: History,
     period: Period,
-    pacing: Pacing,
+    schedule: Schedule,
     parking: Parking,
     evaluation: Evaluation,
     /// The transfer of another replica's state to this one.
@@ -107,9 +115,8 @@ pub struct Node {
     /// Requests that came while nothing could be issued, and transactions that a decree has made
     /// void.
     held_back: VecDeque<HeldBack>,
-    /// What this step writes to the log, under `mark`.
+    /// What this step writes to the log, under the mark of the process.
     log: Vec<LogEntry>,
-    mark: SyncMark,
     /// Messages for the next frames to peers, or to this node itself.
     outbox: Vec<(NodeId, Message)>,
     /// The peers that get a frame in this step.
@@ -126,8 +133,6 @@ pub struct Node {
     /// Nodes that are no peers of the epoch, and until when this node talks to them. Most are
     /// learners and former members.
     guests: BTreeMap<NodeId, Monotonic>,
-    /// Which node has which code.
-    declarations: Box<Declarations>,
     /// None in a cluster without groups.
     hosted: Option<Box<Hosted>>,
     counters: Counters,
@@ -142,46 +147,10 @@ impl Node {
     /// It never issues at or below `floor`, which is the durable ceiling of the run before, or
     /// [`Hlc::ZERO`].
     pub fn new(config: NodeConfig, membership: Membership, floor: Hlc) -> Self {
-        Self {
-            door: Door::new(&config, &membership, &Recovered::default()),
-            time: Box::new(ClusterTime::new(config.id, config.start)),
-            clock: HybridClock::new(floor),
-            ceiling_asked: None,
-            ceiling_took: Duration::ZERO,
-            pacing: Pacing::new(membership.peers_of(config.id), Monotonic(0)),
-            parking: Parking::default(),
-            evaluation: Evaluation::new(Hlc::ZERO),
-            transfer: Transfer::default(),
-            submissions: Submissions::default(),
-            forwarding: Forwarding::default(),
-            reads: Reads::default(),
-            agreement: Agreement::new(config.id, membership.members.len()),
-            period: Period::new(config.id, membership.clone(), Hlc::ZERO),
-            quarantine: None,
-            succession: Succession::new(&config, &membership, Monotonic(0)),
-            ended: VecDeque::new(),
-            decrees: Vec::new(),
-            skipped: BTreeSet::new(),
-            installing: None,
-            held_back: VecDeque::new(),
-            log: Vec::new(),
-            mark: SyncMark(1),
-            outbox: Vec::new(),
-            due: Vec::new(),
-            last_step: Monotonic(0),
-            bounds: Default::default(),
-            is_resigning: false,
-            has_resigned: false,
-            reconfiguration: Reconfiguration::new(config.id),
-            guests: BTreeMap::new(),
-            declarations: Box::new(Declarations::new(config.id)),
-            hosted: None,
-            counters: Counters::default(),
-            traces: Traces::default(),
-            planted: Planted::default(),
-            profile: config.profile.clone(),
-            config,
-        }
+        let mut process = Process::new(&config, &membership, &Recovered::default(), Monotonic(0));
+        process.clock = HybridClock::new(floor);
+        let state = GroupState::new(config, membership);
+        Self { process, state }
     }
 
     /// A node that starts again with what it had written.
@@ -198,12 +167,68 @@ impl Node {
         evaluated: Hlc,
         now: Monotonic,
     ) -> Self {
-        let mut node = Self::new(config, genesis.clone(), recovered.ceiling());
-        node.door = Door::new(&node.config, &genesis, recovered);
-        node.mark = SyncMark(recovered.written().0 + 1);
-        node.decrees = recovered.decrees().cloned().collect();
-        node.skipped = node.decrees.iter().filter_map(|decree| decree.skipped).collect();
-        let own = node.config.id;
+        let state = GroupState::recover(config, genesis, recovered, evaluated, now);
+        let mut process = Process::new(&state.config, state.membership(), recovered, now);
+        process.clock.begin_epoch(state.epoch_start());
+        Self { process, state }
+    }
+
+    /// Plants a bug, so that a checker can show that it finds the bug. Never use it in production.
+    #[cfg(feature = "planted")]
+    pub fn plant(&mut self, bug: super::Bug) {
+        self.state.planted = Planted::only(bug);
+        self.state.succession.plant(self.state.planted);
+        if bug == super::Bug::StreamContinued {
+            self.state.period.continue_stream();
+            self.state.succession.continue_stream();
+        }
+    }
+}
+
+impl GroupState {
+    fn new(config: NodeConfig, membership: Membership) -> Self {
+        Self {
+            history: History::new(&config, &membership, &Recovered::default()),
+            schedule: Schedule::new(membership.peers_of(config.id)),
+            parking: Parking::default(),
+            evaluation: Evaluation::new(Hlc::ZERO),
+            transfer: Transfer::default(),
+            submissions: Submissions::default(),
+            forwarding: Forwarding::default(),
+            reads: Reads::default(),
+            agreement: Agreement::new(config.id, membership.members.len()),
+            period: Period::new(config.id, membership.clone(), Hlc::ZERO),
+            quarantine: None,
+            succession: Succession::new(&config, &membership, Monotonic(0)),
+            ended: VecDeque::new(),
+            decrees: Vec::new(),
+            skipped: BTreeSet::new(),
+            installing: None,
+            held_back: VecDeque::new(),
+            log: Vec::new(),
+            outbox: Vec::new(),
+            due: Vec::new(),
+            last_step: Monotonic(0),
+            bounds: Default::default(),
+            is_resigning: false,
+            has_resigned: false,
+            reconfiguration: Reconfiguration::new(config.id),
+            guests: BTreeMap::new(),
+            hosted: None,
+            counters: Counters::default(),
+            traces: Traces::default(),
+            planted: Planted::default(),
+            profile: config.profile.clone(),
+            config,
+        }
+    }
+
+    fn recover(config: NodeConfig, genesis: Membership, recovered: &Recovered, evaluated: Hlc, now: Monotonic) -> Self {
+        let mut state = Self::new(config, genesis.clone());
+        state.history = History::new(&state.config, &genesis, recovered);
+        state.decrees = recovered.decrees().cloned().collect();
+        state.skipped = state.decrees.iter().filter_map(|decree| decree.skipped).collect();
+        let own = state.config.id;
         let (mut membership, mut start) = (genesis, Hlc::ZERO);
         for decree in recovered.decrees() {
             // If a snapshot covers an epoch, the log may still hold parts of it. No node needs
@@ -211,59 +236,55 @@ impl Node {
             if decree.start > recovered.covered(evaluated) {
                 let mut period = Period::recover(own, membership, start, recovered, evaluated, Some(decree));
                 period.end(decree);
-                node.ended.push_back(period);
+                state.ended.push_back(period);
             }
             (membership, start) = (decree.membership(), decree.start);
         }
-        node.clock.begin_epoch(start);
         let vote = recovered.vote(membership.epoch);
-        node.period = Period::recover(own, membership.clone(), start, recovered, evaluated, None);
+        state.period = Period::recover(own, membership.clone(), start, recovered, evaluated, None);
         if vote.is_some_and(Acceptor::is_fenced) {
-            node.period.fence();
+            state.period.fence();
         }
-        node.succession = Succession::recover(&node.config, &membership, vote, now);
-        node.pacing = Pacing::new(membership.peers_of(own), now);
-        node.agreement = Agreement::new(own, membership.members.len());
-        node.evaluation = Evaluation::new(evaluated);
-        node.evaluation.note_reached(recovered.reached(GroupId::ROOT));
-        node.last_step = now;
-        node.bounds = (node.watermark(), node.evaluated());
-        node
+        state.succession = Succession::recover(&state.config, &membership, vote, now);
+        state.schedule = Schedule::new(membership.peers_of(own));
+        state.agreement = Agreement::new(own, membership.members.len());
+        state.evaluation = Evaluation::new(evaluated);
+        state.evaluation.note_reached(recovered.reached(GroupId::ROOT));
+        state.last_step = now;
+        state.bounds = (state.watermark(), state.evaluated());
+        state
     }
 
-    /// Plants a bug, so that a checker can show that it finds the bug. Never use it in production.
-    #[cfg(feature = "planted")]
-    pub fn plant(&mut self, bug: super::Bug) {
-        self.planted = Planted::only(bug);
-        self.succession.plant(self.planted);
-        if bug == super::Bug::StreamContinued {
-            self.period.continue_stream();
-            self.succession.continue_stream();
-        }
-    }
-
-    fn on_message(&mut self, now: Now, from: NodeId, message: Message, effects: &mut Vec<Effect>) {
+    fn on_message(
+        &mut self,
+        process: &mut Process,
+        now: Now,
+        from: NodeId,
+        message: Message,
+        effects: &mut Vec<Effect>,
+    ) {
         let epoch = message.epoch();
         if let Message::Declared(declared) = message {
             // Declarations do not depend on the epoch.
-            self.on_declared(from, declared);
+            self.on_declared(process, from, declared);
             return;
         }
         if let Message::Acquainted(acquainted) = &message {
-            self.on_acquainted(acquainted);
+            self.on_acquainted(process, acquainted);
             return;
         }
         if epoch != self.membership().epoch {
-            self.on_other_epoch(now, from, message, effects);
+            self.on_other_epoch(process, now, from, message, effects);
             return;
         }
-        self.succession.on_heard(from, now.monotonic, &self.config.profile);
+        self.succession
+            .on_heard(&mut process.liveness, from, now.monotonic, &self.config.profile);
         if !self.membership().is_member(from) && !self.membership().is_coordinator(from) {
             self.welcome(from, now.monotonic);
         }
         match message {
-            Message::Append(append) => self.on_append(now, from, append),
-            Message::Row(row) => self.on_row(now, row, effects),
+            Message::Append(append) => self.on_append(process, now, from, append),
+            Message::Row(row) => self.on_row(process, now, row, effects),
             Message::Fetch(fetch) => {
                 if let Some(gone) = self.gone(&fetch) {
                     self.outbox.push((from, Message::Gone(gone)));
@@ -273,7 +294,7 @@ impl Node {
                     let pieces = self.period.piece(&fetch);
                     self.outbox.extend(pieces.map(|append| (from, Message::Append(append))));
                 }
-                self.pacing.hurry(from);
+                self.schedule.hurry(from);
             }
             Message::Gone(gone) => self.on_gone(from, &gone),
             Message::SnapshotRequest(request) => self.on_snapshot_request(from, request, effects),
@@ -283,17 +304,17 @@ impl Node {
             | Message::Accept(_)
             | Message::Accepted(_)
             | Message::Outbid(_)
-            | Message::Decided(_) => self.on_succession(now, from, message),
-            Message::Forward(forward) => self.on_forward(now, forward),
-            Message::Ask(ask) => self.on_ask(now, from, &ask),
-            Message::Promised(promised) => self.on_promised(now, &promised),
+            | Message::Decided(_) => self.on_succession(process, now, from, message),
+            Message::Forward(forward) => self.on_forward(process, now, forward),
+            Message::Ask(ask) => self.on_ask(process, now, from, &ask),
+            Message::Promised(promised) => self.on_promised(process, now, &promised),
             Message::Declared(_) | Message::Acquainted(_) | Message::Hello(_) | Message::Host(_) => {
                 unreachable!("taken in before")
             }
         }
     }
 
-    fn on_append(&mut self, now: Now, from: NodeId, append: Append) {
+    fn on_append(&mut self, process: &mut Process, now: Now, from: NodeId, append: Append) {
         let coordinator = append.coordinator;
         let membership = self.membership();
         if !self.period.stores()
@@ -303,8 +324,11 @@ impl Node {
             self.counters.not_for_us += 1;
             return;
         }
-        let (latest, offset_max) = (self.latest_wall(now.wall), self.config.profile.clock_offset_max);
-        if let Err(ahead) = self.clock.observe(append.reading(offset_max), latest, offset_max) {
+        let (latest, offset_max) = (
+            self.latest_wall(process, now.wall),
+            self.config.profile.clock_offset_max,
+        );
+        if let Err(ahead) = process.clock.observe(append.reading(offset_max), latest, offset_max) {
             // The warning comes at powers of two, so a clock that stays wrong is reported without
             // filling the log.
             self.counters.ahead_of_clock += 1;
@@ -315,14 +339,15 @@ impl Node {
             return;
         }
         let held = self.period.streams()[&coordinator].received();
-        match self.period.on_append(from, append, self.mark, now.monotonic) {
+        match self.period.on_append(from, append, process.mark, now.monotonic) {
             Appended::Gap => self.counters.gaps += 1,
             Appended::Fenced => self.counters.fenced += 1,
             Appended::Accepted(new) => {
                 let received = self.period.streams()[&coordinator].received();
                 if received > held {
-                    self.succession.on_measured(coordinator, self.one_way(coordinator));
-                    self.note_moved(&[(coordinator, received)], Duration::ZERO, now);
+                    let one_way = self.one_way(process, coordinator);
+                    self.succession.on_measured(&mut process.liveness, coordinator, one_way);
+                    self.note_moved(process, &[(coordinator, received)], Duration::ZERO, now);
                 }
                 if !new.is_empty() {
                     self.counters.records_held += new.len() as u64;
@@ -332,11 +357,14 @@ impl Node {
                         tracing::trace!(target: LOG_TARGET, %node, %id, at = %issued(coordinator), "transaction stored");
                         self.forwarding.on_record(coordinator, record);
                     }
-                    self.pacing.on_records(new.len(), now.monotonic, &self.config.profile);
+                    process
+                        .pacing
+                        .on_records(new.len(), now.monotonic, &self.config.profile);
+                    self.schedule.on_news(now.monotonic, &self.config.profile);
                     self.parking.on_other_needed(now.monotonic, &self.config.profile);
                     self.period
                         .relay_peers(coordinator)
-                        .for_each(|peer| self.pacing.hurry(peer));
+                        .for_each(|peer| self.schedule.hurry(peer));
                     let epoch = self.membership().epoch;
                     self.log.push(LogEntry::Records {
                         epoch,
@@ -349,12 +377,12 @@ impl Node {
                     // The entry must follow the records to which it refers.
                     self.log_held();
                 }
-                self.raise_positions();
+                self.raise_positions(process);
             }
         }
     }
 
-    fn on_row(&mut self, now: Now, mut row: Row, effects: &mut Vec<Effect>) {
+    fn on_row(&mut self, process: &mut Process, now: Now, mut row: Row, effects: &mut Vec<Effect>) {
         if row.node == self.config.id {
             // A relay may return this node's own row. The node never learns that from others.
             return;
@@ -364,44 +392,49 @@ impl Node {
             self.reconfiguration.on_learner(row.node, row.evaluated, now.monotonic);
             return;
         }
-        if self.check_not_in_future(row.wanted, now.wall).is_err() {
+        if self.check_not_in_future(process, row.wanted, now.wall).is_err() {
             row.wanted = Hlc::ZERO;
         }
         let known = self.period.watermark().matrix().row(row.node);
         if known.is_none_or(|known| row.evaluated > known.evaluated) {
             // The node may be heard over a third one only. If it is dead, the rows that others
             // carry for it say nothing new.
-            self.succession.on_seen(row.node, now.monotonic, &self.config.profile);
+            self.succession
+                .on_seen(&mut process.liveness, row.node, now.monotonic, &self.config.profile);
         }
         let is_digest_new = known.is_none_or(|known| row.digest > known.digest);
         let is_wanted_new = row.wanted > known.map_or(Hlc::ZERO, |known| known.wanted);
         let own = self.period.watermark().matrix().row(self.config.id);
         if is_wanted_new && own.is_some_and(|own| own.position(row.node) >= row.wanted) {
             // The promise has come before the row, which says that its acknowledgement is awaited.
-            self.pacing.hurry(row.node);
+            self.schedule.hurry(row.node);
         }
-        let carried = self.one_way(row.node);
-        self.note_moved(&row.positions, carried, now);
+        let carried = self.one_way(process, row.node);
+        self.note_moved(process, &row.positions, carried, now);
         let wanted_before = self.period.watermark().matrix().wanted();
-        self.period.on_row(&row, now.monotonic, &self.config.profile);
-        if row.wanted > wanted_before {
+        let (node, wanted, digest) = (row.node, row.wanted, row.digest);
+        self.period.on_row(row, now.monotonic, &self.config.profile);
+        if wanted > wanted_before {
             // A node that has promised ahead waits for a bound that lies there. The next promise
             // here must reach it.
-            let (latest, offset_max) = (self.latest_wall(now.wall), self.config.profile.clock_offset_max);
-            let _ = self.clock.observe(row.wanted, latest, offset_max);
-            self.pacing.stay_active(now.monotonic, &self.config.profile);
+            let (latest, offset_max) = (
+                self.latest_wall(process, now.wall),
+                self.config.profile.clock_offset_max,
+            );
+            let _ = process.clock.observe(wanted, latest, offset_max);
+            self.stay_active(process, now.monotonic);
             self.parking.on_other_needed(now.monotonic, &self.config.profile);
         }
-        if is_digest_new && let Some(divergence) = self.agreement.on_digest(row.node, row.digest, now.monotonic) {
+        if is_digest_new && let Some(divergence) = self.agreement.on_digest(node, digest, now.monotonic) {
             self.enter_quarantine(divergence, effects);
         }
     }
 
-    fn on_persisted(&mut self, now: Now, mark: SyncMark) {
-        assert!(mark < self.mark, "{mark:?} was never handed out");
-        if let Some((_, ceiling, since)) = self.ceiling_asked.take_if(|(asked, ..)| *asked <= mark) {
-            self.clock.raise_ceiling(ceiling);
-            self.ceiling_took = now.monotonic.since(since);
+    fn on_persisted(&mut self, process: &mut Process, now: Now, mark: SyncMark) {
+        assert!(mark < process.mark, "{mark:?} was never handed out");
+        if self.leads() {
+            process.raise_ceiling(mark, now.monotonic);
+            self.on_run_persisted(process, mark);
         }
         let has_records = self.period.on_persisted(mark);
         for ended in &mut self.ended {
@@ -410,20 +443,19 @@ impl Node {
         if let Some(promises) = self.hosted.as_mut().and_then(|hosted| hosted.promises.as_mut()) {
             promises.on_persisted(mark);
         }
-        self.on_run_persisted(mark);
-        self.on_succession_persisted(mark);
+        self.on_succession_persisted(process, mark);
         self.transfer.on_persisted(mark);
-        if let Some((left, reached)) = self.raise_row() {
+        if let Some((left, reached)) = self.raise_row(process) {
             // Every request that waits for a later bound needs these records.
             self.acknowledge(left, if has_records { Hlc::MAX } else { reached });
         }
     }
 
-    fn on_evaluated(&mut self, now: Now, evaluated: Evaluated, effects: &mut Vec<Effect>) {
+    fn on_evaluated(&mut self, process: &mut Process, now: Now, evaluated: Evaluated, effects: &mut Vec<Effect>) {
         let retry_at = now.monotonic.plus(self.config.profile.idle_tick);
         let before = self.blocked_by().cloned();
         self.evaluation.on_evaluated(&evaluated, retry_at);
-        self.note_blocked(before.as_ref());
+        self.note_blocked(process, before.as_ref());
         self.counters.evaluated += evaluated.settlements.len() as u64;
         for Settlement { id, record: at, .. } in &evaluated.settlements {
             tracing::trace!(target: LOG_TARGET, node = %self.config.id, %id, %at, "transaction evaluated");
@@ -484,13 +516,13 @@ impl Node {
     }
 
     /// Acknowledges what is durably held.
-    fn raise_positions(&mut self) {
-        if let Some((left, reached)) = self.raise_row() {
+    fn raise_positions(&mut self, process: &Process) {
+        if let Some((left, reached)) = self.raise_row(process) {
             self.acknowledge(left, reached);
         }
     }
 
-    fn raise_row(&mut self) -> Option<(Hlc, Hlc)> {
+    fn raise_row(&mut self, process: &Process) -> Option<(Hlc, Hlc)> {
         let promises = self.hosted.as_ref().and_then(|hosted| hosted.promises.as_ref());
         let logged = |coordinator| promises.map_or(Hlc::MAX, |promises| promises.durable(coordinator));
         // Invariant I-13: a node that acknowledges in an epoch holds the whole history below its
@@ -498,30 +530,20 @@ impl Node {
         if !self.is_installed() {
             return None;
         }
-        self.period.raise_positions(self.clock.ceiling(), logged, self.planted)
+        self.period
+            .raise_positions(process.clock.ceiling(), logged, self.planted)
     }
 
     /// Requests a higher ceiling well before it is needed.
-    fn extend_ceiling(&mut self, now: Now) {
-        if !self.time.is_known(now.monotonic) {
-            // A clock that nobody confirms leaves nothing behind.
-            return;
-        }
-        // On a slow disk, the ceiling must lie further ahead. Otherwise the clock would already
-        // have passed it each time that it became durable.
-        let took = (self.ceiling_took * 2).min(CEILING_AHEAD_MAX);
-        let ahead = self.config.profile.ceiling_ahead.max(took);
-        let reached = self.clock.last().max(Hlc::from_unix_millis(now.wall.unix_millis()));
-        if self.ceiling_asked.is_none() && reached.plus(ahead / 2) > self.clock.ceiling() {
-            let ceiling = reached.plus(ahead);
-            self.ceiling_asked = Some((self.mark, ceiling, now.monotonic));
+    fn extend_ceiling(&mut self, process: &mut Process, now: Now) {
+        if let Some(ceiling) = process.next_ceiling(now, &self.config.profile) {
             self.log.push(LogEntry::Ceiling(ceiling));
-            self.share_acquaintances();
+            self.share_acquaintances(process);
         }
     }
 
-    fn on_time(&mut self, now: Now) {
-        self.see_off(now.monotonic);
+    fn on_time(&mut self, process: &mut Process, now: Now) {
+        self.see_off(process, now.monotonic);
         self.due.clear();
         let mut fetches = Vec::new();
         let later = match self.ended.is_empty() {
@@ -533,14 +555,14 @@ impl Node {
         }
         self.counters.retransmissions += self.due.len() as u64;
         self.counters.fetches += fetches.len() as u64;
-        self.due.drain(..).for_each(|peer| self.pacing.hurry(peer));
+        self.due.drain(..).for_each(|peer| self.schedule.hurry(peer));
         for (peer, fetch) in fetches {
             self.say(peer, Message::Fetch(fetch));
         }
     }
 
     /// Follows the watermark: hands the executor what is final, and gives reads their snapshots.
-    fn advance(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    fn advance(&mut self, process: &mut Process, now: Now, effects: &mut Vec<Effect>) {
         self.period.advance(now.monotonic);
         for ended in &mut self.ended {
             ended.advance(now.monotonic);
@@ -552,7 +574,7 @@ impl Node {
         if self.quarantine.is_some() || !self.period.stores() {
             return;
         }
-        if let Some(batch) = self.next_batch(now.monotonic) {
+        if let Some(batch) = self.next_batch(process, now.monotonic) {
             effects.push(Effect::Evaluate(batch));
         }
         let evaluated = self.evaluated();
@@ -565,16 +587,19 @@ impl Node {
         self.reads.take_ready(evaluated, effects);
     }
 
-    fn persist(&mut self, effects: &mut Vec<Effect>) {
+    fn persist(&mut self, process: &mut Process, effects: &mut Vec<Effect>) {
         if !self.log.is_empty() {
             if self.config.start == Start::Asking {
-                self.log.push(LogEntry::Written(self.mark));
+                self.log.push(LogEntry::Written(process.mark));
             }
             effects.push(Effect::Persist {
-                mark: self.mark,
+                mark: process.mark,
                 entries: std::mem::take(&mut self.log),
             });
-            self.mark = SyncMark(self.mark.0 + 1);
+            // The entries of other groups go into the root group's write, under the same mark.
+            if self.leads() {
+                process.mark = SyncMark(process.mark.0 + 1);
+            }
         }
     }
 
@@ -595,6 +620,12 @@ impl Node {
 
 /// The state in one line, for traces and failed assertions.
 impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.state.fmt(f)
+    }
+}
+
+impl fmt::Debug for GroupState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node")
             .field("id", &self.config.id)

@@ -185,6 +185,7 @@ impl Period {
 
     /// Ends the epoch with `decree`. Returns this node's own records that are void.
     pub(super) fn end(&mut self, decree: &Decree) -> Vec<Arc<Record>> {
+        assert_eq!(self.ended_by(), None, "I-5: {} ends twice", self.membership.epoch);
         self.stage = Stage::Ended(decree.clone());
         self.lags.values_mut().for_each(Lag::on_cut);
         self.is_changed = true;
@@ -398,14 +399,24 @@ impl Period {
 
     /// Appends to this node's own stream: a record at `upto`, or a promise.
     pub(super) fn issue(&mut self, record: Option<&Arc<Record>>, upto: Hlc, mark: SyncMark) {
-        let own = self.streams.get_mut(&self.own).expect("only a coordinator issues");
+        let own = self.own_stream();
         own.extend(record.map_or(&[][..], std::slice::from_ref), upto, mark);
     }
 
     /// Makes a promise on this node's own stream that lies `ahead_ms` ahead of the clock.
     pub(super) fn promise(&mut self, upto: Hlc, ahead_ms: u32, mark: SyncMark) {
-        let own = self.streams.get_mut(&self.own).expect("only a coordinator promises");
-        own.promise(upto, ahead_ms, mark);
+        self.own_stream().promise(upto, ahead_ms, mark);
+    }
+
+    /// This node's own stream, to extend it.
+    fn own_stream(&mut self) -> &mut Stream {
+        let (own, epoch) = (self.own, self.membership.epoch);
+        assert!(self.is_open(), "I-4: {own} issues in {epoch}, which is fenced");
+        assert!(
+            !self.is_resumed,
+            "I-1: {own} continues its stream of {epoch} after a restart"
+        );
+        self.streams.get_mut(&own).expect("only a coordinator issues")
     }
 
     /// Takes in an append of this epoch. The stream must be one that this node does not issue
@@ -438,6 +449,13 @@ impl Period {
         let held = stream.received();
         match stream.accept(append, mark) {
             Ok(new) => {
+                if let Stage::Filling(decree) | Stage::Ended(decree) = &self.stage {
+                    let (cut, received) = (decree.cut_of(coordinator), stream.received());
+                    assert!(
+                        received <= cut.max(held),
+                        "I-4: the stream of {coordinator} grows to {received}, past its cut {cut}"
+                    );
+                }
                 self.is_changed |= stream.received() > held;
                 Appended::Accepted(new)
             }
@@ -449,7 +467,7 @@ impl Period {
     }
 
     /// Takes in a row of this epoch and of another node.
-    pub(super) fn on_row(&mut self, row: &Row, now: Monotonic, profile: &Profile) {
+    pub(super) fn on_row(&mut self, row: Row, now: Monotonic, profile: &Profile) {
         if let Some(replication) = self.replication.get_mut(&row.node) {
             replication.on_acknowledged(row.position(self.own), now, profile);
         }

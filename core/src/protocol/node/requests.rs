@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::super::read::Snapshot;
 use super::super::{Doubt, Effect, LogEntry, Query, ReadMode, Refusal, Reply, Trace};
-use super::Node;
 use super::epochs::HeldBack;
+use super::{GroupState, Node, Process};
 use crate::id::{NodeId, RequestId, TransactionId};
 use crate::limits::QUERY_PARTS_MAX;
 use crate::names::tracing;
@@ -19,8 +19,47 @@ use crate::transaction::{LOG_TARGET, Record, Transaction};
 const BEHIND_AFTER: Duration = Duration::from_millis(100);
 
 impl Node {
-    pub(super) fn on_submit(&mut self, now: Now, request: RequestId, transaction: Transaction) -> Result<(), Refusal> {
+    /// Returns and removes the traces of transactions that this node has issued and evaluated since
+    /// the last call.
+    pub fn take_traces(&mut self) -> impl Iterator<Item = (TransactionId, Trace)> {
+        self.state.traces.take_ended()
+    }
+
+    /// The reads whose snapshots lie within the batches that are out, each with its snapshot. If no
+    /// unevaluated record can change what such a read finds, it may be answered before these
+    /// batches are finished, see [`Input::Settled`](crate::protocol::Input::Settled).
+    pub fn reads_ahead(&self) -> impl Iterator<Item = (RequestId, Hlc, &Query)> {
+        self.state.reads.waiting_upto(self.state.evaluation.bound_out())
+    }
+
+    /// Checks that this node may tell a caller that has seen everything up to `after` what is
+    /// evaluated here. It fails if the node serves no clients, or if no client can have been told
+    /// of such a bound.
+    pub(crate) fn check_tells(&self, after: Hlc, raw: Now) -> Result<(), Refusal> {
         self.check_serves()?;
+        if after > self.evaluated() {
+            self.state
+                .check_not_in_future(&self.process, after, self.process.time.corrected(raw).wall)?;
+        }
+        Ok(())
+    }
+
+    /// Up to where what is evaluated here may be read, as a snapshot. None while this node serves
+    /// no clients.
+    pub(crate) fn readable(&self) -> Option<Hlc> {
+        self.check_serves().is_ok().then(|| self.evaluated())
+    }
+}
+
+impl GroupState {
+    pub(super) fn on_submit(
+        &mut self,
+        process: &mut Process,
+        now: Now,
+        request: RequestId,
+        transaction: Transaction,
+    ) -> Result<(), Refusal> {
+        self.check_serves(process)?;
         self.check_undisputed(now.monotonic)?;
         self.check_evaluates()?;
         self.check_stays()?;
@@ -28,37 +67,36 @@ impl Node {
         let waiting_max = self.config.profile.submissions_max;
         self.submissions
             .check_capacity(waiting_max, unstable_bytes, kept_bytes)?;
-        let must_wait = self.check_code(None, now.monotonic, &transaction)?;
-        if must_wait || !self.is_issuing() && !self.is_forwarding() {
+        let must_wait = self.check_code(process, None, now.monotonic, &transaction)?;
+        if must_wait || !self.is_issuing(process) && !self.is_forwarding() {
             let request = Some(request);
             return self.hold_back(HeldBack::Transaction { request, transaction });
         }
         self.check_keeps_up()?;
         self.parking.on_needed(now.monotonic, &self.config.profile);
-        self.issue_or_forward(now, Some(request), transaction)
+        self.issue_or_forward(process, now, Some(request), transaction)
     }
 
     /// Issues the transaction, or has a coordinator do it. If no caller waits for it here, it is
     /// not passed on to a coordinator.
     pub(super) fn issue_or_forward(
         &mut self,
+        process: &mut Process,
         now: Now,
         request: Option<RequestId>,
         transaction: Transaction,
     ) -> Result<(), Refusal> {
         match request {
-            Some(request) if self.is_forwarding() => self.forward(now, request, transaction),
+            Some(request) if self.is_forwarding() => self.forward(process, now, request, transaction),
             None if self.is_forwarding() => Ok(()),
             _ => {
                 self.check_coordinates()?;
-                self.issue_record(now, request, transaction)
+                self.issue_record(process, now, request, transaction)
             }
         }
     }
 
-    /// Whether so much waits for evaluation here that clients of other nodes get their answers long
-    /// before clients of this one would.
-    pub fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         // The time alone says nothing where little happens.
         let is_late = self.watermark() > self.evaluated().plus(BEHIND_AFTER);
         // A node that lacks a thunk reports that instead.
@@ -89,11 +127,12 @@ impl Node {
 
     pub(super) fn issue_record(
         &mut self,
+        process: &mut Process,
         now: Now,
         request: Option<RequestId>,
         transaction: Transaction,
     ) -> Result<(), Refusal> {
-        let hlc = self.clock.issue(now.wall).ok_or(Refusal::ClockExhausted)?;
+        let hlc = process.clock.issue(now.wall).ok_or(Refusal::ClockExhausted)?;
         self.traces.begin(&transaction, hlc, now.monotonic);
         let record = Arc::new(Record { hlc, transaction });
         let node = self.config.id;
@@ -104,14 +143,14 @@ impl Node {
         if let Some(request) = request {
             self.submissions.wait(hlc, request);
         }
-        self.append_own(record, now);
+        self.append_own(process, record, now);
         Ok(())
     }
 
     /// Appends a new record to this node's stream.
-    pub(super) fn append_own(&mut self, record: Arc<Record>, now: Now) {
+    pub(super) fn append_own(&mut self, process: &mut Process, record: Arc<Record>, now: Now) {
         let hlc = record.hlc;
-        self.period.issue(Some(&record), hlc, self.mark);
+        self.period.issue(Some(&record), hlc, process.mark);
         let (epoch, coordinator) = (self.membership().epoch, self.config.id);
         self.forwarding.on_record(coordinator, &record);
         self.log.push(LogEntry::Records {
@@ -121,13 +160,17 @@ impl Node {
         });
 
         self.counters.submitted += 1;
-        self.want(hlc, now);
-        self.pacing.on_records(1, now.monotonic, &self.config.profile);
-        self.pacing.hurry_all();
+        self.want(process, hlc, now);
+        // With groups, a transaction counts once, when it is stamped.
+        if self.leads() {
+            process.pacing.on_records(1, now.monotonic, &self.config.profile);
+        }
+        self.schedule.hurry_all();
     }
 
     pub(super) fn on_read(
         &mut self,
+        process: &mut Process,
         now: Now,
         request: RequestId,
         mode: ReadMode,
@@ -135,7 +178,7 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
         check_size(&query)?;
-        self.check_serves()?;
+        self.check_serves(process)?;
         self.reads.check_capacity()?;
         if mode == ReadMode::Strict {
             self.check_undisputed(now.monotonic)?;
@@ -152,42 +195,31 @@ impl Node {
             }
             ReadMode::Strict if self.is_forwarding() => {
                 self.check_evaluates()?;
-                return self.ask_for_promise(now, request, query);
+                return self.ask_for_promise(process, now, request, query);
             }
-            ReadMode::Strict if !self.is_issuing() => return self.hold_back(HeldBack::Strict { request, query }),
+            ReadMode::Strict if !self.is_issuing(process) => {
+                return self.hold_back(HeldBack::Strict { request, query });
+            }
             ReadMode::Strict => {
                 self.check_evaluates()?;
                 self.check_coordinates()?;
                 self.parking.on_needed(now.monotonic, &self.config.profile);
-                let promise = self.clock.issue(now.wall).ok_or(Refusal::ClockExhausted)?;
-                self.period.issue(None, promise, self.mark);
-                self.raise_positions();
-                self.pacing.hurry_all();
+                let promise = process.clock.issue(now.wall).ok_or(Refusal::ClockExhausted)?;
+                self.period.issue(None, promise, process.mark);
+                self.raise_positions(process);
+                self.schedule.hurry_all();
                 (promise, Snapshot::AtPromise)
             }
         };
         if bound > evaluated {
             self.check_evaluates()?;
-            self.check_not_in_future(bound, now.wall)?;
-            self.want(bound, now);
+            self.check_not_in_future(process, bound, now.wall)?;
+            self.want(process, bound, now);
         }
         self.counters.reads += 1;
         self.reads.wait(bound, request, query, snapshot);
         self.reads.take_ready(evaluated, effects);
         Ok(())
-    }
-
-    /// Returns and removes the traces of transactions that this node has issued and evaluated since
-    /// the last call.
-    pub fn take_traces(&mut self) -> impl Iterator<Item = (TransactionId, Trace)> {
-        self.traces.take_ended()
-    }
-
-    /// The reads whose snapshots lie within the batches that are out, each with its snapshot. If no
-    /// unevaluated record can change what such a read finds, it may be answered before these
-    /// batches are finished, see [`Input::Settled`](crate::protocol::Input::Settled).
-    pub fn reads_ahead(&self) -> impl Iterator<Item = (RequestId, Hlc, &Query)> {
-        self.reads.waiting_upto(self.evaluation.bound_out())
     }
 
     /// Answers every caller that waits for an evaluation that this node will not see.
@@ -206,32 +238,15 @@ impl Node {
         }));
     }
 
-    /// Checks that this node may tell a caller that has seen everything up to `after` what is
-    /// evaluated here. It fails if the node serves no clients, or if no client can have been told
-    /// of such a bound.
-    pub(crate) fn check_tells(&self, after: Hlc, raw: Now) -> Result<(), Refusal> {
-        self.check_serves()?;
-        if after > self.evaluated() {
-            self.check_not_in_future(after, self.time.corrected(raw).wall)?;
-        }
-        Ok(())
-    }
-
     /// Checks that this node may answer for what it has evaluated, as far as it knows.
-    pub(crate) fn check_answers(&self, now: Monotonic) -> Result<(), Refusal> {
-        self.check_serves()?;
+    pub(crate) fn check_answers(&self, process: &Process, now: Monotonic) -> Result<(), Refusal> {
+        self.check_serves(process)?;
         self.check_undisputed(now)
     }
 
-    /// Up to where what is evaluated here may be read, as a snapshot. None while this node serves
-    /// no clients.
-    pub(crate) fn readable(&self) -> Option<Hlc> {
-        self.check_serves().is_ok().then(|| self.evaluated())
-    }
-
-    pub(crate) fn check_serves(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_serves(&self, process: &Process) -> Result<(), Refusal> {
         let node = self.config.id;
-        self.check_admitted()?;
+        self.check_admitted(process)?;
         if self.quarantine.is_some() {
             return Err(Refusal::Quarantined { node });
         }
@@ -280,8 +295,8 @@ impl Node {
 
     /// Checks that some client can have been told of this bound. Otherwise a request would wait for
     /// it without end.
-    pub(super) fn check_not_in_future(&self, at: Hlc, wall: WallTime) -> Result<(), Refusal> {
-        let now = self.clock.last().unix_millis().max(wall.unix_millis());
+    pub(super) fn check_not_in_future(&self, process: &Process, at: Hlc, wall: WallTime) -> Result<(), Refusal> {
+        let now = process.clock.last().unix_millis().max(wall.unix_millis());
         let ahead_ms = at.unix_millis().saturating_sub(now);
         if u128::from(ahead_ms) > self.config.profile.clock_offset_max.as_millis() {
             return Err(Refusal::InFuture { at, ahead_ms });
@@ -290,14 +305,14 @@ impl Node {
     }
 
     /// Lets every node know that a request here waits for `bound`.
-    pub(crate) fn want(&mut self, bound: Hlc, now: Now) {
+    pub(crate) fn want(&mut self, process: &mut Process, bound: Hlc, now: Now) {
         let row = self.period.own_row();
         // With groups, every peer gets a frame in each tick from now on.
         if bound > row.wanted && self.hosted.is_none() {
-            self.pacing.hurry_all();
+            self.schedule.hurry_all();
         }
         row.wanted = row.wanted.max(bound);
-        self.pacing.stay_active(now.monotonic, &self.config.profile);
+        self.stay_active(process, now.monotonic);
     }
 }
 

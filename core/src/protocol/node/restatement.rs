@@ -16,7 +16,7 @@ impl Node {
     /// Entries that hold only such records may be dropped, once the entries that [`Node::restate`]
     /// returns are durable behind them.
     pub fn log_floor(&self) -> Hlc {
-        let flushed = self.flushed().min(self.evaluated());
+        let flushed = self.state.flushed().min(self.evaluated());
         let kept = self.streams_held().filter_map(|(_, _, stream)| stream.first_kept());
         kept.map(Hlc::prev).fold(flushed, Hlc::min)
     }
@@ -27,21 +27,21 @@ impl Node {
     pub fn restate(&self) -> Vec<LogEntry> {
         // This includes a ceiling that is still being written, since it may stand in the part that
         // is dropped.
-        let ceiling = self.ceiling_asked.map_or(Hlc::ZERO, |(_, asked, _)| asked);
-        let mut entries = vec![LogEntry::Ceiling(ceiling.max(self.clock.ceiling()))];
-        entries.extend(self.door.restate());
-        if self.config.start == Start::Asking {
-            entries.push(LogEntry::Written(SyncMark(self.mark.0 - 1)));
+        let ceiling = self.process.ceiling_asked.map_or(Hlc::ZERO, |(_, asked, _)| asked);
+        let mut entries = vec![LogEntry::Ceiling(ceiling.max(self.process.clock.ceiling()))];
+        entries.extend(self.process.identity.restate());
+        if self.state.config.start == Start::Asking {
+            entries.push(LogEntry::Written(SyncMark(self.process.mark.0 - 1)));
         }
-        entries.extend(self.decrees.iter().cloned().map(LogEntry::Decree));
-        let vote = self.succession.acceptor();
+        entries.extend(self.state.decrees.iter().cloned().map(LogEntry::Decree));
+        let vote = self.state.succession.acceptor();
         if *vote != Acceptor::default() {
             entries.push(LogEntry::Vote {
                 epoch: self.membership().epoch,
                 acceptor: vote.clone(),
             });
         }
-        entries.extend(self.periods().map(|period| LogEntry::Held {
+        entries.extend(self.state.periods().map(|period| LogEntry::Held {
             epoch: period.membership().epoch,
             positions: period.positions(),
         }));

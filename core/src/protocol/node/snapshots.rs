@@ -7,12 +7,12 @@
 use super::super::message::{Fetch, Gone, Message, SnapshotChunk, SnapshotRequest};
 use super::super::transfer::Step;
 use super::super::{ChunkTaken, Doubt, Effect, LogEntry, Reply};
-use super::{Node, Period};
+use super::{GroupState, Period, Process};
 use crate::id::{Epoch, NodeId};
 use crate::names::tracing;
 use crate::time::{Hlc, Now};
 
-impl Node {
+impl GroupState {
     /// The answer to a fetch if this node does not keep that part of the stream any more. None if
     /// the fetch can be served, or if this node never had the stream.
     pub(super) fn gone(&self, fetch: &Fetch) -> Option<Gone> {
@@ -79,15 +79,16 @@ impl Node {
     /// Sends the piece that was read for `to`, in a frame of its own.
     pub(super) fn on_chunk_served(
         &self,
+        process: &Process,
         raw: Now,
         to: NodeId,
         epoch: Epoch,
         bytes: Vec<u8>,
         effects: &mut Vec<Effect>,
     ) {
-        if self.door.is_open() {
+        if self.may_send(process) {
             let mut messages = Vec::with_capacity(2);
-            messages.extend(self.introduction(to, raw));
+            messages.extend(self.introduction(process, to, raw));
             messages.push(Message::SnapshotChunk(SnapshotChunk { epoch, bytes }));
             effects.push(Effect::Send { to, messages });
         }
@@ -107,7 +108,7 @@ impl Node {
     }
 
     /// Does what is due in the transfer of a snapshot to this node.
-    pub(super) fn proceed_with_transfer(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn proceed_with_transfer(&mut self, process: &Process, now: Now, effects: &mut Vec<Effect>) {
         if self.quarantine.is_some() || !self.transfer.is_pending() {
             return;
         }
@@ -131,7 +132,7 @@ impl Node {
                     // This entry must come before the versions change. After that, the records in
                     // the log are no prefix any more.
                     self.log.push(LogEntry::Covered { bound });
-                    self.transfer.on_noted(self.mark);
+                    self.transfer.on_noted(process.mark);
                 }
                 Step::Restore(bound) => {
                     if !self.evaluation.begin_restoring() {
@@ -147,12 +148,12 @@ impl Node {
 
     /// Notes that the versions are those of another replica at `bound`. Everything up to there
     /// counts as evaluated and held.
-    pub(super) fn on_restored(&mut self, bound: Hlc, effects: &mut Vec<Effect>) {
+    pub(super) fn on_restored(&mut self, process: &mut Process, bound: Hlc, effects: &mut Vec<Effect>) {
         let node = self.config.id;
         tracing::info!(%node, %bound, "resuming from a snapshot");
         self.transfer.on_restored(bound);
         self.evaluation.on_restored(bound);
-        self.declarations.on_blocked(None);
+        process.declarations.on_blocked(None);
         self.counters.snapshots_installed += 1;
         self.forget_ended_through(bound);
         for period in self.ended.iter_mut().chain([&mut self.period]) {
@@ -168,8 +169,8 @@ impl Node {
                 reply: Reply::Unknown(Doubt::CoveredBySnapshot { node, bound }),
             }));
         }
-        self.raise_positions();
-        self.pacing.hurry_all();
+        self.raise_positions(process);
+        self.schedule.hurry_all();
     }
 
     /// Drops the oldest records that this node has flushed, while it keeps more than it should.

@@ -12,7 +12,7 @@ use crate::encoding::{Decode, Encode};
 use super::super::detector::Rest;
 use super::super::hello::Unwelcome;
 use super::super::listed;
-use super::Node;
+use super::{GroupState, Node, Process};
 use crate::id::{NodeId, TransactionId};
 use crate::quorum::majority;
 use crate::time::{Monotonic, Timestamp};
@@ -162,31 +162,28 @@ impl fmt::Display for Standing {
 }
 
 impl Node {
-    /// The members that were removed from the coordinators within the last ten minutes and do not
-    /// coordinate now, as far as this node knows.
-    pub fn resting(&self, now: Monotonic) -> BTreeMap<NodeId, Rest> {
-        self.succession.resting(now, &self.config.profile)
-    }
-
     /// How long messages of the other members and coordinators are on their way. This is half of
     /// the shortest recent round trip. Nodes without a measured round trip are left out.
     pub fn distances(&self) -> impl Iterator<Item = (NodeId, Duration)> {
-        let peers = self.membership().peers_of(self.config.id).into_iter();
-        peers.filter_map(|peer| Some((peer, self.time.one_way(peer)?)))
+        let peers = self.membership().peers_of(self.state.config.id).into_iter();
+        peers.filter_map(|peer| Some((peer, self.process.time.one_way(peer)?)))
     }
 
     /// By how many milliseconds the wall clocks of the other members and coordinators are ahead of
     /// the cluster's time. Nodes whose clocks are not known are left out.
     pub(crate) fn clocks_ahead_ms(&self) -> impl Iterator<Item = (NodeId, i64)> {
-        let peers = self.membership().peers_of(self.config.id).into_iter();
-        peers.filter_map(|peer| Some((peer, self.time.ahead_ms(peer)?)))
+        let peers = self.membership().peers_of(self.state.config.id).into_iter();
+        peers.filter_map(|peer| Some((peer, self.process.time.ahead_ms(peer)?)))
     }
 
     /// The nodes that clients should not ask now, ascending. This node does not hear them, but
     /// hears a majority.
     pub fn silent(&self, now: Monotonic) -> Vec<NodeId> {
         match self.is_settled_in(now) {
-            true => self.succession.silent(now, &self.config.profile),
+            true => self
+                .state
+                .succession
+                .silent(&self.process.liveness, now, &self.state.config.profile),
             false => Vec::new(),
         }
     }
@@ -199,22 +196,27 @@ impl Node {
 
     /// The same for the node of any group. `root` is that of the root group, which hears for all.
     pub fn standing_beside(&self, root: &Self, now: Monotonic) -> Standing {
-        let (own, membership) = (self.config.id, self.membership());
-        if let (Some((by, why)), Err(_)) = (self.refused_by_who_counts().next(), self.check_admitted()) {
+        let (own, membership) = (self.state.config.id, self.membership());
+        if let (Some((by, why)), Err(_)) = (
+            self.state.refused_by_who_counts(&self.process).next(),
+            self.state.check_admitted(&self.process),
+        ) {
             return Standing::Outcast { by, why };
         }
-        if self.quarantine.is_some() {
+        if self.state.quarantine.is_some() {
             return Standing::Quarantined;
         }
-        if self.is_used_up(own) {
+        if self.state.is_used_up(own) {
             return Standing::HasLeft;
         }
         let members = || membership.members.iter().copied();
         if !self.is_settled_in(now) {
-            let missing = members().filter(|member| !self.time.has_answered(*member)).collect();
+            let missing = members()
+                .filter(|member| !self.process.time.has_answered(*member))
+                .collect();
             return Standing::Starting { missing };
         }
-        let is_live = |member: &NodeId| root.succession.is_live(*member, now, &root.config.profile);
+        let is_live = |member: &NodeId| root.hears_at(*member, now);
         let missing: Vec<NodeId> = members().filter(|member| !is_live(member)).collect();
         if membership.members.len() - missing.len() < majority(membership.members.len()) {
             return Standing::NoMajority { missing };
@@ -222,14 +224,14 @@ impl Node {
         if !membership.is_member(own) {
             return Standing::Learning;
         }
-        let with = self.disputed_with(now);
+        let with = self.state.disputed_with(now);
         if !with.is_empty() {
             return Standing::Disputed { with: with.to_vec() };
         }
         if let Some(stop) = self.stands_before() {
             return Standing::Blocked(stop);
         }
-        if self.is_resigning {
+        if self.state.is_resigning {
             return Standing::Resigning;
         }
         if self.is_behind() {
@@ -240,5 +242,11 @@ impl Node {
             return Standing::Behind { ms };
         }
         Standing::Serving
+    }
+}
+
+impl GroupState {
+    pub(crate) fn resting(&self, process: &Process, now: Monotonic) -> BTreeMap<NodeId, Rest> {
+        self.succession.resting(&process.liveness, now, &self.config.profile)
     }
 }

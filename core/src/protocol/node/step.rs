@@ -2,7 +2,7 @@
 //! one for all its nodes.
 
 use super::super::{Effect, Input, Reply};
-use super::{Node, frames};
+use super::{GroupState, Node, Process, frames};
 use crate::time::{Monotonic, Now};
 
 impl Node {
@@ -11,42 +11,50 @@ impl Node {
     ///
     /// `raw` is what the machine's own clocks show. The node derives the cluster's time from it.
     pub fn step(&mut self, raw: Now, input: Input, effects: &mut Vec<Effect>) {
-        self.note_step(raw.monotonic);
-        let now = self.keep_time(raw);
-        let now = self.take((raw, now), input, effects);
-        self.proceed(now, effects);
-        self.promise_if_due(now);
-        self.end_step(raw, now, effects);
+        self.state.note_step(&mut self.process, raw.monotonic);
+        let now = self.state.keep_time(&mut self.process, raw);
+        let now = self.state.take(&mut self.process, (raw, now), input, effects);
+        self.state.proceed(&mut self.process, now, effects);
+        self.state.promise_if_due(&mut self.process, now);
+        self.state.end_step(&mut self.process, raw, now, effects);
     }
+}
 
+impl GroupState {
     /// Handles an input. Returns the time, which a frame may have corrected.
-    pub(crate) fn take(&mut self, (raw, mut now): (Now, Now), input: Input, effects: &mut Vec<Effect>) -> Now {
+    pub(crate) fn take(
+        &mut self,
+        process: &mut Process,
+        (raw, mut now): (Now, Now),
+        input: Input,
+        effects: &mut Vec<Effect>,
+    ) -> Now {
         match input {
-            Input::Receive { from, messages } => now = self.on_frame(raw, from, messages, effects),
-            Input::Reachable(node) => self.on_reachable(now, node),
-            Input::Gone(node) => self.succession.on_gone(node, now.monotonic),
+            Input::Receive { from, messages } => now = self.on_frame(process, raw, from, messages, effects),
+            Input::Reachable(node) => self.on_reachable(process, now, node),
+            Input::Gone(node) => self.succession.on_gone(&mut process.liveness, node, now.monotonic),
             Input::Wake => {}
             Input::Resign => self.is_resigning = true,
-            Input::Persisted(mark) => self.on_persisted(now, mark),
+            Input::Persisted(mark) => self.on_persisted(process, now, mark),
             Input::Settled { settlements, reads } => self.on_settled(now, settlements, &reads, effects),
-            Input::Evaluated(evaluated) => self.on_evaluated(now, evaluated, effects),
+            Input::Evaluated(evaluated) => self.on_evaluated(process, now, evaluated, effects),
             Input::ChunkTaken(taken) => self.on_chunk_taken(now, taken),
-            Input::ChunkServed { to, epoch, bytes } => self.on_chunk_served(raw, to, epoch, bytes, effects),
-            Input::Restored { bound } => self.on_restored(bound, effects),
+            Input::ChunkServed { to, epoch, bytes } => self.on_chunk_served(process, raw, to, epoch, bytes, effects),
+            Input::Restored { bound } => self.on_restored(process, bound, effects),
             Input::Submit { request, transaction } => {
-                if let Err(refusal) = self.on_submit(now, request, transaction) {
+                if let Err(refusal) = self.on_submit(process, now, request, transaction) {
                     effects.push(Effect::Reply {
                         request,
                         reply: Reply::Refused(refusal),
                     });
                 }
             }
-            Input::Declare { thunks } => self.on_declare(thunks),
+            Input::Declare { thunks } => self.on_declare(process, thunks),
             Input::Change { request, change } => {
                 let result = self
-                    .check_serves()
+                    .check_serves(process)
                     .and_then(|()| self.check_numbers(&change))
-                    .and_then(|()| self.check_stands_before(&change))
+                    .and_then(|()| self.check_stands_before(process, &change))
                     .and_then(|()| {
                         let membership = self.period.membership();
                         self.reconfiguration.request(request, change, membership, now.monotonic)
@@ -59,7 +67,7 @@ impl Node {
                 }
             }
             Input::Read { request, mode, query } => {
-                if let Err(refusal) = self.on_read(now, request, mode, query, effects) {
+                if let Err(refusal) = self.on_read(process, now, request, mode, query, effects) {
                     effects.push(Effect::Reply {
                         request,
                         reply: Reply::Refused(refusal),
@@ -71,27 +79,27 @@ impl Node {
     }
 
     /// Does what is due, up to the promise.
-    pub(crate) fn proceed(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.begin_run();
+    pub(crate) fn proceed(&mut self, process: &mut Process, now: Now, effects: &mut Vec<Effect>) {
         if self.leads() {
-            self.extend_ceiling(now);
+            self.log.extend(process.identity.begin_run(process.mark));
+            self.extend_ceiling(process, now);
         }
-        self.stamp_declaration(now);
-        self.on_time(now);
-        self.proceed_with_transfer(now, effects);
-        self.reconfigure(now, effects);
-        self.succeed(now, effects);
-        self.pass_on(now, effects);
-        self.resign(effects);
+        self.stamp_declaration(process, now);
+        self.on_time(process, now);
+        self.proceed_with_transfer(process, now, effects);
+        self.reconfigure(process, now, effects);
+        self.succeed(process, now, effects);
+        self.pass_on(process, now, effects);
+        self.resign(process, effects);
     }
 
     /// Hands out what is to be written, evaluated, read and sent.
-    pub(crate) fn end_step(&mut self, raw: Now, now: Now, effects: &mut Vec<Effect>) {
+    pub(crate) fn end_step(&mut self, process: &mut Process, raw: Now, now: Now, effects: &mut Vec<Effect>) {
         // Versions become durable after the log. So this step's log entries are handed out before
         // the records that are to be evaluated.
-        self.persist(effects);
-        self.advance(now, effects);
-        self.send(raw, effects);
+        self.persist(process, effects);
+        self.advance(process, now, effects);
+        self.send(process, raw, effects);
         let bounds = (self.watermark(), self.evaluated());
         let before = std::mem::replace(&mut self.bounds, bounds);
         assert!(
@@ -100,30 +108,33 @@ impl Node {
         );
     }
 
-    /// Whether what a process has once, such as the clock and the frames, is this node's own.
+    /// Whether this is the root group, which writes the ceiling and sends the frames of the process.
+    /// A cluster without groups has only that one.
     pub(super) fn leads(&self) -> bool {
         self.limit().is_none()
     }
 
-    /// When the next [`Input::Wake`] is due; [`Monotonic::NEVER`] if nothing is.
-    pub fn wake_at(&self) -> Monotonic {
+    pub(crate) fn wake_at(&self, process: &Process) -> Monotonic {
         let profile = &self.config.profile;
         let (mut retry_at, mut promise_at) = (Monotonic::NEVER, Monotonic::NEVER);
         if self.quarantine.is_none() {
             retry_at = self.evaluation.retry_at().min(self.transfer.wake_at(profile));
         }
-        let succession_at = match self.is_settled_in(self.last_step) {
+        let succession_at = match self.is_settled_in(process, self.last_step) {
             true => self.succession.wake_at(),
             false => Monotonic::NEVER,
         };
-        if self.pacing.is_alone() && self.is_promise_awaited() {
+        if self.schedule.is_alone() && self.is_promise_awaited() {
             // No frame carries this promise, so no frame wakes the node to make it.
             promise_at = self.last_step.plus(profile.active_tick);
         } else if self.next_tidying().is_some() {
             promise_at = self.last_step.plus(frames::TIDIED_EVERY + profile.active_tick);
         }
         let own_at = match self.leads() {
-            true => self.pacing.wake_at(self.last_step, profile).min(self.time.wake_at()),
+            true => self
+                .schedule
+                .wake_at(&process.pacing, self.last_step, profile)
+                .min(process.time.wake_at()),
             false => Monotonic::NEVER,
         };
         own_at

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::super::declared::Declarations;
-use super::{Node, Stop};
+use super::{GroupState, Node, Process, Stop};
 use crate::groups::Forget;
 use crate::thunk::{Resolve, required};
 use crate::time::{Hlc, Timestamp};
@@ -60,42 +60,45 @@ impl Stops {
 impl Node {
     /// Makes the group stop before these records.
     pub(crate) fn avoid(&mut self, deadly: &[Timestamp]) {
-        self.hosted().stops.deadly = deadly.to_vec();
-    }
-
-    pub(super) fn stop(&self) -> Option<&Stop> {
-        self.hosted.as_ref()?.stops.own.as_ref()
-    }
-
-    pub(super) fn set_stop(&mut self, stop: Option<Stop>) {
-        let before = std::mem::replace(&mut self.hosted().stops.own, stop);
-        self.note_blocked(before.as_ref().map(|stop| &stop.thunk));
-    }
-
-    /// Ends the stop if the record is skipped, its code has come, or a snapshot covers it.
-    pub(super) fn review_stop(&mut self) {
-        let is_over = |stop: &Stop| {
-            self.skipped.contains(&stop.at)
-                || self.declarations.has(&stop.thunk) != stop.is_registered
-                || self.evaluated() >= stop.at.hlc
-        };
-        if self.stop().is_some_and(is_over) {
-            self.set_stop(None);
-        }
+        self.state.hosted().stops.deadly = deadly.to_vec();
     }
 
     /// Takes over the records that the root group skips. Returns whether one is new.
     pub(crate) fn follow_skips(&mut self, root: &Self) -> bool {
-        let is_new = self.skipped != root.skipped;
+        let is_new = self.state.skipped != root.state.skipped;
         if is_new {
-            self.skipped.clone_from(&root.skipped);
+            self.state.skipped.clone_from(&root.state.skipped);
         }
         is_new
     }
 
     /// Whether the record was handed out in this run, or may have been evaluated in an earlier one.
     pub(crate) fn may_have_evaluated(&self, record: Timestamp) -> bool {
-        self.evaluation.reached(Some(record)) >= record.hlc
+        self.state.evaluation.reached(Some(record)) >= record.hlc
+    }
+}
+
+/// The handlers of a group that owns keys.
+impl GroupState {
+    pub(super) fn stop(&self) -> Option<&Stop> {
+        self.hosted.as_ref()?.stops.own.as_ref()
+    }
+
+    pub(super) fn set_stop(&mut self, process: &mut Process, stop: Option<Stop>) {
+        let before = std::mem::replace(&mut self.hosted().stops.own, stop);
+        self.note_blocked(process, before.as_ref().map(|stop| &stop.thunk));
+    }
+
+    /// Ends the stop if the record is skipped, its code has come, or a snapshot covers it.
+    pub(super) fn review_stop(&mut self, process: &mut Process) {
+        let is_over = |stop: &Stop| {
+            self.skipped.contains(&stop.at)
+                || process.declarations.has(&stop.thunk) != stop.is_registered
+                || self.evaluated() >= stop.at.hlc
+        };
+        if self.stop().is_some_and(is_over) {
+            self.set_stop(process, None);
+        }
     }
 }
 
@@ -103,12 +106,12 @@ impl Node {
 impl Node {
     /// Notes where the groups have stopped, and whether each record may have been evaluated here.
     pub(crate) fn note_stops(&mut self, stops: BTreeMap<Timestamp, bool>) {
-        self.hosted().stops.all = stops;
+        self.state.hosted().stops.all = stops;
     }
 
     /// The lowest record that the end of this epoch may skip. All groups here stop before it.
     pub(crate) fn may_skip(&self) -> Option<Timestamp> {
-        self.succession.acceptor().waits_before
+        self.state.succession.acceptor().waits_before
     }
 
     /// How far groups may evaluate.

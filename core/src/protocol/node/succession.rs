@@ -16,7 +16,7 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 use super::super::acceptor::{Acceptor, Outbid};
 use super::super::config::{Membership, NodeConfig, Profile};
 use super::super::decree::{Answer, Ballot, Decree};
-use super::super::detector::{Detector, Rest};
+use super::super::detector::{Detector, Liveness, Rest};
 use super::super::message::{self, Accept, Accepted, Message, Prepare, Promise};
 use super::super::placement::Placement;
 use super::super::proposer::{Goal, Proposal, Proposer};
@@ -96,10 +96,21 @@ impl Succession {
     }
 
     /// The state for the epoch that follows.
-    pub(super) fn succeed(&self, config: &NodeConfig, ending: &Membership, now: Monotonic) -> Self {
+    pub(super) fn succeed(
+        &self,
+        liveness: &mut Liveness,
+        config: &NodeConfig,
+        ending: &Membership,
+        now: Monotonic,
+    ) -> Self {
+        assert_eq!(ending.epoch, self.ending.epoch.next(), "I-16: an epoch is left out");
         let mut next = Self {
             look_at: now,
-            ..Self::with(config, ending, self.detector.succeed(&self.ending, ending, now))
+            ..Self::with(
+                config,
+                ending,
+                self.detector.succeed(liveness, &self.ending, ending, now),
+            )
         };
         next.plant(self.proposer.planted);
         next
@@ -152,12 +163,12 @@ impl Succession {
 
     /// Starts to judge the silence of other nodes. Nothing was known of them before, so none of
     /// them counts as silent.
-    pub(super) fn begin(&mut self, now: Monotonic) {
-        self.detector.begin(&self.ending, now);
+    pub(super) fn begin(&mut self, liveness: &mut Liveness, now: Monotonic) {
+        self.detector.begin(liveness, &self.ending, now);
         self.look_at = now;
     }
 
-    /// The detector, for a host that shares its hearing among groups.
+    /// The detector, for a host whose groups share one [`Liveness`].
     pub(super) fn detector(&mut self) -> &mut Detector {
         &mut self.detector
     }
@@ -185,14 +196,14 @@ impl Succession {
     }
 
     /// Whether `node` was heard recently.
-    pub(super) fn is_live(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        self.detector.is_live(node, now, profile)
+    pub(super) fn is_live(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        self.detector.is_live(liveness, node, now, profile)
     }
 
     /// The nodes that are silent now, ascending. The list is empty if no majority is heard, because
     /// then this node may be the one that is cut off.
-    pub(super) fn silent(&self, now: Monotonic, profile: &Profile) -> Vec<NodeId> {
-        let silent = self.detector.silent(now, profile);
+    pub(super) fn silent(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Vec<NodeId> {
+        let silent = self.detector.silent(liveness, now, profile);
         let members = &self.ending.members;
         let heard = members.iter().filter(|member| !silent.contains(member)).count();
         match heard >= majority(members.len()) {
@@ -202,8 +213,8 @@ impl Succession {
     }
 
     /// Whether `node` counts in this epoch when code is checked.
-    pub(super) fn is_present(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        self.detector.is_present(node, &self.ending, now, profile)
+    pub(super) fn is_present(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        self.detector.is_present(liveness, node, &self.ending, now, profile)
     }
 
     /// Whether the epoch is fenced here. Then this node issues and acknowledges nothing more in it.
@@ -226,50 +237,63 @@ impl Succession {
     /// cluster has been active.
     pub(super) fn on_step(
         &mut self,
+        liveness: &mut Liveness,
         late: Duration,
         active_since: Option<Monotonic>,
         now: Monotonic,
         profile: &Profile,
     ) {
-        self.detector.on_step(late, active_since, now, profile);
+        self.detector.on_step(liveness, late, active_since, now, profile);
     }
 
     /// Notes that the silence of other nodes until now is no sign of a failure.
-    pub(super) fn forgive_silence(&mut self, now: Monotonic) {
-        self.detector.forgive_silence(now);
+    pub(super) fn forgive_silence(&mut self, liveness: &mut Liveness, now: Monotonic) {
+        self.detector.forgive_silence(liveness, now);
     }
 
     /// Notes how long messages of `node` are on their way.
-    pub(super) fn on_measured(&mut self, node: NodeId, one_way: Duration) {
-        self.detector.on_measured(node, one_way);
+    pub(super) fn on_measured(&mut self, liveness: &mut Liveness, node: NodeId, one_way: Duration) {
+        self.detector.on_measured(liveness, node, one_way);
     }
 
     /// Notes that this node or another one holds the stream of `node` up to `position`. `carried`
     /// is how long this news was on its way from the other node.
-    pub(super) fn on_moved(&mut self, node: NodeId, position: Hlc, carried: Duration, now: Monotonic) {
-        self.detector.on_moved(node, position, carried, now);
+    pub(super) fn on_moved(
+        &mut self,
+        liveness: &mut Liveness,
+        node: NodeId,
+        position: Hlc,
+        carried: Duration,
+        now: Monotonic,
+    ) {
+        self.detector.on_moved(liveness, node, position, carried, now);
     }
 
     /// The members that were removed from the coordinators within the last ten minutes and do not
     /// coordinate now.
-    pub(super) fn resting(&self, now: Monotonic, profile: &Profile) -> BTreeMap<NodeId, Rest> {
-        self.detector.resting(&self.ending, now, profile)
+    pub(super) fn resting(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> BTreeMap<NodeId, Rest> {
+        self.detector.resting(liveness, &self.ending, now, profile)
     }
 
     /// Notes that the process of `node` has ended.
-    pub(super) fn on_gone(&mut self, node: NodeId, now: Monotonic) {
-        self.detector.on_gone(node);
+    pub(super) fn on_gone(&mut self, liveness: &mut Liveness, node: NodeId, now: Monotonic) {
+        self.detector.on_gone(liveness, node);
         self.look_at = now;
     }
 
     /// Whether it is time to compare how far the coordinators' streams have come.
-    pub(super) fn compares_streams(&self, now: Monotonic) -> bool {
-        self.detector.compares_streams(now)
+    pub(super) fn compares_streams(&self, liveness: &Liveness, now: Monotonic) -> bool {
+        self.detector.compares_streams(liveness, now)
     }
 
     /// Notes how far coordinators are behind the middle one.
-    pub(super) fn on_compared(&mut self, behind: impl IntoIterator<Item = (NodeId, Duration)>, now: Monotonic) {
-        self.detector.on_compared(behind, now);
+    pub(super) fn on_compared(
+        &mut self,
+        liveness: &Liveness,
+        behind: impl IntoIterator<Item = (NodeId, Duration)>,
+        now: Monotonic,
+    ) {
+        self.detector.on_compared(liveness, behind, now);
     }
 
     /// Notes that the stream of `node` has come to its end.
@@ -278,13 +302,13 @@ impl Succession {
     }
 
     /// Notes that a message of `node` has come.
-    pub(super) fn on_heard(&mut self, node: NodeId, now: Monotonic, profile: &Profile) {
-        self.detector.on_heard(node, now, profile);
+    pub(super) fn on_heard(&mut self, liveness: &mut Liveness, node: NodeId, now: Monotonic, profile: &Profile) {
+        self.detector.on_heard(liveness, node, now, profile);
     }
 
     /// The same if another node may have carried the message.
-    pub(super) fn on_seen(&mut self, node: NodeId, now: Monotonic, profile: &Profile) {
-        self.detector.on_seen(node, now, profile);
+    pub(super) fn on_seen(&mut self, liveness: &mut Liveness, node: NodeId, now: Monotonic, profile: &Profile) {
+        self.detector.on_seen(liveness, node, now, profile);
     }
 
     /// Handles a prepare. Returns whether the promise is new. Then the caller must persist it under
@@ -294,6 +318,7 @@ impl Succession {
     /// far this node has come, given the record to skip.
     pub(super) fn on_prepare(
         &mut self,
+        liveness: &Liveness,
         (ballot, skip): (Ballot, Option<Timestamp>),
         mark: SyncMark,
         now: Monotonic,
@@ -312,13 +337,22 @@ impl Succession {
             said.push(self.outbid(ballot, outbid));
             return false;
         }
-        self.held.push_back((mark, Held::Promise(ballot, skip)));
+        self.hold(mark, Held::Promise(ballot, skip));
         if ballot.proposer != self.own {
             // Another node is already trying. This node gives it time.
             let patience = self.patience(profile);
-            self.try_at = now.plus(patience + self.back_off(&[], profile));
+            self.try_at = now.plus(patience + self.back_off(liveness, &[], profile));
         }
         true
+    }
+
+    /// Keeps an answer or a vote back until `mark` is durable.
+    fn hold(&mut self, mark: SyncMark, what: Held) {
+        // A repeated prepare or accept is answered from the first one, and is not written again.
+        assert!(!self.is_held(what), "{what:?} is written twice");
+        let last = self.held.back().map(|(last, _)| *last);
+        assert!(last <= Some(mark), "{what:?} waits for {mark:?} behind {last:?}");
+        self.held.push_back((mark, what));
     }
 
     fn is_held(&self, what: Held) -> bool {
@@ -327,6 +361,11 @@ impl Succession {
 
     /// The answer to a prepare. Everything in `reached` must be durable.
     fn promise(&self, ballot: Ballot, reached: Reached) -> (NodeId, Message) {
+        let promised = self.acceptor.promised;
+        assert!(
+            ballot <= promised,
+            "I-5: ballot {ballot} is answered, but only {promised} is promised"
+        );
         let answer = Answer {
             positions: reached.positions,
             clock: reached.clock,
@@ -339,6 +378,11 @@ impl Succession {
 
     /// The vote, for every member. It must be durable.
     fn accepted(&self, ballot: Ballot) -> impl Iterator<Item = (NodeId, Message)> {
+        let voted = self.acceptor.accepted.as_ref().map(|(voted, _)| *voted);
+        assert!(
+            Some(ballot) <= voted,
+            "I-5: a vote in {ballot} is announced, but the last one is {voted:?}"
+        );
         let accepted = Accepted {
             epoch: self.ending.epoch,
             ballot,
@@ -386,7 +430,7 @@ impl Succession {
         if self.acceptor.accept(ballot, decree).is_err() {
             return false;
         }
-        self.held.push_back((mark, Held::Accepted(ballot)));
+        self.hold(mark, Held::Accepted(ballot));
         true
     }
 
@@ -437,13 +481,19 @@ impl Succession {
 
     /// Does what is due: begins an attempt if the epoch should end, and sends again what was not
     /// answered.
-    pub(super) fn on_time(&mut self, now: Monotonic, profile: &Profile, said: &mut Vec<(NodeId, Message)>) {
+    pub(super) fn on_time(
+        &mut self,
+        liveness: &Liveness,
+        now: Monotonic,
+        profile: &Profile,
+        said: &mut Vec<(NodeId, Message)>,
+    ) {
         if !self.ending.is_member(self.own) {
             return;
         }
         self.proposer.on_time(now);
         if !self.proposer.is_busy() && now >= self.look_at.min(self.try_at) {
-            self.look(now, profile);
+            self.look(liveness, now, profile);
         }
         let Some(proposal) = self.proposer.proposal().filter(|_| now >= self.say_at) else {
             return;
@@ -476,24 +526,30 @@ impl Succession {
     }
 
     /// Checks whether the epoch should end. Begins an attempt once this node's turn has come.
-    fn look(&mut self, now: Monotonic, profile: &Profile) {
-        let suspects_at = self.detector.suspects_at(&self.ending, now, profile);
+    fn look(&mut self, liveness: &Liveness, now: Monotonic, profile: &Profile) {
+        let suspects_at = self.detector.suspects_at(liveness, &self.ending, now, profile);
         self.look_at = now.plus(profile.suspect_after / 5).min(suspects_at);
-        let Some(goal) = self.wish(now, profile) else {
+        let Some(goal) = self.wish(liveness, now, profile) else {
             self.try_at = Monotonic::NEVER;
             return;
         };
         if self.try_at == Monotonic::NEVER {
-            self.try_at = now.plus(self.back_off(&goal.coordinators, profile));
+            self.try_at = now.plus(self.back_off(liveness, &goal.coordinators, profile));
         }
         if now >= self.try_at {
             self.attempts += 1;
             let patience = self.patience(profile);
-            let again = self.back_off(&goal.coordinators, profile);
+            let again = self.back_off(liveness, &goal.coordinators, profile);
             let (node, epoch, coordinators) = (self.own, self.ending.epoch, &goal.coordinators);
-            let silence_max = self.detector.patience(now, profile);
+            let silence_max = self.detector.patience(liveness, now, profile);
             tracing::info!(%node, %epoch, ?coordinators, ?silence_max, "proposing an epoch change");
             self.proposer.begin(goal, now, patience);
+            // The proposer is told of every ballot that the acceptor sees, also after a restart.
+            let (proposal, promised) = (self.proposer.proposal(), self.acceptor.promised);
+            assert!(
+                matches!(proposal, Some(Proposal::Prepare(ballot, _)) if ballot > promised),
+                "I-5: {proposal:?} does not outbid {promised}"
+            );
             self.try_at = now.plus(patience + again);
             self.say_at = now;
         }
@@ -514,7 +570,7 @@ impl Succession {
     /// The members and coordinators that the next epoch should have; none if this epoch should go
     /// on. There are four reasons to end it: other nodes are alive than its coordinators, it is
     /// fenced, a coordinator has restarted in it, or another epoch was requested here.
-    fn wish(&self, now: Monotonic, profile: &Profile) -> Option<Goal> {
+    fn wish(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Option<Goal> {
         if let Some(Aim {
             members,
             placement,
@@ -522,9 +578,10 @@ impl Succession {
         }) = self.aim.clone()
         {
             // A coordinator has rested already, if it had to.
-            let is_fit = |member| self.ending.is_coordinator(member) || self.detector.is_fit(member, now, profile);
+            let is_fit =
+                |member| self.ending.is_coordinator(member) || self.detector.is_fit(liveness, member, now, profile);
             let is_able = |member: &NodeId| {
-                !self.ending.is_member(*member) || self.is_live(*member, now, profile) && is_fit(*member)
+                !self.ending.is_member(*member) || self.is_live(liveness, *member, now, profile) && is_fit(*member)
             };
             let mut able: BTreeSet<NodeId> = members.iter().copied().filter(is_able).collect();
             if able.is_empty() {
@@ -539,7 +596,9 @@ impl Succession {
                 skip,
             });
         }
-        let wish = self.detector.wish(&self.ending, self.is_fenced(), now, profile);
+        let wish = self
+            .detector
+            .wish(liveness, &self.ending, self.is_fenced(), now, profile);
         let must_end = self.is_fenced() || self.has_stranded || self.is_resumed && self.ending.is_coordinator(self.own);
         let coordinators = wish.or_else(|| must_end.then(|| self.ending.coordinators.clone()))?;
         let members = self.ending.members.clone();
@@ -555,12 +614,12 @@ impl Succession {
     /// coordinators goes first, at once. A node that has restarted, or was asked for a change, does
     /// not wait either: no other node knows of the reason yet. Random delays keep later attempts
     /// apart.
-    fn back_off(&mut self, coordinators: &[NodeId], profile: &Profile) -> Duration {
+    fn back_off(&mut self, liveness: &Liveness, coordinators: &[NodeId], profile: &Profile) -> Duration {
         let turn = profile.suspect_after / 2;
         if self.attempts == 0 && (self.is_resumed || self.aim.is_some()) {
             return Duration::ZERO;
         }
-        let rank = self.detector.rank(&self.ending, coordinators, profile) as u32;
+        let rank = self.detector.rank(liveness, &self.ending, coordinators, profile) as u32;
         let chance = if self.attempts == 0 {
             0.0
         } else {
@@ -587,10 +646,10 @@ impl Succession {
     }
 }
 
-/// For model checks. The random generator is left out, because its values follow from the seed and
-/// the attempts.
-impl Hash for Succession {
-    fn hash<H: Hasher>(&self, state: &mut H) {
+impl Succession {
+    /// The hash for model checks, which covers `liveness` too. The random generator is left out,
+    /// because its values follow from the seed and the attempts.
+    pub(super) fn fingerprint(&self, liveness: &Liveness, state: &mut impl Hasher) {
         let Self {
             own: _,
             ending,
@@ -609,7 +668,8 @@ impl Hash for Succession {
             attempts,
             random: _,
         } = self;
-        (ending, acceptor, proposer, detector, is_resumed, aim, held, asked).hash(state);
+        detector.fingerprint(liveness, state);
+        (ending, acceptor, proposer, is_resumed, aim, held, asked).hash(state);
         (votes, has_stranded).hash(state);
         (look_at, try_at, say_at, attempts).hash(state);
     }
@@ -627,6 +687,7 @@ mod tests {
         let ending = Membership::new(Epoch::FIRST, nodes, nodes).unwrap();
         let config = config(node(2));
         let mut succession = Succession::new(&config, &ending, Monotonic(0));
+        let liveness = Liveness::of(config.id, &ending, Monotonic(0));
         let ballot = Ballot {
             round: 1,
             proposer: node(1),
@@ -640,6 +701,7 @@ mod tests {
         // When it is asked again, it still has nothing to say.
         for _ in 0..2 {
             succession.on_prepare(
+                &liveness,
                 (ballot, None),
                 SyncMark(5),
                 Monotonic(0),
@@ -663,6 +725,7 @@ mod tests {
         let ending = Membership::new(Epoch::FIRST, nodes, nodes).unwrap();
         let config = config(own);
         let mut succession = Succession::new(&config, &ending, Monotonic(0));
+        let liveness = Liveness::of(config.id, &ending, Monotonic(0));
         let aim = Aim {
             members: nodes.to_vec(),
             placement: Placement::default(),
@@ -676,7 +739,7 @@ mod tests {
         while said.len() < 3 {
             ms += 1;
             assert!(ms < 10_000, "{said:?}");
-            succession.on_time(Monotonic(ms * 1_000), &config.profile, &mut said);
+            succession.on_time(&liveness, Monotonic(ms * 1_000), &config.profile, &mut said);
         }
         assert!(said.iter().all(|(to, _)| *to == own), "{said:?}");
     }

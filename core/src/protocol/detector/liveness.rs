@@ -3,14 +3,16 @@
 
 use std::time::Duration;
 
+use super::everybody;
 use super::pauses::Pauses;
 use crate::id::NodeId;
+use crate::protocol::config::Membership;
 use crate::protocol::node_map::NodeMap;
 use crate::time::Monotonic;
 
 /// The part of a [`Detector`](super::Detector) that depends on no group and no stream.
 #[derive(Clone, Debug)]
-pub(super) struct Hearing {
+pub(crate) struct Liveness {
     /// This node is among them.
     pub(super) nodes: NodeMap<Heard>,
     /// Since when every node should send in each quiet tick; none while the cluster is idle.
@@ -35,17 +37,22 @@ pub(super) struct Heard {
     pub(super) pauses: Pauses,
 }
 
-impl Hearing {
+impl Liveness {
+    /// The state in which every node of the epoch has just been heard.
+    pub(crate) fn of(own: NodeId, membership: &Membership, now: Monotonic) -> Self {
+        Self::new(everybody(own, membership), now)
+    }
+
     /// The state in which these nodes have just been heard.
     pub(super) fn new(nodes: impl IntoIterator<Item = NodeId>, now: Monotonic) -> Self {
-        let mut hearing = Self {
+        let mut liveness = Self {
             nodes: NodeMap::from_iter([]),
             active_since: None,
             forgiven_at: now,
             forgiven: Duration::ZERO,
         };
-        nodes.into_iter().for_each(|node| hearing.add(node, now));
-        hearing
+        nodes.into_iter().for_each(|node| liveness.add(node, now));
+        liveness
     }
 
     /// Adds a node that has just been heard, unless it is known.

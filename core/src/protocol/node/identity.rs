@@ -1,0 +1,90 @@
+//! Which incarnation of which storage a process is, and what it knows of the identities of its
+//! peers. `door` applies the rules of `docs/internals/protocol.md#node-identity` to this state.
+
+use std::collections::BTreeMap;
+
+use super::super::config::{NodeConfig, Start};
+use super::super::hello::{Run, Unwelcome};
+use super::super::peers::Peers;
+use super::super::{LogEntry, Recovered, SyncMark};
+use crate::id::NodeId;
+
+/// The identity of a process, and what it knows of the identities of the others.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Identity {
+    pub(super) run: Run,
+    /// The last mark in the log with which the run began.
+    pub(super) began: SyncMark,
+    /// The last mark that is durable.
+    pub(super) written: SyncMark,
+    entry: Entry,
+    pub(super) peers: Peers,
+    /// The nodes that take nothing from this run, and why.
+    pub(super) refused_by: BTreeMap<NodeId, Unwelcome>,
+}
+
+/// Whether the run may say anything to other nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Entry {
+    /// The log does not say yet that the run has begun.
+    Unwritten,
+    /// The run may speak once this mark is durable.
+    Awaited(SyncMark),
+    Open,
+}
+
+impl Identity {
+    /// The state at the start of a run. `recovered` holds what earlier runs wrote, and is empty for
+    /// a new storage.
+    pub(super) fn new(config: &NodeConfig, recovered: &Recovered) -> Self {
+        Self {
+            run: Run {
+                number: recovered.run() + 1,
+                session: config.seed,
+            },
+            began: recovered.written(),
+            written: recovered.written(),
+            entry: match config.start {
+                Start::Asking => Entry::Unwritten,
+                Start::AtOnce => Entry::Open,
+            },
+            peers: Peers::recover(recovered.acquaintances()),
+            refused_by: BTreeMap::new(),
+        }
+    }
+
+    /// Returns, once, the entry which says that this run has begun. The caller writes it under
+    /// `mark`.
+    pub(super) fn begin_run(&mut self, mark: SyncMark) -> Option<LogEntry> {
+        (self.entry == Entry::Unwritten).then(|| {
+            self.entry = Entry::Awaited(mark);
+            LogEntry::Run(self.run.number)
+        })
+    }
+
+    /// Notes that everything up to `mark` is durable. Returns whether frames may leave from now on.
+    pub(super) fn on_persisted(&mut self, mark: SyncMark) -> bool {
+        self.written = mark;
+        let opens = matches!(self.entry, Entry::Awaited(awaited) if awaited <= mark);
+        if opens {
+            self.entry = Entry::Open;
+        }
+        opens
+    }
+
+    /// What must survive a restart, besides what the log holds in any case.
+    pub(super) fn restate(&self) -> impl Iterator<Item = LogEntry> {
+        let run = matches!(self.entry, Entry::Awaited(_) | Entry::Open).then_some(LogEntry::Run(self.run.number));
+        run.into_iter().chain(self.acquaintances())
+    }
+
+    /// What this node remembers of its peers, for the log.
+    pub(super) fn acquaintances(&self) -> impl Iterator<Item = LogEntry> {
+        self.peers.acquaintances().map(LogEntry::Met)
+    }
+
+    /// Whether frames may leave.
+    pub(super) fn is_open(&self) -> bool {
+        self.entry == Entry::Open
+    }
+}

@@ -125,8 +125,7 @@ impl GroupState {
                 let is_new = self.succession.on_prepare(
                     &process.liveness,
                     (prepare.ballot, prepare.skip),
-                    process.mark,
-                    now.monotonic,
+                    (process.mark, now.monotonic),
                     &self.config.profile,
                     held,
                     &mut said,

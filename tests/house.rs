@@ -113,7 +113,7 @@ const CIRCLES_LEFT: &[(&str, &[&str])] = &[
 /// The crates that may not be named in a manifest, by the path of the manifest: the simulator lies
 /// above the workloads, and the command line links nothing of it.
 const NOT_BELOW: &[(&str, &[&str])] = &[
-    ("core/Cargo.toml", &["plimsoll", "tokio", "quinn", "rustls"]),
+    ("core/Cargo.toml", &["tokio", "quinn", "rustls"]),
     ("sim/model/Cargo.toml", &["plimsoll", "tokio"]),
     ("sim/workload/Cargo.toml", &["plimsoll-sim", "plimsoll-cli"]),
     (

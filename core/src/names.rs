@@ -82,14 +82,12 @@ pub(crate) mod tracing {
 
 #[cfg(test)]
 mod tests {
-    use crate::codec::{decode_value, encode_value};
     use crate::key::Key;
 
     #[test]
     fn logs_and_errors_name_modules_and_types_by_their_public_paths() {
         assert_eq!(super::tracing::target!(), "plimsoll::names::tests");
-        let value = encode_value(&true).unwrap();
-        let error = decode_value::<(Key, Key)>(&value).unwrap_err().to_string();
-        assert!(error.contains("(plimsoll::key::Key, plimsoll::key::Key)"), "{error}");
+        let name = super::type_name::<(Key, u8, Key)>();
+        assert_eq!(name, "(plimsoll::key::Key, u8, plimsoll::key::Key)");
     }
 }

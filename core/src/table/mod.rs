@@ -207,6 +207,7 @@ impl<K, V, I> Table<K, V, I> {
     /// rows are read as the older type and converted. New writes use the new type.
     ///
     /// ```
+    /// # use plimsoll_core as plimsoll;
     /// use plimsoll::table::Table;
     /// use serde::{Deserialize, Serialize};
     ///

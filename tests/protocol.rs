@@ -190,8 +190,8 @@ fn a_node_whose_evaluation_is_far_behind_refuses_until_it_has_caught_up() {
             None => assert!(waiting <= 24, "{waiting} wait"),
             Some(Answer::Reply(Reply::Refused(refusal))) => {
                 let text = refusal.to_string();
-                let is_full = text.contains("transactions wait for their evaluation (4 at most)");
-                let is_behind = text.contains("transactions of all nodes wait to be evaluated here (24 at most)");
+                let is_full = text.contains("transactions wait for their evaluation (the limit is 4)");
+                let is_behind = text.contains("transactions of all nodes wait to be evaluated here (the limit is 24)");
                 assert!(is_full || is_behind && cluster.node(node(3)).is_behind(), "{text}");
             }
             other => panic!("{other:?}"),

@@ -176,7 +176,7 @@ async fn a_refusal_names_the_role_that_is_held_and_the_one_that_is_needed() {
         .unwrap_err()
         .to_string();
     assert!(
-        error.contains("`plimsoll certs client NAME --role admin` makes"),
+        error.contains("create credentials with `plimsoll certs client NAME --role admin`"),
         "{error}"
     );
     for database in nodes.into_iter().chain([reader]) {

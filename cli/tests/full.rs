@@ -67,7 +67,7 @@ async fn assert_reads_go_on(cluster: &Cluster) {
     let status = cluster.ask(&NODES, &["status"]).await;
     let told = String::from_utf8_lossy(&status.stdout);
     assert_eq!(
-        (status.status.code(), told.matches("full").count()),
+        (status.status.code(), told.matches("full:").count()),
         (Some(1), 3),
         "{told}"
     );

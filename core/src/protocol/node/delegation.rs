@@ -26,7 +26,7 @@ impl Node {
     }
 
     /// The first message of a frame to `peer`. There is none if the node was started with
-    /// [`Start::AtOnce`].
+    /// [`Start::AtOnce`](crate::protocol::config::Start::AtOnce).
     pub fn introduction(&self, peer: NodeId, raw: Now) -> Option<Message> {
         self.state.introduction(&self.process, peer, raw)
     }

@@ -363,7 +363,7 @@ async fn a_thunk_that_a_node_lacks_is_refused_at_the_others_with_its_name() {
     assert_eq!(error, SubmitError::Refused(Refusal::Lacking { thunk, nodes }));
     let text = error.to_string();
     assert!(
-        text.contains("thunk deposit v1 is not registered on n3: start that node"),
+        text.contains("thunk deposit v1 is not registered on n3; deploy it to that node"),
         "{text}"
     );
     let lacking = status(&first).await.lacking;

@@ -83,8 +83,8 @@ impl Row {
         }
     }
 
-    /// Merges a copy of `other` into this row, by [`CvRDT::merge`]. The positions become those of the
-    /// later epoch, or their pointwise maximum in the same epoch. Every other field becomes the
+    /// Merges a copy of `other` into this row, by [`CvRDT::merge`]. The positions become those of
+    /// the later epoch, or their pointwise maximum in the same epoch. Every other field becomes the
     /// maximum of both.
     ///
     /// The join is associative over epochs too. Whatever the order of several joins, the positions

@@ -79,6 +79,7 @@ pub(crate) struct BenchArguments {
     warm_up: Duration,
     /// Measure a running cluster instead of an embedded database, with the client credentials in
     /// this directory.
+    // prose: keep (these are the ids of arguments)
     #[arg(long, value_name = "DIR", requires = "nodes", conflicts_with_all = ["durability", "replicas", "folder", "tick", "groups", "parts"])]
     cluster: Option<PathBuf>,
     /// A node of that cluster and its address. Give it once for each node.

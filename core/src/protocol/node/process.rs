@@ -1,7 +1,7 @@
 //! The state that a process has once, however many groups it takes part in.
 //!
-//! The root group's [`Node`](super::Node) owns it, and the handlers of every group borrow it. So all
-//! groups draw from one clock (I-20), write under the marks of one log, and judge peers alike.
+//! The root group's [`Node`](super::Node) owns it, and the handlers of every group borrow it. So
+//! all groups draw from one clock (I-20), write under the marks of one log, and judge peers alike.
 
 use std::time::Duration;
 

@@ -108,8 +108,8 @@ impl GroupState {
         );
     }
 
-    /// Whether this is the root group, which writes the ceiling and sends the frames of the process.
-    /// A cluster without groups has only that one.
+    /// Whether this is the root group, which writes the ceiling and sends the frames of the
+    /// process. A cluster without groups has only that one.
     pub(super) fn leads(&self) -> bool {
         self.limit().is_none()
     }

@@ -98,7 +98,7 @@ fn credentials_that_do_not_fit_say_which_part_and_what_to_do() {
             certificate,
             key,
             certificate,
-            "the authority's certificate is unusable: it is that of node-1.",
+            "the authority's certificate is unusable: it belongs to node-1.",
         ),
         (
             certificate,

@@ -42,7 +42,7 @@ fn damage_is_told_with_its_place_and_nothing_is_written_after_it() {
     assert!(matches!(&failure, StoreError::Damaged { .. }));
     let told = failure.to_string();
     assert!(
-        told.starts_with("simulated disk/versions.redb: the block at byte 8192 is damaged: its sum is "),
+        told.starts_with("simulated disk/versions.redb: the block at byte 8192 is damaged: its checksum is "),
         "{told}"
     );
     let operations = disk.operations();

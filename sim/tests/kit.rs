@@ -418,7 +418,7 @@ fn a_seed_in_the_environment_is_the_one_that_is_run_and_gives_the_same_message()
     }
     let told = String::from_utf8(run_inner("seventeen").stderr).unwrap();
     assert!(
-        told.contains("PLIMSOLL_SEED is \"seventeen\": set it to one seed"),
+        told.contains("PLIMSOLL_SEED is \"seventeen\"; set it to one seed"),
         "{told}"
     );
 }

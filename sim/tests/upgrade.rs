@@ -208,7 +208,7 @@ fn a_new_version_is_refused_with_the_nodes_that_lack_it_until_the_last_one_has_i
         assert_eq!(outcome.answered("txn-2", 0.0, 8.0), 0, "seed {seed}");
         // At a node that has the new code, while others have not.
         let early = outcome.refusals("txn-2", 3.8, 5.0);
-        let named = "thunk workload.lists v2 is not registered on n2 and n3: start those nodes with its code first";
+        let named = "thunk workload.lists v2 is not registered on n2 and n3; deploy it to those nodes first";
         assert!(early.iter().any(|why| why.contains(named)), "seed {seed}: {early:?}");
         let late = outcome.refusals("txn-2", 5.8, 8.0);
         let named = "thunk workload.lists v2 is not registered on n3; deploy it to that node first";

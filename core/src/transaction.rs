@@ -485,8 +485,11 @@ impl Content {
 
     /// The content of `thunk` with these arguments.
     pub fn of(thunk: &ThunkId, arguments: &Value) -> Self {
-        let name = xxh3_64_with_seed(thunk.name.as_bytes(), thunk.version.into());
-        let hash = xxh3_64_with_seed(arguments.as_bytes(), name);
+        Self::of_bytes(thunk.name.as_bytes(), thunk.version, arguments.as_bytes())
+    }
+
+    pub(crate) fn of_bytes(name: &[u8], version: u32, arguments: &[u8]) -> Self {
+        let hash = xxh3_64_with_seed(arguments, xxh3_64_with_seed(name, version.into()));
         Self((hash >> 32) as u32)
     }
 

@@ -151,9 +151,10 @@ fn wrap(
         return Ok(None);
     }
     let wrapped = Wrapped::new(thunk.clone(), arguments.clone(), keys);
+    let is_declared = !wrapped.yields();
     match admit(registry, id, Wrapped::id(), wrapped.encode()) {
         // It may fit without the wrapper.
-        Err(NotSubmitted::RecordTooLarge { .. }) if !wrapped.yields() => Ok(None),
+        Err(NotSubmitted::RecordTooLarge { .. }) if is_declared => Ok(None),
         admitted => admitted.map(Some),
     }
 }

@@ -340,6 +340,6 @@ fn within<'a, T>(map: &'a BTreeMap<Key, T>, range: &KeyRange) -> impl Iterator<I
 /// The ids whose outcomes a transaction reads or decides.
 fn names(transaction: &Transaction) -> impl Iterator<Item = TransactionId> {
     let target = Resolve::is(&transaction.thunk).then(|| target_of(transaction).ok());
-    let previous = Wrapped::of(&transaction.thunk, &transaction.arguments).and_then(|wrapped| wrapped.previous_id());
+    let previous = Wrapped::of_retry(transaction).and_then(|wrapped| wrapped.previous_id());
     std::iter::once(transaction.id).chain(target.flatten()).chain(previous)
 }

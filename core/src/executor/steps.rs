@@ -355,7 +355,7 @@ impl<V: Versions> SerialExecutor<V> {
     /// Refuses a record that claims to be a later attempt at another id and is none. Its thunk
     /// would see that id, and could take effect under it a second time.
     fn compute_false_retry(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
-        let wrapped = Wrapped::of(&transaction.thunk, &transaction.arguments)?;
+        let wrapped = Wrapped::of_retry(transaction)?;
         let previous = self.ledger().first(wrapped.previous_id()?).map(|ended| ended.outcome);
         let follows = matches!(previous, Some(Outcome::Aborted(abort)) if abort.ends_attempt());
         (!follows || wrapped.attempt_id() != Some(transaction.id)).then(|| {
@@ -435,8 +435,8 @@ pub fn lacking(registry: &Registry, transaction: &Transaction) -> Option<ThunkId
 pub fn content_of(thunk: &ThunkId, arguments: &Value) -> Content {
     if Skipped::is(thunk) {
         Content::UNKNOWN
-    } else if let Some(wrapped) = Wrapped::of(thunk, arguments) {
-        wrapped.content()
+    } else if let Some(content) = Wrapped::content_of(thunk, arguments) {
+        content
     } else if Guarded::is(thunk) {
         Content::of(thunk, &Value::default())
     } else {

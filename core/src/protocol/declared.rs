@@ -225,7 +225,7 @@ impl Declarations {
         if !self.takes_part() {
             return Verdict::Known;
         }
-        for thunk in required.filter(|thunk| self.common.binary_search(thunk).is_err()) {
+        for thunk in required.filter(|thunk| !self.is_common(thunk)) {
             let nodes = self.lacking(&thunk, present.clone());
             if !nodes.is_empty() {
                 return Verdict::Lacking { thunk, nodes };
@@ -235,6 +235,11 @@ impl Declarations {
             true => Verdict::Awaited,
             false => Verdict::Known,
         }
+    }
+
+    /// Whether every node that has declared its code has `thunk`.
+    pub(crate) fn is_common(&self, thunk: &ThunkId) -> bool {
+        self.common.binary_search(thunk).is_ok()
     }
 
     /// The members that have declared their code without this thunk. `present` are the members that

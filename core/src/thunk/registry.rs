@@ -30,6 +30,8 @@ pub struct Registry {
     thunks: IndexMap<ThunkId, Arc<dyn Code>, RandomState>,
     evaluates_twice: bool,
     discovers_keys: bool,
+    /// Whether the wrapper is among the thunks, which nearly every transaction asks.
+    wraps: bool,
 }
 
 /// The rules by which a record is evaluated. A logged record has the same outcome in every release,
@@ -212,6 +214,7 @@ impl Registry {
         if self.thunks.len() >= THUNKS_MAX {
             return Err(RegistryError::TooMany);
         }
+        self.wraps |= Wrapped::is(&id);
         self.thunks.insert_sorted(id, Arc::new(CodeOf::<T>(PhantomData)));
         Ok(self)
     }
@@ -247,12 +250,13 @@ impl Registry {
     #[doc(hidden)]
     pub fn without_wrapper(mut self) -> Self {
         self.thunks.shift_remove(&Wrapped::id());
+        self.wraps = false;
         self
     }
 
     /// Whether transactions are submitted in the wrapper.
     pub(crate) fn wraps(&self) -> bool {
-        self.thunks.contains_key(&Wrapped::id())
+        self.wraps
     }
 
     /// Whether thunks without declared keys are submitted as open transactions.
@@ -282,8 +286,7 @@ impl Registry {
             thunk: thunk.clone(),
             error,
         };
-        if Wrapped::is(thunk) {
-            self.code(thunk)?;
+        if self.wraps && Wrapped::is(thunk) {
             return Wrapped::decode(arguments).map_err(malformed)?.footprint(self);
         }
         if Guarded::is(thunk) {
@@ -348,10 +351,7 @@ impl Registry {
         match &transaction.thunk {
             thunk if Skipped::is(thunk) => Ok(Effects::aborted(Abort::Skipped, 0)),
             thunk if Guarded::is(thunk) => Guarded::evaluate_in(self, transaction, now, view),
-            thunk if Wrapped::is(thunk) => {
-                self.code(thunk)?;
-                Wrapped::evaluate_in(self, transaction, now, view)
-            }
+            thunk if self.wraps && Wrapped::is(thunk) => Wrapped::evaluate_in(self, transaction, now, view),
             _ => self.invoke(
                 &Invocation::of(transaction, now, Rules::Bare),
                 &Access::Declared(&transaction.footprint),

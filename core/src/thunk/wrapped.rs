@@ -5,8 +5,11 @@
 //! release without it, and handles then submit bare and [`Guarded`] records, which every release
 //! evaluates to the same bytes.
 
+mod plain;
+
 use serde::{Deserialize, Serialize};
 
+use self::plain::Plain;
 use super::cost::{Effects, Metered};
 use super::evaluation::{Access, system_key};
 use super::registry::{Invocation, Rules};
@@ -28,6 +31,12 @@ pub struct Wrapped {
     /// The holder of the transaction's reservation, which ends when this commits.
     pub(crate) holder: Option<TransactionId>,
     pub(crate) retry: Option<Retry>,
+}
+
+/// The encoding of a wrapper that is not [plain](Plain). Its first byte is 0.
+#[derive(Encode, Decode)]
+enum General {
+    Wrapped(Wrapped),
 }
 
 /// What a wrapped thunk may touch.
@@ -95,21 +104,35 @@ impl Wrapped {
     }
 
     pub(super) fn decode(arguments: &Value) -> Result<Self, DecodeError> {
-        codec::decode_plain(arguments.as_bytes())
+        match Plain::parse(arguments).and_then(Plain::to_wrapped) {
+            Some(wrapped) => Ok(wrapped),
+            None => codec::decode_plain(arguments.as_bytes()).map(|General::Wrapped(wrapped)| wrapped),
+        }
     }
 
     /// The arguments of its record.
-    pub fn encode(&self) -> Value {
-        let mut bytes = Vec::with_capacity(self.arguments.as_bytes().len() + 64);
-        codec::encode_plain(self, &mut bytes);
-        Value::new(bytes)
+    pub fn encode(self) -> Value {
+        Plain::of(&self).and_then(Plain::encode).unwrap_or_else(|| {
+            let mut bytes = Vec::new();
+            codec::encode_plain(&General::Wrapped(self), &mut bytes);
+            Value::new(bytes)
+        })
     }
 
     /// Whether this is an open transaction, whose footprint does not say what it may write.
     pub fn is_open(transaction: &Transaction) -> bool {
-        !transaction.footprint.ranges.is_empty()
-            && Self::of(&transaction.thunk, &transaction.arguments)
-                .is_some_and(|wrapped| matches!(wrapped.keys, Keys::Open | Keys::OpenWithin(_)))
+        let Transaction { thunk, arguments, .. } = transaction;
+        let is_open = |wrapped: Self| matches!(wrapped.keys, Keys::Open | Keys::OpenWithin(_));
+        Self::is(thunk)
+            && Plain::parse(arguments).map_or_else(|| Self::decode(arguments).is_ok_and(is_open), |plain| plain.is_open)
+    }
+
+    /// The wrapper of a transaction that is a later attempt; `None` for all others.
+    pub(crate) fn of_retry(Transaction { thunk, arguments, .. }: &Transaction) -> Option<Self> {
+        let may_be = Self::is(thunk) && Plain::parse(arguments).is_none();
+        may_be
+            .then(|| Self::decode(arguments).ok())?
+            .filter(|wrapped| wrapped.retry.is_some())
     }
 
     /// Whether stages came before the thunk.
@@ -149,13 +172,17 @@ impl Wrapped {
         Some(Self { keys, ..self })
     }
 
-    /// What identifies the transaction under its id. Runs of stages may end in different thunks, so
-    /// all staged transactions have one content.
-    pub(crate) fn content(&self) -> Content {
-        match self.stages {
-            Some(_) => Content::of(&Self::id(), &Value::default()),
-            None => Content::of(&self.thunk, &self.arguments),
+    /// What identifies a wrapped transaction under its id; `None` for any other. Runs of stages may
+    /// end in different thunks, so all staged transactions have one content.
+    pub(crate) fn content_of(thunk: &ThunkId, arguments: &Value) -> Option<Content> {
+        if let Some(plain) = Self::is(thunk).then(|| Plain::parse(arguments))? {
+            return Some(plain.content());
         }
+        let wrapped = Self::decode(arguments).ok()?;
+        Some(match wrapped.stages {
+            Some(_) => Content::of(thunk, &Value::default()),
+            None => Content::of(&wrapped.thunk, &wrapped.arguments),
+        })
     }
 
     /// Whether it yields to reservations. Without the wrapper, such a transaction is [`Guarded`].
@@ -205,10 +232,9 @@ impl Wrapped {
             Ok(wrapped) => wrapped,
             Err(error) => return malformed(format!("arguments: {error}")),
         };
-        let everything = [KeyRange::from(Key::default())];
         let own;
         let access = match &wrapped.keys {
-            Keys::Open => Access::Within(&everything),
+            Keys::Open => Access::Within(&[KeyRange::from(Key::default())]),
             Keys::OpenWithin(ranges) => Access::Within(ranges),
             _ if !wrapped.yields() => Access::Declared(&transaction.footprint),
             _ => match wrapped.own_footprint(registry) {

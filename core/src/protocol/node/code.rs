@@ -119,13 +119,15 @@ impl GroupState {
         let members = members.unwrap_or(&self.membership().members);
         // Handles can do without the wrapper, so members that are away count for it too: one that
         // returns with the same release could evaluate nothing.
-        let wrapper = Wrapped::is(&transaction.thunk).then(|| transaction.thunk.clone());
-        let verdict = match process.declarations.judge(wrapper.into_iter(), members.iter().copied()) {
-            lacking @ Verdict::Lacking { .. } => lacking,
-            Verdict::Known | Verdict::Awaited => {
-                let present = self.present(process, members, now);
-                process.declarations.judge(required(transaction), present)
+        let (code, thunk) = (&process.declarations, &transaction.thunk);
+        let may_lack = Wrapped::is(thunk) && !code.is_common(thunk);
+        let lacking = may_lack.then(|| code.lacking(thunk, members.iter().copied()));
+        let verdict = match lacking.filter(|nodes| !nodes.is_empty()) {
+            Some(nodes) => {
+                let thunk = thunk.clone();
+                Verdict::Lacking { thunk, nodes }
             }
+            None => code.judge(required(transaction), self.present(process, members, now)),
         };
         match verdict {
             Verdict::Known => Ok(false),

@@ -10,7 +10,7 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 use uuid::Uuid;
 
 use super::cost::Metered;
-use super::registry::{Invocation, Rules};
+use super::invocation::{Invocation, Rules};
 use super::unwind::catch;
 use super::writes::Writes;
 use super::{Operator, OperatorError, Thunk};

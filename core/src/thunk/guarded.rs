@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cost::{Effects, Metered};
 use super::evaluation::Access;
-use super::registry::{Invocation, Rules};
+use super::invocation::{Invocation, Rules};
 use super::{Evaluation, FootprintError, Guards, Registry, Reservations, Thunk, UnknownThunk, View};
 use crate::codec;
 use crate::id::TransactionId;

@@ -24,6 +24,7 @@ mod footprint;
 mod formats;
 mod guarded;
 mod guards;
+mod invocation;
 mod operator;
 mod registry;
 mod required;
@@ -52,14 +53,16 @@ pub use guards::{Guards, Seen};
 pub use operator::{Operator, OperatorError};
 pub use registry::{FootprintError, RESERVED_PREFIX, Registry, RegistryError, ThunkList, UnknownThunk};
 pub use required::required;
+#[doc(hidden)]
+pub use required::unwrapped;
 pub use reservation::{Reservation, Reservations, Reserve};
 pub use resolve::{Resolution, Resolve};
 pub use skipped::Skipped;
 pub(crate) use unwind::catch;
 pub use view::{Portion, View};
-pub(crate) use wrapped::{Keys, Retry, Stages};
 #[doc(hidden)]
-pub use wrapped::{Wrapped, unwrapped};
+pub use wrapped::Wrapped;
+pub(crate) use wrapped::{Keys, Retry, Stages};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -1,5 +1,7 @@
 //! The thunks that a node knows, by name and version.
 
+mod wrapped;
+
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -9,11 +11,11 @@ use indexmap::IndexMap;
 
 use super::cost::{Effects, Metered};
 use super::evaluation::Access;
+use super::invocation::{Invocation, Rules};
 use super::twice;
 use super::unwind::catch;
 use super::{Evaluation, Guarded, Reserve, Resolve, Skipped, Thunk, View, Wrapped, register_builtins};
 use crate::codec::{self, DecodeError, EncodeError};
-use crate::id::TransactionId;
 use crate::key::{Key, Value};
 use crate::limits::{OUTPUT_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::time::Timestamp;
@@ -32,40 +34,6 @@ pub struct Registry {
     discovers_keys: bool,
     /// Whether the wrapper is among the thunks, which nearly every transaction asks.
     wraps: bool,
-}
-
-/// The rules by which a record is evaluated. A logged record has the same outcome in every release,
-/// so a rule changes only for records that say so.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rules {
-    /// A scan pays for all own writes in its range, and a reason does not name its type.
-    Bare,
-    /// Those of a [`Wrapped`] thunk: a scan pays for what it reads, and a reason names its type.
-    Wrapped,
-}
-
-/// One evaluation of a thunk, whatever record it came in.
-pub(super) struct Invocation<'a> {
-    pub(super) id: TransactionId,
-    pub(super) thunk: &'a ThunkId,
-    pub(super) arguments: &'a Value,
-    pub(super) now: Timestamp,
-    pub(super) rules: Rules,
-    /// What the guards before the thunk have cost.
-    pub(super) cost: u64,
-}
-
-impl<'a> Invocation<'a> {
-    fn of(transaction: &'a Transaction, now: Timestamp, rules: Rules) -> Self {
-        Self {
-            id: transaction.id,
-            thunk: &transaction.thunk,
-            arguments: &transaction.arguments,
-            now,
-            rules,
-            cost: 0,
-        }
-    }
 }
 
 /// Why a thunk was not registered.

@@ -1,5 +1,7 @@
 //! The code that a transaction needs on the nodes that evaluate it.
 
+use super::{Guarded, Wrapped};
+use crate::key::Value;
 use crate::transaction::{ThunkId, Transaction};
 
 /// The thunks without which `transaction` cannot be evaluated: its own thunk, and, if that is a
@@ -13,13 +15,31 @@ pub fn required(transaction: &Transaction) -> impl Iterator<Item = ThunkId> {
     std::iter::once(transaction.thunk.clone()).chain(inner)
 }
 
+/// The thunk that a record is about, with its arguments: the one inside a wrapper, or else the
+/// record's own. Errors, traces and accounts name this one.
+pub fn unwrapped(thunk: &ThunkId, arguments: &Value) -> (ThunkId, Value) {
+    if let Some(wrapped) = Wrapped::of(thunk, arguments) {
+        (wrapped.thunk, wrapped.arguments)
+    } else if let Some(guarded) = Guarded::of(thunk, arguments) {
+        (guarded.guarded(), guarded.arguments().clone())
+    } else {
+        (thunk.clone(), arguments.clone())
+    }
+}
+
+impl Transaction {
+    /// The thunk that the caller submitted, without any wrapper of Plimsoll's.
+    pub fn submitted_thunk(&self) -> ThunkId {
+        unwrapped(&self.thunk, &self.arguments).0
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::codec;
     use crate::id::TransactionId;
-    use crate::key::Value;
-    use crate::thunk::{Guarded, Guards};
+    use crate::thunk::Guards;
     use crate::transaction::Footprint;
 
     fn thunk(name: &str, version: u32) -> ThunkId {

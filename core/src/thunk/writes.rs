@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use super::cost::Metered;
-use super::registry::Rules;
+use super::invocation::Rules;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::ENTRY_COST;
 use crate::transaction::Abort;

@@ -1,0 +1,40 @@
+//! One evaluation of a thunk, apart from the record that it came in.
+
+use crate::id::TransactionId;
+use crate::key::Value;
+use crate::time::Timestamp;
+use crate::transaction::{ThunkId, Transaction};
+
+/// The rules by which a record is evaluated. A logged record has the same outcome in every release,
+/// so a rule changes only for records that say so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rules {
+    /// A scan pays for all own writes in its range, and a reason does not name its type.
+    Bare,
+    /// Those of a [wrapped](super::Wrapped) thunk: a scan pays for what it reads, and a reason names its type.
+    Wrapped,
+}
+
+/// One evaluation of a thunk, whatever record it came in.
+pub(super) struct Invocation<'a> {
+    pub(super) id: TransactionId,
+    pub(super) thunk: &'a ThunkId,
+    pub(super) arguments: &'a Value,
+    pub(super) now: Timestamp,
+    pub(super) rules: Rules,
+    /// What the guards before the thunk have cost.
+    pub(super) cost: u64,
+}
+
+impl<'a> Invocation<'a> {
+    pub(super) fn of(transaction: &'a Transaction, now: Timestamp, rules: Rules) -> Self {
+        Self {
+            id: transaction.id,
+            thunk: &transaction.thunk,
+            arguments: &transaction.arguments,
+            now,
+            rules,
+            cost: 0,
+        }
+    }
+}

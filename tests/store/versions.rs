@@ -1,6 +1,6 @@
 //! What versions must do, over any implementation of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use plimsoll::id::NodeId;
@@ -53,6 +53,11 @@ macro_rules! suite {
             #[test]
             fn every_kept_snapshot_reads_as_a_copy_of_a_plain_map() {
                 versions::every_kept_snapshot_reads_as_a_copy_of_a_plain_map(|| $empty);
+            }
+
+            #[test]
+            fn long_stretches_of_deletions_hide_no_value() {
+                versions::long_stretches_of_deletions_hide_no_value(|| $empty);
             }
 
             #[test]
@@ -286,6 +291,40 @@ pub(crate) fn every_kept_snapshot_reads_as_a_copy_of_a_plain_map<V: Versions>(em
         }
         for (place, snapshot) in snapshots.iter().enumerate().skip(oldest as usize) {
             check_snapshot(&versions, Timestamp::last_at(hlc(place as u64)), snapshot)?;
+        }
+    });
+}
+
+/// Scans remember where they met only deletions, so here they alternate with the writes.
+pub(crate) fn long_stretches_of_deletions_hide_no_value<V: Versions>(empty: impl Fn() -> V) {
+    let writes = prop_oneof![
+        (0..150_u8, 20..100_u8).prop_map(|(first, count)| (first..first + count, false)),
+        (0..250_u8, 1..3_u8).prop_map(|(first, count)| (first..first + count, true)),
+    ];
+    let scan = (0..120_u8, 100..=255_u8, 0..4_usize, 1..4_usize, any::<bool>());
+    let steps = proptest::collection::vec((writes, proptest::collection::vec(scan, 0..4)), 1..30);
+    proptest!(ProptestConfig::with_cases(64), |(steps in steps)| {
+        let mut versions = empty();
+        let mut snapshots = vec![BTreeSet::new()];
+        for ((numbers, is_value), scans) in steps {
+            let (place, mut next) = (snapshots.len(), snapshots[snapshots.len() - 1].clone());
+            for number in numbers {
+                versions.put(key(number), at(place as u64), is_value.then(Value::default));
+                if is_value { next.insert(number) } else { next.remove(&number) };
+            }
+            snapshots.push(next);
+            for (from, until, back, limit, is_forward) in scans {
+                let place = place.saturating_sub(back.saturating_sub(1));
+                let model = snapshots[place].iter().filter(|number| (from..until).contains(number));
+                let mut expected: Vec<_> = model.copied().map(key).collect();
+                let direction = if is_forward { Direction::Forward } else { Direction::Backward };
+                if !is_forward {
+                    expected.reverse();
+                }
+                expected.truncate(limit);
+                let found = versions.scan(&KeyRange::new(key(from), key(until)), at(place as u64), limit, direction);
+                prop_assert_eq!(found.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), expected);
+            }
         }
     });
 }

@@ -10,6 +10,7 @@ use indexmap::IndexMap;
 use indexmap::map::Entry;
 
 use super::chain::Chain;
+use super::gaps::Gaps;
 use super::{History, Log, Portion, VersionVisitor, Versions, second_of};
 use crate::key::Direction;
 use crate::key::{Key, KeyRange, Value};
@@ -29,6 +30,7 @@ pub struct MemoryVersions {
     /// version's timestamp. When the bound passes this second, there is something to collect in
     /// their chains. A key may stand in one second more than once.
     covering: BTreeMap<u64, Vec<Key>>,
+    gaps: Gaps,
     evaluated: Hlc,
     oldest: Hlc,
 }
@@ -109,22 +111,20 @@ impl Versions for MemoryVersions {
         portion: Portion,
         direction: Direction,
     ) -> Vec<(Key, Versioned)> {
-        if range.is_empty() {
-            return Vec::new();
-        }
-        let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
-        let chains = self.chains_within((Bound::Included(range.start()), end));
-        let entry = |(key, chain): (&Key, &Chain)| {
-            let visible = chain.visible(at)?;
-            Some((key.clone(), visible))
-        };
-        match direction {
-            Direction::Forward => portion.of(chains.filter_map(entry)),
-            Direction::Backward => portion.of(chains.rev().filter_map(entry)),
-        }
+        let Ok(found) = self.gaps.scan((range, at, portion, direction), |range| {
+            let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
+            let mut chains = self.chains_within((Bound::Included(range.start().clone()), end.cloned()));
+            let chains = std::iter::from_fn(move || match direction {
+                Direction::Forward => chains.next(),
+                Direction::Backward => chains.next_back(),
+            });
+            Ok::<_, Infallible>(chains.map(move |(key, chain)| Ok((key.clone(), chain.visible(at)))))
+        });
+        found
     }
 
     fn put(&mut self, key: Key, at: Timestamp, value: Option<Value>) {
+        self.gaps.written(&key, at, value.is_none());
         let second = second_of(at.hlc);
         let is_noted = match self.chains.entry(key.clone()) {
             Entry::Vacant(place) => {

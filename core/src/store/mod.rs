@@ -8,6 +8,7 @@
 mod chain;
 pub mod disk;
 mod error;
+mod gaps;
 mod memory;
 mod outcomes;
 mod runs;

@@ -27,6 +27,7 @@ mod upgrade;
 use std::sync::Arc;
 
 use super::disk::Disk;
+use super::gaps::Gaps;
 use super::runs::{self, Reading, Run};
 use super::{History, OutcomeTable, OutcomeVisitor, Portion, StoreError, TableSizes, VersionVisitor, Versions};
 use crate::id::{NodeId, TransactionId};
@@ -66,6 +67,7 @@ pub struct DiskVersions {
     active: Layer,
     /// The covered versions that flushes have left out.
     retained: RetainedLayers,
+    gaps: Gaps,
     evaluated: Hlc,
     oldest: Hlc,
 }
@@ -99,6 +101,7 @@ impl DiskVersions {
             frozen: None,
             active: Layer::default(),
             retained: RetainedLayers::default(),
+            gaps: Gaps::above(reader.state.highest),
             evaluated: reader.state.evaluated,
             oldest: reader.state.oldest,
             reader,
@@ -377,11 +380,13 @@ impl Versions for DiskVersions {
         portion: Portion,
         direction: Direction,
     ) -> Vec<(Key, Versioned)> {
-        let (unflushed, retained) = (self.unflushed(), self.retained.seen_at(at));
-        let unflushed = unflushed.map(|layer| read::directed(layer.scan(range, at), direction));
-        let retained = retained.map(|packed| read::directed(packed.scan(range, at), direction));
-        let layers = unflushed.chain(retained).collect();
-        self.read(|reader| read::scan(reader, layers, range, at, portion, direction))
+        let seek = |range: &KeyRange| {
+            let (unflushed, retained) = (self.unflushed(), self.retained.seen_at(at));
+            let unflushed = unflushed.map(|layer| read::directed(layer.scan(range, at), direction));
+            let retained = retained.map(|packed| read::directed(packed.scan(range, at), direction));
+            read::Slots::new(&self.reader, unflushed.chain(retained), (range, at, direction))
+        };
+        self.read(|_| self.gaps.scan((range, at, portion, direction), seek))
     }
 
     fn expect<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
@@ -403,6 +408,7 @@ impl Versions for DiskVersions {
         {
             panic!("{key} has a version at {last}, so none can be written at {at}");
         }
+        self.gaps.written(&key, at, value.is_none());
         self.active.put(key, at, value.as_ref().map(Value::as_bytes));
     }
 

@@ -1,11 +1,13 @@
 //! Merges rows on disk and versions in memory while it reads them.
 
+use std::iter::Peekable;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use super::super::chain::Version;
+use super::super::gaps::Slot;
 use super::super::runs::{FRONT, Reading, Row, Rows, Run, compare_keys, row_name};
-use super::super::{OutcomeVisitor, Portion, StoreError, VersionVisitor};
+use super::super::{OutcomeVisitor, StoreError, VersionVisitor};
 use super::arena::{Borrowed, owned};
 use super::state::{Settled, outcome_key};
 use super::store::Reader;
@@ -76,47 +78,55 @@ impl SeenRows {
     }
 }
 
-/// Returns the first portion of the entries that a snapshot sees in `layers`, newest first, and on
-/// the disk below them.
-pub(super) fn scan(
-    reader: &Reader,
-    layers: Vec<InMemory<'_>>,
-    range: &KeyRange,
-    at: Timestamp,
-    portion: Portion,
+/// The keys of a range in layers, newest first, and on the disk below them, each with what a
+/// snapshot sees of it.
+pub(super) struct Slots<'a> {
+    layers: Vec<Peekable<InMemory<'a>>>,
+    on_disk: SeenRows,
     direction: Direction,
-) -> Result<Vec<(Key, Versioned)>, StoreError> {
-    let (mut entries, mut bytes) = (Vec::new(), 0);
-    if portion.entries == 0 || range.is_empty() {
-        return Ok(entries);
+}
+
+impl<'a> Slots<'a> {
+    pub(super) fn new(
+        reader: &Reader,
+        layers: impl Iterator<Item = InMemory<'a>>,
+        (range, at, direction): (&KeyRange, Timestamp, Direction),
+    ) -> Result<Self, StoreError> {
+        let mut layers: Vec<_> = layers.map(Iterator::peekable).collect();
+        layers.retain_mut(|layer| layer.peek().is_some());
+        Ok(Self {
+            layers,
+            on_disk: SeenRows::new(reader, range, at, direction)?,
+            direction,
+        })
     }
-    let mut layers: Vec<_> = layers.into_iter().map(Iterator::peekable).collect();
-    layers.retain_mut(|layer| layer.peek().is_some());
-    let mut on_disk = SeenRows::new(reader, range, at, direction)?;
-    while entries.len() < portion.entries && (bytes < portion.bytes || entries.is_empty()) {
-        let heads = layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0));
-        let keys = heads.chain(on_disk.rows.peek().map(Row::key));
-        let next = match direction {
-            Direction::Forward => keys.min(),
-            Direction::Backward => keys.max(),
-        };
-        let Some(key) = next.map(Key::new) else {
-            break;
-        };
+
+    /// Moves past `key`, which comes next.
+    fn pass(&mut self, key: Key) -> Result<Slot, StoreError> {
         // The newest layer that has the key hides all others. Each layer moves past the key.
-        let mut seen = on_disk.take(key.as_bytes())?;
-        for layer in layers.iter_mut().rev() {
+        let mut seen = self.on_disk.take(key.as_bytes())?;
+        for layer in self.layers.iter_mut().rev() {
             if let Some((_, version)) = layer.next_if(|(name, _)| *name == key.as_bytes()) {
                 seen = Some(owned(version));
             }
         }
-        if let Some((timestamp, Some(value))) = seen {
-            let entry = (key, Versioned { timestamp, value });
-            bytes += Portion::bytes_of(&entry);
-            entries.push(entry);
-        }
+        let seen = seen.and_then(|(timestamp, value)| value.map(|value| Versioned { timestamp, value }));
+        Ok((key, seen))
     }
-    Ok(entries)
+}
+
+impl Iterator for Slots<'_> {
+    type Item = Result<Slot, StoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let heads = self.layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0));
+        let keys = heads.chain(self.on_disk.rows.peek().map(Row::key));
+        let key = Key::new(match self.direction {
+            Direction::Forward => keys.min()?,
+            Direction::Backward => keys.max()?,
+        });
+        Some(self.pass(key))
+    }
 }
 
 /// Shows what must be kept to read every snapshot at or above `oldest`, see

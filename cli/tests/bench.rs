@@ -113,7 +113,9 @@ fn a_database_in_a_folder_is_used_again_and_what_it_holds_counts() {
     let parent = tempfile::tempdir().expect("a folder for the test");
     let folder = parent.path().join("data");
     let folder = folder.to_str().expect("an ordinary path");
-    for workload in ["counter", "counter", "transfer"] {
+    for workload in [
+        "counter", "counter", "transfer", "sequence", "queue", "indexed", "queue",
+    ] {
         let report = bench(&["--workload", workload, "--keys", "20", "--folder", folder]);
         // A counter that was incremented is an account of that much: the sum is held against what
         // was found.

@@ -12,12 +12,18 @@ use plimsoll::thunk::{Direction, Evaluation, Registry, RegistryError, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
 use serde::{Deserialize, Serialize};
 
-use crate::counters::{all, reads, some_or_all};
+use crate::counters::{reads, some_or_all};
 use crate::history::MicroOperation;
 use crate::random::Stream;
 use crate::stored::{counter_key, decode_counter, encode_counter, index_key, item_key, items_of};
 use crate::thunks::{counter, transaction};
-use crate::{Call, Choice, Seen, Workload, WorkloadKind};
+use crate::{Call, Choice, READ_KEYS_MAX, Seen, Workload, WorkloadKind};
+
+/// The first counters of the three workloads. They lie far from each other and from those of other
+/// workloads, since all may run on one database, and only their own thunks keep rows in step.
+const SEQUENCES: u64 = 1_000_000_000_000;
+const QUEUES: u64 = 2_000_000_000_000;
+const ROWS: u64 = 3_000_000_000_000;
 
 /// One of the three workloads. The choice is among sequences, queues or rows.
 pub(crate) struct OpenWorkload {
@@ -25,22 +31,39 @@ pub(crate) struct OpenWorkload {
     choice: Choice,
     /// The counters: a queue has two.
     counters: Choice,
+    /// The number of the first counter.
+    first: u64,
 }
 
 impl OpenWorkload {
     pub(crate) fn new(kind: WorkloadKind, choice: Choice) -> Self {
-        let each = if kind == WorkloadKind::Queue { 2 } else { 1 };
+        let (first, each) = match kind {
+            WorkloadKind::Sequence => (SEQUENCES, 1),
+            WorkloadKind::Indexed => (ROWS, 1),
+            _ => (QUEUES, 2),
+        };
         let counters = Choice::uniform(choice.size().saturating_mul(each));
-        Self { kind, choice, counters }
+        Self {
+            kind,
+            choice,
+            counters,
+            first,
+        }
+    }
+
+    fn read_of(&self, places: &[u64]) -> Call {
+        let keys: Vec<u64> = places.iter().map(|place| self.first + place).collect();
+        Call::read(reads(&keys), 0)
     }
 }
 
 impl Workload for OpenWorkload {
     fn transaction(&mut self, random: &mut Stream) -> Call {
         let key = self.choice.draw(random);
+        let own = self.first + key;
         match self.kind {
-            WorkloadKind::Sequence => transaction("insert", counting(key), &Insert { sequence: key }, 0),
-            WorkloadKind::Indexed => transaction("score", counting(key), &Score { row: key }, 0),
+            WorkloadKind::Sequence => transaction("insert", counting(own), &Insert { sequence: own }, 0),
+            WorkloadKind::Indexed => transaction("score", counting(own), &Score { row: own }, 0),
             _ if random.chance(0.5) => {
                 let sequence = pushed(key);
                 transaction("push", counting(sequence), &Insert { sequence }, 0)
@@ -50,11 +73,15 @@ impl Workload for OpenWorkload {
     }
 
     fn read(&mut self, random: &mut Stream) -> Call {
-        Call::read(reads(&some_or_all(&self.counters, random)), 0)
+        self.read_of(&some_or_all(&self.counters, random))
     }
 
     fn final_reads(&mut self) -> Vec<Call> {
-        all(&self.counters, 0)
+        let places: Vec<u64> = (0..self.counters.size()).collect();
+        places
+            .chunks(READ_KEYS_MAX)
+            .map(|places| self.read_of(places))
+            .collect()
     }
 }
 
@@ -66,12 +93,12 @@ pub(crate) fn register(registry: &mut Registry) -> Result<(), RegistryError> {
 
 /// The counter of the items that were pushed to a queue. It is the sequence of their numbers.
 fn pushed(queue: u64) -> u64 {
-    2 * queue
+    QUEUES + 2 * queue
 }
 
 /// The counter of the items that were popped from a queue.
 fn popped(queue: u64) -> u64 {
-    2 * queue + 1
+    pushed(queue) + 1
 }
 
 fn counting(key: u64) -> Vec<MicroOperation> {

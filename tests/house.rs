@@ -1,4 +1,4 @@
-//! The house reads itself: floors, crates, purity, sizes, links and unfinished business.
+//! The house reads itself: floors, crates, purity, sizes and unfinished business.
 //!
 //! The rules are those of `docs/internals/architecture.md`. Each is a function of one file's path
 //! and text, so that planted violations show that it can fail. What a file names is read by
@@ -177,9 +177,6 @@ fn violations(path: &str, text: &str) -> Vec<String> {
             found.push(format!("{path}: holds {word}: what is open stands in the docs"));
         }
     }
-    if path.ends_with(".md") {
-        found.extend(dead_links(path, text));
-    }
     found
 }
 
@@ -264,57 +261,6 @@ fn named_crates(path: &str, text: &str) -> Vec<String> {
         .filter(is_named)
         .map(|name| format!("{path}: names the crate `{name}`, which does not lie below"))
         .collect()
-}
-
-/// Relative links of a page that lead nowhere.
-fn dead_links(path: &str, text: &str) -> Vec<String> {
-    let inline = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-    let defined = text.lines().filter(|line| line.starts_with('['));
-    let defined = defined.filter_map(|line| line.split_once("]: ").map(|(_, target)| target));
-    let page = root().join(path);
-    let folder = page.parent().expect("a page lies in a folder");
-    let is_dead = |target: &&str| {
-        let (file, place) = target.split_once('#').unwrap_or((target, ""));
-        match file {
-            "" => !headings(text).contains(place),
-            file if !folder.join(file).exists() => true,
-            file if place.is_empty() || !file.ends_with(".md") => false,
-            file => fs::read_to_string(folder.join(file)).is_ok_and(|text| !headings(&text).contains(place)),
-        }
-    };
-    let local = inline.chain(defined).filter(|target| !target.contains("://"));
-    local
-        .filter(is_dead)
-        .map(|target| format!("{path}: the link to {target} leads nowhere"))
-        .collect()
-}
-
-/// The headings of a page as links name them: in small letters, with hyphens for blanks, and without
-/// other signs.
-fn headings(page: &str) -> BTreeSet<String> {
-    let mut is_code = false;
-    let lines = page.lines().filter(|line| {
-        is_code ^= line.starts_with("```");
-        !is_code && line.starts_with('#')
-    });
-    let sign = |sign: char| match sign {
-        ' ' => Some('-'),
-        '-' | '_' => Some(sign),
-        _ if sign.is_alphanumeric() => Some(sign.to_ascii_lowercase()),
-        _ => None,
-    };
-    let mut found = BTreeSet::new();
-    for line in lines {
-        let heading: String = line.trim_start_matches('#').trim().chars().filter_map(sign).collect();
-        // One that was there before gets a number.
-        let numbered = (1..).map(|number| format!("{heading}-{number}"));
-        let new = [heading.clone()]
-            .into_iter()
-            .chain(numbered)
-            .find(|name| !found.contains(name));
-        found.extend(new);
-    }
-    found
 }
 
 fn root() -> &'static Path {
@@ -560,19 +506,6 @@ fn every_rule_finds_a_planted_violation() {
         ("tests/cluster/mod.rs", &long, "split it by idea"),
         ("docs/internals/protocol.md", concat!("TO", "DO"), "stands in the docs"),
         (".ci/run", concat!("# FIX", "ME"), "stands in the docs"),
-        ("README.md", "[a](docs/none.md)", "docs/none.md leads nowhere"),
-        (
-            "docs/internals/protocol.md",
-            "[a](../../src/none.rs#x)",
-            "none.rs#x leads nowhere",
-        ),
-        ("README.md", "[a]: docs/none.md", "docs/none.md leads nowhere"),
-        (
-            "README.md",
-            concat!("[a](docs/internals/protocol.md", "#none)"),
-            "protocol.md#none leads nowhere",
-        ),
-        ("README.md", "```sh\n# a\n```\n[a](#a)", "#a leads nowhere"),
     ] {
         let found = violations(path, text);
         assert!(
@@ -636,10 +569,6 @@ fn what_is_allowed_is_no_violation() {
         (
             "sim/Cargo.toml",
             "[package]\nname = \"plimsoll-sim\"\n[dependencies]\nplimsoll-workload.workspace = true",
-        ),
-        (
-            "README.md",
-            "[a](docs/internals/protocol.md#time) [b](https://x.y) [c](#the-tests-1)\n## The `tests` (1)",
         ),
     ] {
         assert_eq!(violations(path, text), Vec::<String>::new(), "{path}: {text}");

@@ -269,6 +269,13 @@ fn conditions_hold_where_keys_are_found() {
     assert!(passed.committed > 0 && passed.reruns > 5, "{passed:?}");
 }
 
+#[test]
+#[ignore = "five hundred seeds take minutes"]
+fn conditions_hold_in_five_hundred_seeds_where_keys_are_found() {
+    let passed = tpcc(STANDARD, &Counts::default()).groups(2).seeds(1..=500).run();
+    assert!(passed.reruns > 0, "{passed:?}");
+}
+
 /// Four warehouses, each in a group of its own. The items are hashed over all groups.
 fn by_warehouse() -> Kit {
     let scale = Scale {

@@ -35,7 +35,7 @@ fn contended_open_transactions_commit_near_the_bound_in_every_region() {
 fn results_that_are_adopted_without_a_whole_validation_are_caught() {
     assert_eq!(failing(&report("speculation", &[])), [""; 0]);
     for bug in ["unvalidated-speculation", "missed-insert"] {
-        let report = report("speculation", &[&format!("faults.planted=\"{bug}\"")]);
+        let report = report("speculation", &[&format!("faults.bug=\"{bug}\"")]);
         assert!(
             failing(&report).contains(&"replica-agreement"),
             "{bug}: {:?}",

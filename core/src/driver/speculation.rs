@@ -35,6 +35,19 @@ pub enum SpeculationBug {
     MissedInsert,
 }
 
+impl SpeculationBug {
+    /// Every bug.
+    pub const ALL: [Self; 2] = [Self::Unvalidated, Self::MissedInsert];
+
+    /// Its name in a scenario.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Unvalidated => "unvalidated-speculation",
+            Self::MissedInsert => "missed-insert",
+        }
+    }
+}
+
 /// The speculations of one replica, and how many are worth making.
 #[derive(Debug)]
 pub(super) struct Speculations {

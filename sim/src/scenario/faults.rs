@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use plimsoll::driver::SpeculationBug;
 use plimsoll::groups::GroupBug;
 use plimsoll::protocol::Bug;
 use serde::{Deserialize, Serialize};
@@ -59,7 +60,7 @@ pub struct FaultsConfig {
     pub beyond_budget: bool,
     /// A bug that is planted to show that the checks catch it; `None` for no bug.
     pub planted: Option<Planted>,
-    /// The name of a bug of the protocol core that is planted in every node; `None` for no bug.
+    /// The name of a bug of the core that is planted in every node; `None` for no bug.
     pub bug: Option<String>,
 }
 
@@ -73,6 +74,12 @@ impl FaultsConfig {
     /// The bug in the rules between groups that is planted.
     pub fn group_bug(&self) -> Option<GroupBug> {
         self.bug.as_deref()?.parse().ok()
+    }
+
+    /// The bug in the validation of speculative results that is planted.
+    pub(crate) fn speculation_bug(&self) -> Option<SpeculationBug> {
+        let name = self.bug.as_deref()?;
+        SpeculationBug::ALL.into_iter().find(|bug| bug.name() == name)
     }
 }
 
@@ -323,10 +330,6 @@ pub enum Planted {
     OtherOrder,
     /// A client that also submits a transaction to another node gives it another id there.
     HedgeNewId,
-    /// A speculative result is accepted without validation.
-    UnvalidatedSpeculation,
-    /// The validation of a speculative result misses an insert into a scanned range.
-    MissedInsert,
 }
 
 /// All links from one place to another are cut for a while. A frame that is sent meanwhile is lost.

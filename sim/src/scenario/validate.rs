@@ -3,6 +3,7 @@
 mod deployment;
 mod groups;
 
+use plimsoll::driver::SpeculationBug;
 use plimsoll::groups::GroupBug;
 use plimsoll::protocol::{Bug, Placement};
 use plimsoll_workload::{Arrivals, Distribution, WorkloadKind};
@@ -341,9 +342,11 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
         problems.seconds(format!("{key}.at_s"), step.at_s);
         problems.number(format!("{key}.by_ms"), step.by_ms, -CLOCK_MS_MAX, CLOCK_MS_MAX);
     }
-    if faults.bug.is_some() && faults.core_bug().is_none() && faults.group_bug().is_none() {
-        let of_groups = GroupBug::ALL.iter().map(ToString::to_string);
-        let names: Vec<String> = Bug::ALL.iter().map(ToString::to_string).chain(of_groups).collect();
+    let is_known = faults.core_bug().is_some() || faults.group_bug().is_some() || faults.speculation_bug().is_some();
+    if faults.bug.is_some() && !is_known {
+        let mut names: Vec<String> = Bug::ALL.iter().map(ToString::to_string).collect();
+        names.extend(GroupBug::ALL.iter().map(ToString::to_string));
+        names.extend(SpeculationBug::ALL.map(|bug| bug.name().to_owned()));
         problems.add("faults.bug", format!("no such bug; there are {}", names.join(", ")));
     }
     for (number, change) in faults.change.iter().enumerate() {

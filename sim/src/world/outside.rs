@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use plimsoll::driver::SpeculationBug;
 use plimsoll::groups::Given;
 use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId};
 use plimsoll::protocol::Bug;
@@ -58,6 +59,7 @@ pub(super) struct Outside {
     pub(super) planted: Option<Planted>,
     /// A bug of the core that is planted in every node.
     pub(super) bug: Option<Bug>,
+    pub(super) speculation_bug: Option<SpeculationBug>,
     /// Changes the results of evaluation, by the node's place: for replicas with faults.
     #[cfg(test)]
     pub(super) distort: Option<Distort>,
@@ -129,6 +131,7 @@ impl Outside {
             tape: None,
             planted: scenario.faults.planted,
             bug: scenario.faults.core_bug(),
+            speculation_bug: scenario.faults.speculation_bug(),
             #[cfg(test)]
             distort: None,
             topology,

@@ -1,9 +1,8 @@
 //! Bugs that are planted on purpose, to show that the checkers catch them.
 //!
 //! Each is a lie at the boundary of a node: in what the node hears, in what is evaluated for it, or
-//! in what its clients are told. Only those of speculation lie in the production code.
+//! in what its clients are told. The production code is the same in every run.
 
-use plimsoll::driver::SpeculationBug;
 use plimsoll::lattice::Row;
 use plimsoll::protocol::message::Message;
 use plimsoll::protocol::{Batch, ReadMode};
@@ -41,15 +40,6 @@ impl Planted {
         for pair in batch.records.chunks_exact_mut(2) {
             let [(_, first), (_, second)] = pair else { continue };
             std::mem::swap(first, second);
-        }
-    }
-
-    /// The bug in the validation of speculative results.
-    pub(super) fn in_speculation(self) -> Option<SpeculationBug> {
-        match self {
-            Self::UnvalidatedSpeculation => Some(SpeculationBug::Unvalidated),
-            Self::MissedInsert => Some(SpeculationBug::MissedInsert),
-            _ => None,
         }
     }
 

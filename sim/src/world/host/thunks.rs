@@ -26,7 +26,7 @@ impl Host {
                 if !is_slow || !running.stores.worker.hold(&batch) {
                     return Some(Task::Work(Work::Evaluate { batch, behind }));
                 }
-                if let Some(bug) = outside.planted.and_then(|planted| planted.in_speculation()) {
+                if let Some(bug) = outside.speculation_bug {
                     running.stores.worker.pipeline().plant(bug);
                 }
                 let lasts_ns = outside.prices.evaluation as f64 * self.thunk_factor;

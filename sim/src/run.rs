@@ -15,6 +15,7 @@ use std::time::Instant;
 
 use plimsoll::id::NodeId;
 use plimsoll::protocol::LogEntry;
+use plimsoll::time::Hlc;
 use plimsoll_workload::check::{FinalCounters, WatermarkSample};
 use plimsoll_workload::history::{History, Phase};
 use plimsoll_workload::random::Seed;
@@ -27,7 +28,9 @@ use crate::report::{Report, RunFacts};
 use crate::scenario::{CutConfig, Planted, Problem, Scenario};
 use crate::swarm;
 use crate::topology::Topology;
-use crate::world::{Breach, Content, Crash, DiskSample, MessageCounts, NodeSummary, Progress, Run, TraceEntry, World};
+use crate::world::{
+    Breach, Content, Crash, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Run, TraceEntry, World,
+};
 
 /// A finished run.
 #[derive(Clone, Debug)]
@@ -90,12 +93,13 @@ pub fn run(
         on_progress(progress);
     };
     let mut finals = Vec::new();
-    let mut on_end = |node, content: &Content| finals.extend(counters(node, content));
+    let mut on_end = |node, content: &Content| finals.push((content.at, counters(node, content)));
     let (outcome, fleet) = world.run(&mut on_progress, &mut on_end);
     let wall_seconds = begin.elapsed().as_secs_f64();
 
     let final_reads_unanswered = fleet.final_reads_unanswered();
     let recorder = fleet.into_recorder();
+    let finals = up_to_date(finals, &outcome.ending);
     let verdicts = judge::judge(scenario, &outcome, &recorder, final_reads_unanswered, finals);
     let facts = RunFacts {
         scenario: name.to_owned(),
@@ -175,6 +179,18 @@ fn counters(node: NodeId, content: &Content) -> Option<FinalCounters> {
         .filter_map(|(key, versioned)| counter_of(key.as_bytes(), &versioned.value));
     let values = values.collect::<Result<_, _>>().ok()?;
     Some(FinalCounters { node, values })
+}
+
+/// The counters of the replicas that have come to the end, or else furthest. A node that has left
+/// or was refused still runs, with the data of an earlier time.
+fn up_to_date(finals: Vec<(Hlc, Option<FinalCounters>)>, ending: &Ending) -> Vec<FinalCounters> {
+    let furthest = finals.iter().map(|(at, _)| *at).max().unwrap_or_default();
+    let end = match ending {
+        Ending::Settled { bound, .. } => furthest.min(*bound),
+        Ending::OutOfTime { .. } => furthest,
+    };
+    let reached = finals.into_iter().filter(|(at, _)| *at >= end);
+    reached.filter_map(|(_, counters)| counters).collect()
 }
 
 /// Whether a node is a member at some time: clients use only such nodes.

@@ -32,6 +32,13 @@ fn contended_open_transactions_commit_near_the_bound_in_every_region() {
 }
 
 #[test]
+fn the_counters_of_a_node_that_has_left_need_not_have_later_additions() {
+    let report = report("all-replaced", &["workload.kind=\"queue\"", "faults.crash=[]"]);
+    assert_eq!(failing(&report), [""; 0]);
+    assert_eq!(report.checks["counters"], Judgement::Pass);
+}
+
+#[test]
 fn results_that_are_adopted_without_a_whole_validation_are_caught() {
     assert_eq!(failing(&report("speculation", &[])), [""; 0]);
     for bug in ["unvalidated-speculation", "missed-insert"] {

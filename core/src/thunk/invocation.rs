@@ -11,7 +11,8 @@ use crate::transaction::{ThunkId, Transaction};
 pub(super) enum Rules {
     /// A scan pays for all own writes in its range, and a reason does not name its type.
     Bare,
-    /// Those of a [wrapped](super::Wrapped) thunk: a scan pays for what it reads, and a reason names its type.
+    /// Those of a [wrapped](super::Wrapped) thunk: a scan pays for what it reads, and a reason
+    /// names its type.
     Wrapped,
 }
 

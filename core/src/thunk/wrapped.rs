@@ -2,8 +2,8 @@
 //! stages saw, and which attempt this is.
 //!
 //! Nodes declare the wrapper like any thunk. A cluster therefore refuses it while a member runs a
-//! release without it, and handles then submit bare and [guarded](super::Guarded) records, which every release
-//! evaluates to the same bytes.
+//! release without it, and handles then submit bare and [guarded](super::Guarded) records, which
+//! every release evaluates to the same bytes.
 
 mod plain;
 

@@ -183,4 +183,15 @@ fn what_is_restated_is_no_less_than_what_was_written() {
         votes += usize::from(again.iter().any(|entry| matches!(entry, LogEntry::Vote { .. })));
     }
     assert!(votes > 10 && held > 10, "it had voted: {votes}, {held}");
+
+    // The disk hangs, so the next ceiling stays on its way.
+    cluster.sync_us.insert(N1, None);
+    run_for(&mut cluster, 5_000);
+    let under_way = cluster.unsynced[&N1].iter().flat_map(|(_, entries)| entries);
+    let asked = Recovered::from_entries(under_way.cloned()).ceiling();
+    assert!(asked > Recovered::from_entries(cluster.log(N1).to_vec()).ceiling());
+    assert!(
+        Recovered::from_entries(cluster.node(N1).restate()).ceiling() >= asked,
+        "I-2"
+    );
 }

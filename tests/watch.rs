@@ -260,25 +260,48 @@ async fn a_slow_consumer_gets_so_much_at_a_time_and_all_of_it() {
     database.shutdown().await;
 }
 
+/// Writes another key until every replica has flushed what it holds now.
+async fn flush(database: &Plimsoll) {
+    let counts = async || -> Vec<u64> {
+        let replicas = database.replicas().await;
+        replicas.iter().map(|replica| replica.flushes.count()).collect()
+    };
+    let before = counts().await;
+    // The next flush to end may have begun earlier.
+    while counts()
+        .await
+        .iter()
+        .zip(&before)
+        .any(|(now, before)| *now < before + 2)
+    {
+        database.submit(&put("other", "")).await.expect("alive");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_from_before_a_restart_of_all_replicas_misses_nothing_or_is_told_to_scan() {
     let folder = std::env::temp_dir().join(format!("plimsoll-rewatch-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&folder);
     let open = || Plimsoll::builder().replicas(3).folder(&folder).open();
-    // After five seconds versions go to the disk, and of those the newest of each key is left by a
-    // restart.
-    for runs_for in [Duration::ZERO, Duration::from_secs(8)] {
+    // Of the versions that were flushed, a restart leaves the newest of each key.
+    for is_flushed in [false, true] {
         let database = open().await.expect("a folder of its own");
         let before = database.submit(&put("k", "0")).await.expect("alive").timestamp;
         for value in ["1", "2"] {
             database.submit(&put("k", value)).await.expect("alive");
         }
-        sleep(runs_for).await;
+        if is_flushed {
+            timeout(PATIENCE, flush(&database))
+                .await
+                .expect("one comes every five seconds");
+        }
         database.shutdown().await;
         let database = open().await.expect("it was closed");
         let range = KeyRange::prefix("k".into());
         let mut watch = database.watch(range.clone()).after(before);
         match timeout(PATIENCE, watch.next()).await.expect("an answer comes soon") {
+            Ok(batch) if is_flushed => panic!("changes that are gone were passed over: {batch:?}"),
             Ok(batch) => assert_eq!(batch.changes[0].value, Some("1".into()), "nothing is passed over"),
             Err(error) => assert!(error.to_string().contains("scan the range"), "{error}"),
         }

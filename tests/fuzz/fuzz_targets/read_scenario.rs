@@ -9,8 +9,8 @@ use plimsoll_sim::scenario::Scenario;
 
 const TEXTS: [&str; 3] = [
     "[world]\nregions = ['a', 'b']\n",
-    include_str!("../../sim/scenarios/lost-disk.toml"),
-    include_str!("../../sim/scenarios/swarm.toml"),
+    include_str!("../../../sim/scenarios/lost-disk.toml"),
+    include_str!("../../../sim/scenarios/swarm.toml"),
 ];
 
 libfuzzer_sys::fuzz_target!(init: first::put("read_scenario", TEXTS), |bytes: &[u8]| {

@@ -25,7 +25,7 @@ pub(super) struct Blank {
 impl Blank {
     /// Removes the file that an earlier run may have begun for a segment of `bytes` bytes.
     pub(super) fn remove_left(disk: &dyn Disk, bytes: u64) -> Result<(), StoreError> {
-        match (bytes >= PIECE_BYTES).then(|| disk.remove(NAME)) {
+        match (bytes >= PIECE_BYTES).then(|| disk.remove(NAME).and_then(|()| disk.sync())) {
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
                 Err(StoreError::of_medium(disk, NAME, "remove", error))
             }

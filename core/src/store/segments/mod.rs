@@ -12,8 +12,8 @@
 //!   from an earlier use of the file, or one that was written to a wrong place, is not valid.
 //! - After each sync a mark says how many entries are durable. So an invalid frame behind the last
 //!   mark was torn by a crash, and one in front of any mark is damage.
-//! - A log that is opened begins a new segment. Nothing is ever written where something torn may
-//!   lie behind.
+//! - A log that is opened continues in its last segment, after it has cleared whatever lies behind
+//!   the last entry. So nothing torn can later pass for an entry.
 //! - The next segment is made before more than half of the last one is used. If there is no space
 //!   for it, the log continues in the last one. Records of transactions stop before the last
 //!   quarter, which is for what a node needs to start and to answer reads.
@@ -89,8 +89,7 @@ pub struct SegmentLog<E> {
     options: SegmentOptions,
     /// Ascending. The last one receives new entries.
     segments: VecDeque<Segment>,
-    /// Whether something torn may lie behind the last entry, so that a new segment must be begun
-    /// first.
+    /// Whether there is no segment to continue in, so that a new one must be begun first.
     must_begin: bool,
     /// Names of files that can be written again.
     spares: Vec<String>,
@@ -165,25 +164,62 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
             entry: PhantomData,
             disk,
         };
-        if let Some(last) = log.segments.back() {
+        if let Some(last) = log.segments.back_mut() {
             // Entries that a crash has left without a mark count from now on, so they must become
             // durable.
             last.sync()?;
+            last.clear_behind()?;
+            if !found.is_marked && last.has_room(0) {
+                last.mark()?;
+                last.sync()?;
+            }
         }
-        let is_untouched = log.segments.back().is_some_and(|last| last.first() == last.end()) && !found.is_torn;
         let opened = Opened {
             entries: found.entries - log.segments.front().map_or(0, Segment::first),
             bytes: found.bytes,
             is_torn: found.is_torn,
         };
-        if !is_untouched {
-            log.must_begin = true;
+        if log.segments.is_empty() || found.has_unbegun {
+            log.must_begin = log.segments.is_empty();
             match log.begin_segment(0) {
-                Err(full @ StoreError::Full { .. }) => log.go_on_in_last(full)?,
+                Err(full @ StoreError::Full { .. }) => log.shortage = Some(full),
                 begun => begun?,
             }
         }
+        // Otherwise the first commit would wait for all the pieces that are due.
+        log.provide_next()?;
         Ok((log, opened))
+    }
+
+    /// Reads all entries of the log on `disk`, and changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`SegmentLog::open`].
+    pub fn read_all(disk: &dyn Disk, storage: StorageId, visit: &mut dyn FnMut(E)) -> Result<(), StoreError> {
+        let found = recovery::look(disk, storage, &mut |_, _| {})?;
+        found.damage.map_or(Ok(()), Err)?;
+        found.segments.iter().try_for_each(|segment| {
+            segment.read(segment.first(), usize::MAX, &mut |number, bytes| {
+                decode(segment, number, bytes).map(&mut *visit)
+            })
+        })
+    }
+
+    /// Gives back the space of the log on `disk` that holds no entries, except in its last segment.
+    /// No log may be open there.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`SegmentLog::open`].
+    pub fn trim(disk: &dyn Disk, storage: StorageId) -> Result<(), StoreError> {
+        let found = recovery::look(disk, storage, &mut |_, _| {})?;
+        found.damage.map_or(Ok(()), Err)?;
+        found.segments.iter().rev().skip(1).try_for_each(Segment::trim)?;
+        found.spares.iter().try_for_each(|spare| {
+            let removed = disk.remove(spare).and_then(|()| disk.sync());
+            removed.map_err(|error| StoreError::of_medium(disk, spare, "remove", error))
+        })
     }
 
     /// Returns what is left of a log that [`SegmentLog::open`] finds damaged, and `None` if the log
@@ -225,17 +261,6 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
             let _ = self.segments.back().map(Segment::save_mark);
         }
         Err(error)
-    }
-
-    /// Continues in the rest of the last segment, because there is no space for a new one. Nothing
-    /// torn may be left there.
-    fn go_on_in_last(&mut self, full: StoreError) -> Result<(), StoreError> {
-        if let Some(last) = self.segments.back() {
-            last.clear_behind()?;
-            self.must_begin = false;
-        }
-        self.shortage = Some(full);
-        Ok(())
     }
 
     /// Ensures that the next segment exists before more than half of the last one is used. If it

@@ -17,6 +17,10 @@ pub(super) struct Found {
     pub(super) entries: u64,
     pub(super) bytes: u64,
     pub(super) is_torn: bool,
+    /// Whether a mark covers the last entry.
+    pub(super) is_marked: bool,
+    /// Whether the last of the spares has the name of the next segment already.
+    pub(super) has_unbegun: bool,
     /// The damage, if the log does not have everything that was durable.
     pub(super) damage: Option<StoreError>,
 }
@@ -51,7 +55,7 @@ pub(super) fn look(
     // If a crash comes while a segment is begun, the segment has no header, and nothing was written
     // to it yet. It is the last one, and is begun again.
     if let Some((number, None)) = headers.last() {
-        found.is_torn = true;
+        (found.is_torn, found.has_unbegun) = (true, true);
         found.spares.push(segment_name(*number));
         headers.pop();
     }
@@ -99,6 +103,7 @@ pub(super) fn look(
             None => marked.max(segment.mark_behind()?.unwrap_or_default()),
         };
         found.entries = segment.end();
+        found.is_marked = marked >= segment.end();
         found.bytes += segment.offset();
         if segment.end() < known {
             let place = format!("entry {} at byte {}", segment.end(), segment.offset());

@@ -271,9 +271,26 @@ impl Segment {
     }
 
     /// Overwrites everything behind the last frame with zeros, durably. So nothing torn lies in the
-    /// place of the next frame.
+    /// place of the next frames.
     pub(super) fn clear_behind(&self) -> Result<(), StoreError> {
-        fill(&*self.file, self.offset, self.bytes).map_err(|error| StoreError::of_file(self.path(), "write", error))
+        let (mut window, zeros) = (Window::new(self), vec![0; ZEROS_BYTES]);
+        let mut dirty_upto = self.offset;
+        for offset in (self.offset..self.bytes).step_by(ZEROS_BYTES) {
+            let found = window.at(offset, ZEROS_BYTES)?;
+            if *found != zeros[..found.len()] {
+                dirty_upto = offset + found.len() as u64;
+            }
+        }
+        let cleared = (dirty_upto > self.offset).then(|| fill(&*self.file, self.offset, dirty_upto));
+        cleared
+            .unwrap_or(Ok(()))
+            .map_err(|error| StoreError::of_file(self.path(), "write", error))
+    }
+
+    /// Cuts the file behind its last frame, durably. Another segment must follow it.
+    pub(super) fn trim(&self) -> Result<(), StoreError> {
+        let cut = self.file.set_len(self.offset).and_then(|()| self.file.sync());
+        cut.map_err(|error| StoreError::of_file(self.path(), "cut", error))
     }
 
     /// Writes a mark which says that all entries are durable. The mark itself becomes durable with

@@ -15,6 +15,10 @@ use super::identity::Identity;
 use crate::limits::CEILING_AHEAD_MAX;
 use crate::time::{Hlc, HybridClock, Monotonic, Now};
 
+/// How far the ceiling lies at least above a clock that is ahead of the time. Such a clock only
+/// counts, and has millions of values in each millisecond.
+const COUNTING_ROOM: Duration = Duration::from_millis(4);
+
 /// What the groups of a process share.
 #[derive(Clone)]
 pub(crate) struct Process {
@@ -67,9 +71,13 @@ impl Process {
         // have passed it each time that it became durable.
         let took = (self.ceiling_took * 2).min(CEILING_AHEAD_MAX);
         let ahead = profile.ceiling_ahead.max(took);
-        let reached = self.clock.last().max(Hlc::from_unix_millis(now.wall.unix_millis()));
-        if self.ceiling_asked.is_none() && reached.plus(ahead / 2) > self.clock.ceiling() {
-            let ceiling = reached.plus(ahead);
+        // A restart puts the clock at the last ceiling. Counted from there, each restart would move
+        // it further from the time.
+        let (last, wall) = (self.clock.last(), Hlc::from_unix_millis(now.wall.unix_millis()));
+        let reached = last.clamp(wall, wall.plus(profile.clock_offset_max));
+        let needed = |share| reached.plus(ahead / share).max(last.plus(COUNTING_ROOM / share));
+        if self.ceiling_asked.is_none() && needed(2) > self.clock.ceiling() {
+            let ceiling = needed(1);
             self.ceiling_asked = Some((self.mark, ceiling, now.monotonic));
             return Some(ceiling);
         }

@@ -25,7 +25,7 @@ pub use crate::key::{Key, KeyRange, Value};
 pub use crate::protocol::{Query, ReadMode, Scan};
 pub use crate::runtime::{Committed, Plimsoll, SubmitError};
 pub use crate::table::{Row, Table, TableKey};
-pub use crate::thunk::{Direction, Evaluation, Thunk};
+pub use crate::thunk::{Direction, Evaluation, IndexedRandom as _, Rng as _, RngExt as _, SliceRandom as _, Thunk};
 pub use crate::time::Timestamp;
 pub use crate::transaction::{Abort, Footprint};
 

@@ -303,11 +303,29 @@ async fn a_thunk_over_groups_that_never_ends_is_named_and_skipped() {
     survives("spin-with-groups", 0).await;
 }
 
+/// Spoils the first frame of every journal, so that thunks must run again.
+fn damage_journals(folder: &Path) {
+    for replica in 1..=3 {
+        let files = std::fs::read_dir(folder.join(format!("replica-{replica}"))).expect("it was written");
+        for file in files
+            .flatten()
+            .filter(|file| file.file_name().to_string_lossy().starts_with("results-"))
+        {
+            let mut bytes = std::fs::read(file.path()).expect("it is there");
+            if let Some(checksum) = bytes.get_mut(4) {
+                *checksum ^= 1;
+            }
+            std::fs::write(file.path(), bytes).expect("it is there");
+        }
+    }
+}
+
 #[test]
 fn a_commit_over_groups_is_not_skipped_if_its_thunk_is_missing_or_deadly_at_the_next_start() {
     let folder = env::temp_dir().join(format!("plimsoll-poison-told{GROUPS}-{}", std::process::id()));
     for attempt in 1.. {
         assert!(attempt <= 10 && run(&folder, "commit").status.success());
+        damage_journals(&folder);
         // It opens if a flush has come between the commit and the end of the process.
         if String::from_utf8_lossy(&run(&folder, "lack").stdout).contains("thunk poison") {
             break;

@@ -206,7 +206,7 @@ async fn two_versions_of_one_thunk_are_evaluated_side_by_side_and_old_records_af
             .await
             .expect("nothing is in the way");
     }
-    // Killed: what was not flushed is evaluated again, by the code that is there then.
+
     drop(database);
     let database = reopened(|| {
         Plimsoll::builder()
@@ -236,42 +236,6 @@ async fn reopened(builder: impl Fn() -> plimsoll::runtime::Builder) -> Plimsoll 
             Err(error) => panic!("{error}"),
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_folder_opened_without_a_thunk_of_its_log_names_it_and_opens_with_it() {
-    let folder = Folder::new("reopened");
-    let with_code = || Plimsoll::builder().folder(&folder.0).thunk::<Deposit>();
-    let database = with_code().open().await.expect("an empty folder");
-    // The first is flushed at once, the others are not for a while.
-    for _ in 0..7 {
-        database
-            .submit(&Deposit { amount: 1 })
-            .await
-            .expect("nothing is in the way");
-    }
-    drop(database);
-    let error = loop {
-        let opened = Plimsoll::builder()
-            .folder(&folder.0)
-            .deadline(Duration::from_secs(3))
-            .open();
-        match opened.await.expect_err("its log holds a transaction of unknown code") {
-            OpenError::Store(StoreError::InUse { .. }) => sleep(LOOK_AGAIN).await,
-            error => break error,
-        }
-    };
-    let thunk = ThunkId::of::<Deposit>();
-    let node = NodeId::new(1);
-    let expected = Refusal::Blocked { node, thunk };
-    assert!(
-        matches!(&error, OpenError::NoAnswer(ReadError::Refused(refusal)) if *refusal == expected),
-        "{error}"
-    );
-    assert!(error.to_string().contains("deposit v1"), "{error}");
-    let database = reopened(with_code).await;
-    assert_eq!(balance(&database).await, 7);
-    database.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,6 +270,8 @@ async fn a_node_is_stopped_by_records_of_unknown_code_and_goes_on_when_that_is_r
     drop(third);
     first.submit(&Deposit { amount: 1 }).await.expect("a majority is there");
 
+    // With no note of its earlier code, it takes no results from the others.
+    fs::remove_file(cluster.folder_of(3).join("code")).expect("it has run with a thunk");
     let third = cluster.open(3, Registry::with_builtins).await;
     let thunk = ThunkId::of::<Deposit>();
     let stopped = until(&third, |status| status.blocked.is_some()).await;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::support::{Cluster, PATIENCE, refused};
 use plimsoll::Plimsoll;
 use plimsoll::net::{Credentials, CredentialsFiles};
+use plimsoll::runtime::NodeBuilder;
 use plimsoll::thunk::{Evaluation, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
 use serde::{Deserialize, Serialize};
@@ -30,26 +31,62 @@ impl Thunk for Unknown {
     }
 }
 
-/// The only member, in this process.
-async fn member(cluster: &Cluster) -> Plimsoll {
-    let folder = cluster.credentials("node-1");
+/// The same thunk on a node that does not get through it while [`STALL`] is locked.
+#[derive(Serialize, Deserialize)]
+struct Stalled;
+
+static STALL: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+impl Thunk for Stalled {
+    const NAME: &'static str = Unknown::NAME;
+    const VERSION: u32 = 1;
+    type Output = ();
+
+    fn footprint(&self) -> Footprint {
+        Footprint::new()
+    }
+
+    fn evaluate(&self, _: &mut Evaluation<'_>) -> Result<(), Abort> {
+        drop(STALL.blocking_lock());
+        Ok(())
+    }
+}
+
+/// A node in this process.
+fn node(cluster: &Cluster, number: u32) -> NodeBuilder {
+    let folder = cluster.credentials(&format!("node-{number}"));
     let credentials = Credentials::read(&CredentialsFiles {
         certificate: folder.join("certificate.pem"),
         key: folder.join("key.pem"),
         authority: folder.join("authority.pem"),
     });
-    let data = cluster.folder().join("data-1");
-    Plimsoll::begin([(1, data.clone())]).unwrap();
-    let node = Plimsoll::node(credentials.unwrap()).folder(data).thunk::<Unknown>();
-    let node = node.listen(cluster.address(1).parse().unwrap());
-    node.open().await.unwrap()
+    let node = Plimsoll::node(credentials.unwrap()).folder(cluster.folder().join(format!("data-{number}")));
+    node.listen(cluster.address(number).parse().unwrap())
+}
+
+/// The only member.
+async fn member(cluster: &Cluster) -> Plimsoll {
+    Plimsoll::begin([(1, cluster.folder().join("data-1"))]).unwrap();
+    node(cluster, 1).thunk::<Unknown>().open().await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adding_a_learner_that_lacks_a_thunk_names_the_thunk() {
+    let mut cluster = Cluster::new(2);
+    let member = member(&cluster).await;
+    member.submit(&Unknown).await.unwrap();
+    cluster.start_learner(2, 1).await;
+    let told = refused(&cluster.ask(&[1, 2], &["member", "add", "2"]).await, 1);
+    assert!(told.contains("thunk unknown v1 is not registered on n2"), "{told}");
+    member.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_that_waits_for_a_learner_says_how_far_that_is_and_keeps_to_its_deadline() {
-    let mut cluster = Cluster::new(2);
+    let (cluster, _stall) = (Cluster::new(2), STALL.lock().await);
     let member = member(&cluster).await;
-    cluster.start_learner(2, 1).await;
+    let learner = node(&cluster, 2).peer(1, cluster.address(1).parse().unwrap());
+    let _learner = learner.thunk::<Stalled>().open().await.unwrap();
     let late = async {
         loop {
             member.submit(&Unknown).await.unwrap();
@@ -68,7 +105,7 @@ async fn a_change_that_waits_for_a_learner_says_how_far_that_is_and_keeps_to_its
             sleep(Duration::from_millis(100)).await;
         }
     };
-    timeout(PATIENCE, late).await.expect("it stands still before the thunk");
+    timeout(PATIENCE, late).await.expect("it stands still in the thunk");
     let output = cluster.ask(&[1, 2], &["member", "add", "2", "--deadline", "7"]).await;
     let told = refused(&output, 1);
     assert!(told.contains("waiting until n2 has caught up, which is "), "{told}");

@@ -251,9 +251,10 @@ pub enum Abort {
         /// The bound in bytes.
         limit: u64,
     },
-    /// No replica could evaluate the transaction, and an operator decided to skip it: see
-    /// [`Change::Skip`](crate::protocol::Change::Skip).
-    #[error("the transaction was skipped by an operator because no replica could evaluate it; it had no effect")]
+    /// No replica could evaluate the transaction. An operator
+    /// [skipped](crate::protocol::Change::Skip) it, or its thunk was removed from the program
+    /// before it was evaluated.
+    #[error("the transaction was skipped because no replica could evaluate it; it had no effect")]
     Skipped,
     /// The id belongs to another transaction, which came first. That one has another thunk or other
     /// arguments.

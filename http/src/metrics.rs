@@ -1,6 +1,7 @@
 //! Metrics in the format of Prometheus. A scrape reads what the nodes count anyway: between scrapes
 //! metrics cost nothing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -10,8 +11,9 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use plimsoll::id::NodeId;
 use plimsoll::role::ClientName;
-use plimsoll::runtime::{Latencies, Queue, ReplicaStatus, Stages};
+use plimsoll::runtime::{CodeStatus, Latencies, Queue, ReplicaStatus, Stages};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
@@ -213,7 +215,10 @@ fn behind_s(status: &ReplicaStatus, unix_millis: u64) -> f64 {
 
 /// `GET /metrics`.
 pub(crate) async fn metrics(State(door): State<Arc<Door>>) -> impl IntoResponse {
-    let text = text(&door.database.replicas().await, &door.requests);
+    let nodes = door.database.replicas().await;
+    let answered: Vec<NodeId> = nodes.iter().map(|status| status.node).collect();
+    let code = door.database.code_of(answered).await;
+    let text = text(&nodes, &code, &door.requests);
     (
         [(
             CONTENT_TYPE,
@@ -286,7 +291,20 @@ fn labels_with(status: &ReplicaStatus, name: &'static str, value: String) -> Lab
 
 type Gauges = Family<Labels, Gauge<f64, AtomicU64>>;
 
-fn text(nodes: &[ReplicaStatus], requests: &Requests) -> String {
+/// Registers what is measured of the code of the nodes.
+fn register_code(registry: &mut Registry, code: &BTreeMap<NodeId, CodeStatus>) {
+    let (level, edited) = (Gauges::default(), Gauges::default());
+    for (node, code) in code {
+        let labels = vec![("node", node.to_string())];
+        level.get_or_create(&labels).set(code.level.number().into());
+        edited.get_or_create(&labels).set(code.edited.len() as f64);
+    }
+    registry.register("level", "The cluster's level, as far as the node has evaluated", level);
+    let help = "Number of thunks that another node has with different code under the same name and version";
+    registry.register("thunks_edited", help, edited);
+}
+
+fn text(nodes: &[ReplicaStatus], code: &BTreeMap<NodeId, CodeStatus>, requests: &Requests) -> String {
     let mut registry = Registry::with_prefix("plimsoll");
     let counts: Vec<Vec<_>> = nodes.iter().map(|status| status.counters.named().collect()).collect();
     for (place, (name, help, _)) in counts.first().into_iter().flatten().enumerate() {
@@ -320,6 +338,7 @@ fn text(nodes: &[ReplicaStatus], requests: &Requests) -> String {
         }
         registry.register(name, help, family);
     }
+    register_code(&mut registry, code);
     for (name, help, durations) in TIMINGS {
         registry.register(name, help, Measured::of(nodes, durations));
     }

@@ -2,7 +2,7 @@
 //! thunks that are registered are in it, each with the types of its arguments and its output.
 
 use erased_serde::Deserializer;
-use plimsoll::thunk::{Guarded, Refuse, Registry, Reserve, Resolve, Thunk, Wrapped};
+use plimsoll::thunk::{Guarded, Level, Refuse, Registry, Reserve, Resolve, Thunk, Wrapped};
 use serde_json::{Value as Json, json};
 
 use crate::access::Allowed;
@@ -12,7 +12,14 @@ use crate::schema::Schemas;
 const FIXED: &str = include_str!("openapi.json");
 
 /// Thunks by which clients in Rust make staged transactions, and what has paths of its own.
-const INNER: [&str; 5] = [Wrapped::NAME, Guarded::NAME, Refuse::NAME, Reserve::NAME, Resolve::NAME];
+const INNER: [&str; 6] = [
+    Level::THUNK,
+    Wrapped::NAME,
+    Guarded::NAME,
+    Refuse::NAME,
+    Reserve::NAME,
+    Resolve::NAME,
+];
 
 /// `GET /v1/openapi.json`.
 pub(crate) async fn openapi(Allowed(database): Allowed) -> axum::Json<Json> {

@@ -7,13 +7,16 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::Router;
 use axum::serve::{IncomingStream, Listener, serve};
-use rustix::process::{Resource, getrlimit};
+
 use tokio::sync::Semaphore;
 use tower::service_fn;
 
 /// Half of the files that the process may have open.
 fn connections_max() -> usize {
-    let files = getrlimit(Resource::Nofile).current;
+    #[cfg(unix)]
+    let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    #[cfg(not(unix))]
+    let files = None::<u64>;
     let half = files.map_or(usize::MAX, |files| (files / 2) as usize);
     half.clamp(1, Semaphore::MAX_PERMITS)
 }

@@ -1,6 +1,7 @@
 //! The macros of Plimsoll. Their documentation is in `plimsoll::prelude`.
 
 mod arguments;
+mod hash;
 mod key;
 mod keys;
 mod row;

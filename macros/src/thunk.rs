@@ -34,7 +34,9 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
     let handed = arguments.iter().map(Argument::handed);
     let (parameters, values): (Vec<_>, Vec<_>) = arguments.iter().map(Argument::made).unzip();
     let finds_keys = touched.is_empty();
-    let footprint = touched.iter().map(declaration);
+    let footprint: Vec<_> = touched.iter().map(declaration).collect();
+    let all_inputs = &sig.inputs;
+    let hash = crate::hash::of_source(quote!(#(#footprint)* (#all_inputs) #returned #block));
     let named = touched.iter().filter_map(local);
     let (docs, others): (Vec<_>, Vec<_>) = attrs
         .into_iter()
@@ -55,6 +57,7 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
             const NAME: &'static str = #name;
             const VERSION: u32 = #version;
             const FINDS_KEYS: bool = #finds_keys;
+            const BODY_HASH: ::core::option::Option<u64> = ::core::option::Option::Some(#hash);
             type Output = #output;
 
             #[allow(unused_variables, clippy::clone_on_copy)]

@@ -59,3 +59,7 @@ pub use refused::Refused;
 pub use requests::{ClientConnection, RequestError};
 pub use service::{AnswerBytes, Service};
 pub use validity::Validity;
+
+/// The earlier name of [`EndpointError`].
+#[deprecated(since = "0.2.0", note = "use `EndpointError`")]
+pub type OpenError = EndpointError;

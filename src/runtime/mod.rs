@@ -24,6 +24,7 @@ pub mod fuzzing;
 mod handle;
 mod mail;
 mod open;
+mod renamed;
 mod threads;
 mod time;
 
@@ -41,7 +42,11 @@ pub use open::builder::Builder;
 pub use open::connect::RemoteBuilder;
 pub use open::failure::OpenError;
 pub use open::node::NodeBuilder;
+pub use open::rebuild::{Rebuild, Rebuilt};
 pub use open::repair::{Compacted, Repaired};
 
-pub use crate::driver::{Distant, GroupStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages};
+#[allow(deprecated, reason = "programs of the first release name them")]
+pub use renamed::{ChangeFailed, DryRunFailed, ReadFailed, ResolveFailed};
+
+pub use crate::driver::{CodeStatus, Distant, GroupStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages};
 pub use crate::protocol::Trace;

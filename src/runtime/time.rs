@@ -1,6 +1,7 @@
 //! The clocks of the machine. No other module of the library reads them.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -44,6 +45,33 @@ impl Clocks {
 pub(crate) fn wall() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime(since.as_micros() as u64)
+}
+
+/// The cluster's time as a replica of this process knows it, for other threads. Like the replica,
+/// it follows the monotonic clock when the wall clock jumps.
+#[derive(Debug, Default)]
+pub(crate) struct ClusterClock {
+    clocks: OnceLock<Clocks>,
+    /// The cluster's time minus the monotonic reading, in milliseconds.
+    offset_ms: AtomicI64,
+}
+
+impl ClusterClock {
+    /// Notes that the cluster's time is `time` when these clocks read `now`.
+    pub(crate) fn set(&self, clocks: Clocks, now: Monotonic, time: WallTime) {
+        let offset_ms = (time.0 as i64).wrapping_sub(now.0 as i64) / 1000;
+        // Readers keep the value in their caches until it changes.
+        if self.offset_ms.load(Ordering::Relaxed).abs_diff(offset_ms) > 1 {
+            self.offset_ms.store(offset_ms, Ordering::Relaxed);
+        }
+        self.clocks.get_or_init(|| clocks);
+    }
+
+    /// Milliseconds since the Unix epoch; `None` before the replica has started.
+    pub(crate) fn unix_millis(&self) -> Option<u64> {
+        let passed_ms = self.clocks.get()?.start.elapsed().as_millis() as u64;
+        Some(passed_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed)))
+    }
 }
 
 /// The threads whose processor time is read.

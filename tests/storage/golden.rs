@@ -308,11 +308,12 @@ fn an_identity_is_read_and_a_later_one_refused() {
     let disk = disk_of(&["identity"]);
     assert_eq!(Identity::load(&disk).expect("it is sound"), Some(OWN));
     made_later(&disk, "identity", 8, &|bytes| {
+        bytes[8] = 3;
         let sum = bytes.len() - 8;
         let sealed = xxh3_64(&bytes[..sum]).to_le_bytes();
         bytes[sum..].copy_from_slice(&sealed);
     });
-    assert_is_later(Identity::load(&disk), "/identity", (2, 1));
+    assert_is_later(Identity::load(&disk), "/identity", (3, 2));
 }
 
 #[test]
@@ -354,6 +355,10 @@ fn verified_blocks_are_read_and_later_sums_refused() {
 /// *Panics* unless the versions on this disk are those that were written.
 #[track_caller]
 fn assert_are_the_versions(disk: &SimulatedDisk) {
+    assert_are_the_versions_with(disk, settled);
+}
+
+fn assert_are_the_versions_with(disk: &SimulatedDisk, settled: fn(u8) -> Settled) {
     let versions = open_versions(disk).expect("they are sound");
     assert_eq!(versions.standing(), &standing());
     assert_eq!((versions.evaluated(), versions.oldest()), (at(4), Hlc::ZERO));
@@ -402,9 +407,15 @@ fn versions_are_read_and_later_ones_refused() {
     assert_is_later(open_versions(&disk), "/versions-a", (4, 3));
 }
 
-/// Format 1 had its rows in the database itself.
+/// Format 1 had its rows in the database itself, and did not say what was submitted under an id.
 #[test]
 fn versions_of_the_first_format_are_taken_over_whatever_crash_comes_in_between() {
+    let without_content = |number| {
+        let mut settled = settled(number);
+        settled.ended.content = Content::UNKNOWN;
+        settled
+    };
+    let assert_are_the_versions = |disk: &SimulatedDisk| assert_are_the_versions_with(disk, without_content);
     let before = SimulatedDisk::new(1);
     for name in MANIFEST {
         put(&before, name, &golden(name, 1));

@@ -15,6 +15,9 @@ mod value;
 
 pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
+pub(crate) use value::dialect::of_first_format;
+#[doc(hidden)]
+pub use value::dialect::{Dialect, Spoken, marked_as_first_format};
 pub(crate) use value::label::{has_other_label, labelled, unlabelled};
 pub use value::{decode_value, encode_value};
 pub(crate) use value::{encode_trusted, encode_value_within};
@@ -24,6 +27,10 @@ pub use crate::encoding::{Decode, Encode};
 use bincode::enc::write::{SizeWriter, Writer};
 
 use crate::limits;
+
+/// The version of the first format of envelopes.
+#[deprecated(since = "0.2.0", note = "each kind has its own version: use `Kind::version`")]
+pub const FORMAT_VERSION: u8 = 1;
 
 /// The two smaller bounds on claims, each with the largest encoding that it serves.
 const SMALL_ENCODING: (usize, usize) = (2 << 10, 128 << 10);

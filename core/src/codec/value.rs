@@ -7,8 +7,10 @@
 //! `docs/internals/decisions.md#the-codec` gives the reasons; tests: `tests/codec.rs`,
 //! `tests/values/`.
 
+pub(super) mod dialect;
 mod fault;
 pub(super) mod label;
+mod order;
 mod read;
 mod shape;
 mod write;
@@ -20,6 +22,7 @@ use super::{DecodeError, EncodeError};
 use crate::key::Value;
 use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 
+use dialect::Dialect;
 use read::ValueReader;
 use write::ValueWriter;
 
@@ -33,8 +36,8 @@ const _: () = assert!(
 
 /// Encodes a user's value. [`decode_value`] reads it back.
 ///
-/// The `Serialize` of the value must write the same bytes on every replica. So the value must not
-/// hold a `HashMap` or a `HashSet`, whose order differs from process to process.
+/// The `Serialize` of the value must write the same bytes on every replica. A `HashMap` and a
+/// `HashSet` are written in the order of their encoded keys, and every NaN has the same bits.
 ///
 /// *Cost*: the function reads the encoding back once before it returns it, and drops the result.
 ///
@@ -68,7 +71,7 @@ pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Va
     value.serialize(&mut writer).map_err(fault::Fault::into_encode_error)?;
     let elements = writer.check_elements();
     // A value that consists of nothing has no shape either.
-    if writer.written.len() > 0 && !writer.is_bare {
+    if writer.written.len() > 0 && !writer.is_bare && Dialect::spoken() != Dialect::Shapeless {
         writer.written.push(&writer.shape.to_bytes());
     }
     let bytes = writer.written.len();
@@ -95,17 +98,23 @@ pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Va
 /// - [`DecodeError::Malformed`], [`DecodeError::TrailingBytes`]: the bytes are no encoding of a
 ///   `T`.
 pub fn decode_value<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
-    decode_bytes(value.as_bytes()).or_else(|error| label::unlabelled(value).map_or(Err(error), decode_bytes))
+    if let Some(bytes) = dialect::of_first_format(value)
+        && let Ok(decoded) = decode_bytes(bytes, false)
+    {
+        return Ok(decoded);
+    }
+    let decode = |bytes| decode_bytes(bytes, Dialect::spoken() != Dialect::Shapeless);
+    decode(value.as_bytes()).or_else(|error| label::unlabelled(value).map_or(Err(error), decode))
 }
 
-fn decode_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
+fn decode_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8], has_shape: bool) -> Result<T, DecodeError> {
     if bytes.len() > VALUE_ENCODING_BYTES_MAX {
         return Err(DecodeError::Oversized {
             bytes: bytes.len(),
             limit: VALUE_ENCODING_BYTES_MAX,
         });
     }
-    let mut reader = ValueReader::new(bytes);
+    let mut reader = ValueReader::new(bytes, has_shape);
     let decoded = T::deserialize(&mut reader).map_err(fault::Fault::into_decode_error::<T>)?;
     if reader.left() > 0 {
         return Err(DecodeError::TrailingBytes { bytes: reader.left() });

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::code::CodeStatus;
 use super::gate::Ticket;
 use super::ledger::HeldBytes;
 use super::share::ClientShare;
@@ -72,6 +73,8 @@ pub enum Call {
     /// Accept nothing new, end what is open, and no longer hold back the watermark. Answered by
     /// [`Answer::Resigned`]. After that the replica may stop, and no other node waits for it.
     Resign,
+    /// Report the code of the replica. Answered by [`Answer::Code`].
+    Code,
 }
 
 impl Call {
@@ -83,7 +86,7 @@ impl Call {
                 !matches!(mode, ReadMode::Snapshot | ReadMode::At(_))
             }
             Self::Changes(_) | Self::Change(_) | Self::Status(_) | Self::End(_) => false,
-            Self::Silent(_) | Self::Trace(_) | Self::Inspect | Self::Resign => false,
+            Self::Silent(_) | Self::Trace(_) | Self::Inspect | Self::Resign | Self::Code => false,
         }
     }
 }
@@ -130,4 +133,6 @@ pub enum Answer {
     Inspected(Box<ReplicaStatus>),
     /// The node has resigned.
     Resigned,
+    /// The code of the replica.
+    Code(Box<CodeStatus>),
 }

@@ -50,7 +50,9 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, task: Task<'_>) {
         shared.read().executor().fetch(task.unfetched.iter());
     }
     let (at, transaction) = (task.at, &task.record.transaction);
+    let journal = shared.pipeline().journal();
     let known = shared.read().executor().compute_unevaluated(at, transaction);
+    let known = known.or_else(|| Some(Computed::evaluated(at, transaction, journal.recall(at, transaction)?)));
     if let Some(speculation) = &task.speculation {
         let view = Speculative { shared, speculation };
         if known.is_none()
@@ -60,8 +62,11 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, task: Task<'_>) {
         }
         return;
     }
+    // A result is useless if a read has failed. The worker will notice the failure.
+    let is_sound = || shared.read().executor().versions().failure().is_none();
     let computed = match known {
-        Some(computed) => computed,
+        Some(computed) if is_sound() => computed,
+        Some(_) => return,
         None => {
             let view = Ahead {
                 shared,
@@ -70,15 +75,15 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, task: Task<'_>) {
                 is_beyond: Cell::new(false),
             };
             match task.registry.evaluate(transaction, at, &view) {
-                Ok(effects) if !view.is_beyond.get() => Computed::evaluated(at, transaction, effects),
+                Ok(effects) if !view.is_beyond.get() && is_sound() => {
+                    journal.note(at, transaction, &effects);
+                    Computed::evaluated(at, transaction, effects)
+                }
                 _ => return,
             }
         }
     };
-    // A result is useless if a read has failed. The worker will notice the failure.
-    if shared.read().executor().versions().failure().is_none() {
-        task.end(computed);
-    }
+    task.end(computed);
 }
 
 /// The state that a speculated record sees: one snapshot of what is applied.

@@ -31,6 +31,7 @@
 //!   entries of all these inputs.
 //! - Call [`Worker::follow_up`] after the results of [`Worker::step`] were passed on. It does the
 //!   work that can wait.
+//! - To shut a replica down, let it resign, and then [close](Driver::close) it.
 //! - Call [`Driver::end`] when the replica stops, before any caller learns of it.
 //! - Call [`Driver::step`] with [`Input::Wake`] at or after [`Driver::wake_at`].
 //! - A frame may be lost, repeated and reordered. An answer may be dropped together with its
@@ -40,6 +41,7 @@
 //! sync. Tests: in the files, and everything that the simulator runs.
 
 mod call;
+mod code;
 mod distance;
 mod gate;
 mod helper;
@@ -76,6 +78,7 @@ mod work;
 mod worker;
 
 pub use call::{Answer, Call, Caller, Page, Tried};
+pub use code::CodeStatus;
 pub use distance::Distant;
 pub use gate::{Gate, NotLetIn, Ticket};
 pub use helper::Helper;

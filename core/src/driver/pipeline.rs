@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::speculation::{Speculation, Speculations};
 use super::sync::{Condvar, Mutex, MutexGuard};
-use crate::executor::{BatchRun, Computed, Schedule, Turn, lacking, merged};
+use crate::executor::{BatchRun, Computed, Journal, Schedule, Turn, lacking, merged};
 use crate::handoff::{Batch, Reach};
 use crate::id::{GroupId, NodeId};
 use crate::key::{Direction, Key, KeyRange};
@@ -56,6 +56,8 @@ pub struct Pipeline {
     changed: Condvar,
     /// The notes of what is being evaluated, which may outlive the process.
     notes: Mutex<Notes>,
+    /// The journal of the notes, which is used without their lock.
+    journal: Journal,
 }
 
 #[derive(Debug, Default)]
@@ -141,6 +143,7 @@ impl Pipeline {
         };
         Self {
             line: Mutex::new(line),
+            journal: notes.journal().clone(),
             notes: Mutex::new(notes),
             ..Self::default()
         }
@@ -172,6 +175,10 @@ impl Pipeline {
     /// The notes, for the worker.
     pub(super) fn notes(&self) -> MutexGuard<'_, Notes> {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn journal(&self) -> &Journal {
+        &self.journal
     }
 
     /// Sets the thunks with which all later records are evaluated.

@@ -4,13 +4,17 @@
 //! until the shell has no more inputs, so one sync covers all of them. A flush waits for the log
 //! entries before it. If the log has no room, transactions are refused.
 
+mod calls;
+mod closing;
 mod groups;
+mod levels;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::call::{Answer, Call, Caller, Page};
+use super::code::CodeWatch;
 use super::gate::{Gate, Ticket};
 use super::latencies::Latencies;
 use super::ledger::HeldBytes;
@@ -19,29 +23,29 @@ use super::log::Write;
 use super::observer::Observer;
 use super::policy::Policy;
 use super::published::{Published, Publisher};
-use super::queues::Queues;
+
 use super::shape::Shape;
 use super::snapshot::read_by_dry_run;
-use super::status::ReplicaStatus;
+
 use super::traces::Traces;
 use super::unwritten::Unwritten;
 use super::watchdog::Watchdog;
 use super::work::{Prices, Question, Report, Work};
 use super::worker::Worker;
-use crate::executor::{self, Search};
+use crate::executor;
 use crate::id::{GroupId, NodeId, RequestId};
 use crate::names::tracing;
 use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{Host, HostInput, Restart};
 use crate::protocol::message::Message;
 use crate::protocol::node::Node;
-use crate::protocol::{self, Query, ReadMode, Refusal, Reply, SyncMark};
+use crate::protocol::{self, Query, Reply, SyncMark};
 use crate::replica::ReplicaState;
 use crate::store::TableSizes;
 use crate::store::versions::Flush;
-use crate::thunk::Registry;
+use crate::thunk::{Level, Registry};
 use crate::time::{Hlc, Monotonic, Now};
-use crate::transaction::{Outcome, Settlement, Transaction};
+use crate::transaction::{Outcome, Settlement, ThunkId, Transaction};
 
 /// An input of a driver.
 #[derive(Debug)]
@@ -61,6 +65,8 @@ pub enum Input<C> {
     /// The machine of this node reports that nothing listens at the node's address any more: its
     /// process has ended.
     Gone(NodeId),
+    /// Another node has thunks with these hashes; none if it is gone.
+    PeerCode(NodeId, BTreeMap<ThunkId, u64>),
     /// A caller makes a call.
     Call(C, Call),
     /// The moment of [`Driver::wake_at`] has come.
@@ -137,6 +143,11 @@ pub struct Driver<C> {
     /// Whether the log has no room.
     is_full: bool,
     watchdog: Watchdog,
+    code: CodeWatch,
+    /// From when on to try to raise the level; never while an attempt is under way.
+    raise_at: Monotonic,
+    /// The group whose replicas differ, and the boundaries between which they came to.
+    dispute: Option<(GroupId, (Hlc, Hlc))>,
     /// Tells callers of this process how far they may read without a call.
     publisher: Publisher,
     /// The prices of the transactions that the core answers at the moment.
@@ -168,6 +179,8 @@ enum Waiting<C> {
     /// The time is that of the call, for strict reads.
     Read(C, Option<Monotonic>),
     DryRun(C, Transaction),
+    /// The record that raises the level, which has no caller.
+    Raise,
 }
 
 impl<C: Caller> Driver<C> {
@@ -179,6 +192,11 @@ impl<C: Caller> Driver<C> {
         policy: Policy,
         gate: Arc<Gate>,
     ) -> Self {
+        let code = CodeWatch::default();
+        // The release before had no clusters with groups.
+        if Level::at_genesis(config.genesis) == Level::CURRENT || matches!(shape, Shape::Groups(_)) {
+            code.findings.set_current();
+        }
         let (node, groups) = match shape {
             Shape::Whole(first) => (Restart::node(restart, GroupId::ROOT, config, first), None),
             Shape::Groups(layout) => {
@@ -203,6 +221,9 @@ impl<C: Caller> Driver<C> {
             durable: SyncMark::default(),
             is_full: false,
             watchdog: Watchdog::default(),
+            code,
+            raise_at: Monotonic(0),
+            dispute: None,
             publisher: Publisher::new(Published::new()),
             prices: Prices::default(),
             transactions: Latencies::default(),
@@ -231,6 +252,10 @@ impl<C: Caller> Driver<C> {
     /// worker may read.
     pub fn watch_over<S: ReplicaState>(&mut self, worker: &Worker<S>) {
         self.watchdog = Watchdog::over(worker.pipeline());
+        let before = std::mem::replace(&mut self.code.findings, worker.findings());
+        if before.is_current() {
+            self.code.findings.set_current();
+        }
         self.gate.count_answers(worker.answers());
         self.publisher = Publisher::new(Arc::clone(worker.shared().published()));
         self.table_sizes = Arc::clone(worker.shared().table_sizes());
@@ -261,7 +286,7 @@ impl<C: Caller> Driver<C> {
 
     /// How many calls the core has accepted and not answered.
     pub fn calls_open(&self) -> usize {
-        self.waiting.len()
+        self.waiting.len() - usize::from(self.raise_at == Monotonic::NEVER)
     }
 
     /// Processes an input, and adds the effects to `effects`, in order. Call [`Driver::write_out`]
@@ -279,6 +304,8 @@ impl<C: Caller> Driver<C> {
         effects: &mut Vec<Effect<C>>,
     ) {
         self.step_core(observer, now, input, effects);
+        self.raise_level(observer, now, effects);
+        self.look_for_disputes(effects);
         // This happens before the effects are carried out. So a caller that is told of a commit
         // finds it in every snapshot that is read here.
         let readable = self.groups.as_ref().map(|groups| groups.readable);
@@ -374,6 +401,7 @@ impl<C: Caller> Driver<C> {
         if ahead.is_empty() && reads.is_empty() {
             return;
         }
+        pipeline.notes().write_journal();
         self.prices = Prices::default();
         for (settlement, price) in &ahead {
             self.prices.note(self.node.id(), (settlement.record, *price));
@@ -397,6 +425,10 @@ impl<C: Caller> Driver<C> {
             Input::Call(caller, call) => self.on_call(now, caller, call, effects),
             Input::Reachable(node) => Some(protocol::Input::Reachable(node)),
             Input::Gone(node) => Some(protocol::Input::Gone(node)),
+            Input::PeerCode(peer, hashes) => {
+                self.code.compare(self.node.id(), peer, &hashes);
+                None
+            }
             Input::Wake => Some(protocol::Input::Wake),
             Input::Persisted(mark) => {
                 assert!(
@@ -431,6 +463,7 @@ impl<C: Caller> Driver<C> {
                 effects.push(Effect::Work(Work::Load(Arc::clone(&registry))));
                 effects.push(Effect::Try(Question::Load(Arc::clone(&registry))));
                 let thunks = registry.ids().cloned().collect();
+                self.code.load(&registry, self.node.evaluated(), now.monotonic);
                 self.registry = registry;
                 Some(protocol::Input::Declare { thunks })
             }
@@ -457,10 +490,12 @@ impl<C: Caller> Driver<C> {
                 Some(protocol::Input::Evaluated(evaluated))
             }
             Report::Groups(_) => unreachable!("the host has taken it"),
+            Report::Closed => None,
             Report::ChunkTaken(taken) => Some(protocol::Input::ChunkTaken(taken)),
             Report::Restored(bound) => Some(protocol::Input::Restored { bound }),
             Report::ChunkRead { to, epoch, bytes } => Some(protocol::Input::ChunkServed { to, epoch, bytes }),
             Report::Flush { flush, behind } => {
+                self.watchdog.pipeline().journal().release(self.log_floor());
                 let before = self.flush.replace((behind, flush));
                 assert!(before.is_none(), "the worker begins one flush at a time");
                 self.flush_behind_log(effects);
@@ -469,113 +504,18 @@ impl<C: Caller> Driver<C> {
         }
     }
 
+    /// No replica needs the records at or below this bound from this one.
+    fn log_floor(&self) -> Hlc {
+        self.host()
+            .map_or_else(|| self.node.log_floor(), |host| host.log_floor(&self.node))
+    }
+
     /// Begins the waiting flush if the log allows it. Versions become durable no earlier than the
     /// log entries that were written before their batch.
     fn flush_behind_log(&mut self, effects: &mut Vec<Effect<C>>) {
         let durable = self.durable;
         let due = self.flush.take_if(|(behind, _)| *behind <= durable);
         effects.extend(due.map(|(_, flush)| Effect::Flush(flush)));
-    }
-
-    fn on_call(&mut self, now: Now, caller: C, call: Call, effects: &mut Vec<Effect<C>>) -> Option<protocol::Input> {
-        if let Some(Err(refusal)) = self.groups.as_mut().map(|groups| groups.admit(&call, now)) {
-            effects.push(Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))));
-            return None;
-        }
-        if call.waits_for_evaluation() {
-            self.gate.note(caller.share(), now.monotonic);
-        }
-        let request = RequestId(self.requests + 1);
-        let (waiting, input) = match call {
-            Call::Submit { ticket, .. } if self.is_full => {
-                drop(ticket);
-                let node = self.node.id();
-                let refused = Answer::Reply(Reply::Refused(Refusal::StorageFull { node }));
-                effects.push(Effect::Answer(caller, refused));
-                return None;
-            }
-            Call::Submit { transaction, ticket } => (
-                Waiting::Submit(caller, ticket, now.monotonic),
-                protocol::Input::Submit { request, transaction },
-            ),
-            Call::Change(change) => (Waiting::Change(caller), protocol::Input::Change { request, change }),
-            Call::Read { mode, query } => {
-                let since = (mode == ReadMode::Strict).then_some(now.monotonic);
-                let input = protocol::Input::Read { request, mode, query };
-                (Waiting::Read(caller, since), input)
-            }
-            Call::DryRun { mode, transaction } => {
-                // For the node this is a read of nothing. The node only chooses the snapshot.
-                let query = Query::default();
-                let input = protocol::Input::Read { request, mode, query };
-                (Waiting::DryRun(caller, transaction), input)
-            }
-            Call::Changes(query) => {
-                // If the node serves at all, changes that are evaluated are reported without it.
-                effects.push(match self.node.check_tells(query.after.timestamp.hlc, now) {
-                    Ok(()) => {
-                        let search = Search::new(query);
-                        Effect::Ask(Question::Changes { search, caller })
-                    }
-                    Err(refusal) => Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))),
-                });
-                return None;
-            }
-            Call::Status(id) => {
-                effects.push(Effect::Ask(Question::Status { id, caller }));
-                return None;
-            }
-            Call::End(id) => {
-                effects.push(match self.node.check_answers(now.monotonic) {
-                    Ok(()) => Effect::Ask(Question::Status { id, caller }),
-                    Err(refusal) => Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))),
-                });
-                return None;
-            }
-            Call::Trace(id) => {
-                effects.push(Effect::Answer(caller, Answer::Traced(self.traces.find(id))));
-                return None;
-            }
-            Call::Silent(known) => {
-                self.listeners.add(known, caller);
-                return None;
-            }
-            Call::Inspect => {
-                effects.push(Effect::Answer(caller, Answer::Inspected(Box::new(self.status(now)))));
-                return None;
-            }
-            Call::Resign if self.has_resigned => {
-                effects.push(Effect::Answer(caller, Answer::Resigned));
-                return None;
-            }
-            Call::Resign => {
-                self.resigning.push(caller);
-                return Some(protocol::Input::Resign);
-            }
-        };
-        self.requests += 1;
-        self.waiting.insert(request, waiting);
-        Some(input)
-    }
-
-    fn status(&self, now: Now) -> ReplicaStatus {
-        let long = self.watchdog.long(now.monotonic);
-        let mut status = ReplicaStatus {
-            refusals: self.gate.refusals(),
-            queues: Queues::of(&self.node, self.gate.transactions(), self.gate.answer_bytes()),
-            transactions: self.transactions,
-            stages: self.traces.stages(),
-            slowest: self.traces.slowest(now.monotonic),
-            strict_reads: self.strict_reads,
-            syncs: self.syncs,
-            flushes: self.flushes,
-            tables: self.table_sizes.lock().unwrap_or_else(PoisonError::into_inner).clone(),
-            ..ReplicaStatus::of(&self.node, &self.registry, (self.is_full, long), now)
-        };
-        if let Some(host) = self.host() {
-            status.add_groups(host, &self.node, long, now);
-        }
-        status
     }
 
     /// The answer to the caller of a transaction. It frees the transaction's place before the
@@ -606,7 +546,8 @@ impl<C: Caller> Driver<C> {
             }
             protocol::Effect::Evaluate(batch) => {
                 let (batch, behind) = (Arc::new(batch), self.mark);
-                self.watchdog.on_batch(Arc::clone(&batch), now.monotonic);
+                self.code.on_batch(&batch, now.monotonic);
+self.watchdog.on_batch(Arc::clone(&batch), now.monotonic);
                 Effect::Work(Work::Evaluate { batch, behind })
             }
             protocol::Effect::Read { request, at, query } => match self.waiting.remove(&request) {
@@ -634,7 +575,11 @@ impl<C: Caller> Driver<C> {
                 Some(Waiting::Change(caller) | Waiting::Read(caller, _) | Waiting::DryRun(caller, _)) => {
                     Effect::Answer(caller, Answer::Reply(reply))
                 }
-                None => self.halt(format!(
+                Some(Waiting::Raise) => {
+self.raise_at = now.monotonic.plus(levels::RAISE_AGAIN);
+return;
+}
+None => self.halt(format!(
                     "the node answers {request:?}, which is not open, with {reply:?}"
                 )),
             },

@@ -45,6 +45,15 @@ pub enum Work {
         /// As for a batch.
         behind: SyncMark,
     },
+    /// Find the thunks that a group has evaluated while its replicas came to differ.
+    Suspect {
+        /// The group.
+        group: GroupId,
+        /// The last boundary at which they agreed, and the first one at which they did not.
+        between: (Hlc, Hlc),
+    },
+    /// Flush everything that is evaluated, and report [`Report::Closed`].
+    Close,
 }
 
 /// A question for a reader.
@@ -139,6 +148,8 @@ pub enum Report {
         /// The log entries that must be durable first.
         behind: SyncMark,
     },
+    /// Everything that was evaluated is flushed, as far as that was possible.
+    Closed,
 }
 
 /// The cost of evaluating a batch, as far as the gate needs it.

@@ -13,6 +13,7 @@ use std::ops::Deref;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use super::code::Findings;
 use super::helper::{self, Helper};
 use super::ledger::AnswerLedger;
 use super::pipeline::Pipeline;
@@ -27,8 +28,8 @@ use crate::protocol::{Divergence, SyncMark};
 use crate::replica::{Notes, Recent, ReplicaState};
 use crate::store::versions::Flushed;
 use crate::store::{StoreError, TableSizes, Versions};
+use crate::thunk::{Level, Raise};
 use crate::time::Hlc;
-#[cfg(feature = "planted")]
 use crate::time::Timestamp;
 use crate::transaction::ThunkId;
 
@@ -52,6 +53,10 @@ pub struct Worker<S> {
     /// The groups here that own keys, and the group that is being flushed.
     parts: BTreeMap<GroupId, groups::Part<S>>,
     flushing: Option<GroupId>,
+    is_flushing: bool,
+    /// While the replica closes: the groups that are still to be flushed.
+    closing: Option<Vec<GroupId>>,
+    findings: Arc<Findings>,
 }
 
 /// What has changed in a step.
@@ -86,9 +91,34 @@ impl<S: ReplicaState> Worker<S> {
             behind: SyncMark::default(),
             parts: BTreeMap::new(),
             flushing: None,
+            is_flushing: false,
+            closing: None,
+            findings: Arc::default(),
         };
         worker.note_table_sizes();
+        worker.look_for_level();
         worker
+    }
+
+    /// Notes if the state shows that the cluster has the level of this release.
+    fn look_for_level(&self) {
+        let is_raised = || {
+            let state = self.shared.read();
+            state
+                .executor()
+                .versions()
+                .get(&Raise::key(), Timestamp::last_at(Hlc::MAX))
+                .is_some()
+        };
+        if !self.findings.is_current() && is_raised() {
+            tracing::info!(node = %self.node, level = %Level::CURRENT, "every member has this release, and the cluster uses its level");
+            self.shared.pipeline().notes().raise_format();
+            self.findings.set_current();
+        }
+    }
+
+    pub(super) fn findings(&self) -> Arc<Findings> {
+        Arc::clone(&self.findings)
     }
 
     fn note_table_sizes(&self) {
@@ -147,6 +177,7 @@ impl<S: ReplicaState> Worker<S> {
                     batch.upto
                 );
                 self.recent.note(&batch, evaluated.upto);
+                self.look_for_level();
                 (self.news, self.behind) = (News::Evaluated, behind);
                 done.push(Done::Report(Report::Evaluated(evaluated, prices)));
             }
@@ -159,6 +190,7 @@ impl<S: ReplicaState> Worker<S> {
                 assert_eq!(self.evaluated(), bound, "a snapshot is installed at its bound");
                 self.stands_before = None;
                 self.news = News::Restored;
+                self.look_for_level();
                 self.note_table_sizes();
                 done.push(Done::Report(Report::Restored(bound)));
             }
@@ -171,10 +203,23 @@ impl<S: ReplicaState> Worker<S> {
                 self.shared.write().set_registry(registry);
             }
             Work::Dump(divergence) => done.push(Done::Dump(self.dump(&divergence))),
-            Work::EndFlush(flushed) => match self.flushing.take() {
-                Some(group) => self.end_flush_of(group, flushed)?,
-                None => self.end_flush(flushed)?,
-            },
+            Work::EndFlush(flushed) => {
+                match self.flushing.take() {
+                    Some(group) => self.end_flush_of(group, flushed)?,
+                    None => self.end_flush(flushed)?,
+                }
+                self.is_flushing = false;
+                let flushed = self
+                    .states()
+                    .map(|(_, state)| state.executor().versions().flushed())
+                    .min();
+                self.shared.pipeline().journal().tidy(flushed.unwrap_or_default());
+            }
+            Work::Suspect { group, between } => {
+                let recent = self.parts.get(&group).map_or(&self.recent, |part| &part.worker.recent);
+                *self.findings.suspects() = recent.thunks_between(between);
+            }
+            Work::Close => self.closing = Some(self.states().map(|(group, _)| group).collect()),
             Work::Groups { tasks, behind } => {
                 self.work_in_groups(tasks, done)?;
                 (self.news, self.behind) = (News::Evaluated, behind);
@@ -191,7 +236,11 @@ impl<S: ReplicaState> Worker<S> {
         }
         let (shared, mut prices) = (Arc::clone(&self.shared), Prices::default());
         let pipeline = shared.pipeline();
-        let mut run = shared.read().executor().begin(batch);
+        let mut run = shared
+            .read()
+            .executor()
+            .begin(batch)
+            .journalled(pipeline.journal().clone());
         let is_noted = pipeline.begin(batch, run.upcoming());
         let deadly = pipeline.notes().deadly().next();
         loop {
@@ -206,6 +255,8 @@ impl<S: ReplicaState> Worker<S> {
                 None => break,
             }
         }
+        // Readers see the outcomes as soon as the batch is finished.
+        pipeline.notes().write_journal();
         pipeline.settle(&mut run);
         for (settlement, price) in run.settled() {
             prices.note(self.node, (settlement.record, *price));
@@ -269,17 +320,54 @@ impl<S: ReplicaState> Worker<S> {
     /// one is due, and lets the reader check its watches.
     pub fn follow_up<C>(&mut self, done: &mut Vec<Done<C>>) {
         let news = std::mem::replace(&mut self.news, News::None);
+        if self.closing.is_some() {
+            return done.extend(self.close_next().map(Done::Report));
+        }
         if news == News::Evaluated {
             let (effort, behind) = (self.shared.pipeline().effort(), self.behind);
             let report = match self.shared.has_groups() {
                 true => self.flush_a_group(effort, behind),
                 false => self.flush_if_due((1, self.policy.flush_bytes), effort, behind),
             };
+            if report.is_some() {
+                self.on_flush_begun();
+            }
             done.extend(report.map(Done::Report));
         }
         if news != News::None && self.shared.has_news() {
             done.push(Done::Ask(Question::Changed));
         }
+    }
+
+    fn on_flush_begun(&mut self) {
+        self.is_flushing = true;
+        self.shared.pipeline().journal().seal();
+    }
+
+    /// Begins the next of the last flushes, or reports that there is none left.
+    fn close_next(&mut self) -> Option<Report> {
+        if self.is_flushing {
+            return None;
+        }
+        let (effort, behind) = (self.shared.pipeline().effort(), self.behind);
+        while let Some(group) = self.closing.as_mut()?.pop() {
+            let flush = |worker: &mut Self| {
+                worker.shared.write().flush_history();
+                worker.flush_if_due((1, 1), effort, behind)
+            };
+            let report = match self.parts.get_mut(&group) {
+                Some(part) => flush(&mut part.worker),
+                None => flush(self),
+            };
+            if report.is_some() {
+                self.flushing = self.shared.has_groups().then_some(group);
+                self.on_flush_begun();
+                return report;
+            }
+        }
+        self.closing = None;
+        self.shared.pipeline().notes().close();
+        Some(Report::Closed)
     }
 
     /// Begins a flush. The pair says how many bytes are worth one, after a long time and before.

@@ -11,6 +11,7 @@ mod chunk;
 mod digest;
 mod durable;
 mod exchange;
+mod journal;
 mod leases;
 mod map;
 mod outcomes;
@@ -26,9 +27,14 @@ pub use changes::{Changes, ChangesQuery, KeyChange, Place, Search, Sought};
 pub use checkpoint::{Checkpoint, Heading};
 pub use chunk::{Chunk, ChunkCursor};
 pub use exchange::{SnapshotIntake, SnapshotSource, UnreadPiece};
+pub use journal::{Journal, JournalCursor, JournalPage, WeakJournal};
 pub use leases::Lease;
 pub use participant::Participant;
 pub use resolve::{Known, Status};
 pub use schedule::{Schedule, Turn, merged};
 pub use serial::{Answer, DryRun, SerialExecutor, SnapshotError};
 pub use steps::{BatchRun, Computed, content_of, lacking};
+
+/// The name of [`SnapshotError`] in the first release.
+#[deprecated(since = "0.2.0", note = "use `SnapshotError`")]
+pub type ReadError = SnapshotError;

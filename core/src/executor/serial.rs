@@ -179,6 +179,10 @@ impl<V: Versions> SerialExecutor<V> {
         &self.versions
     }
 
+    pub(crate) fn versions_mut(&mut self) -> &mut V {
+        &mut self.versions
+    }
+
     /// The thunks that this replica knows.
     pub fn registry(&self) -> &Registry {
         &self.registry
@@ -315,7 +319,7 @@ impl<V: Versions> SerialExecutor<V> {
     }
 
     /// What a transaction that takes effect at `at` sees.
-    pub(super) fn view(&self, at: Timestamp) -> impl View {
+    pub fn view(&self, at: Timestamp) -> impl View {
         let versions = &self.versions;
         Snapshot { versions, at }
     }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::journal::Journal;
 use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
 use crate::handoff::{Batch, Evaluated};
@@ -38,9 +39,17 @@ pub struct BatchRun<'a> {
     settled: Vec<(Settlement, u64)>,
     /// The thunk that is not registered here, and the bound below the record that needs it.
     blocked: Option<(Hlc, ThunkId)>,
+    journal: Journal,
 }
 
 impl BatchRun<'_> {
+    /// Takes the results of records from this journal where it has them, and notes all others
+    /// there.
+    #[must_use]
+    pub fn journalled(self, journal: Journal) -> Self {
+        Self { journal, ..self }
+    }
+
     /// The next record.
     pub fn upcoming(&self) -> Option<Timestamp> {
         self.batch.records.get(self.next).map(|(timestamp, _)| *timestamp)
@@ -205,6 +214,7 @@ impl<V: Versions> SerialExecutor<V> {
             next: batch.records.partition_point(|(timestamp, _)| *timestamp <= self.last),
             settled: Vec::with_capacity(batch.records.len()),
             blocked: None,
+            journal: Journal::default(),
         }
     }
 
@@ -233,11 +243,11 @@ impl<V: Versions> SerialExecutor<V> {
         }
         run.next += 1;
         // A bound covers every record of its time, so evaluation stops before all of them or none.
-        if let Some(thunk) = self.lacking_at(rest) {
+        if let Some(thunk) = self.lacking_at(rest, &run.journal) {
             run.block(*timestamp, thunk);
             return None;
         }
-        match self.compute_record(*timestamp, &record.transaction, known) {
+        match self.compute_record((*timestamp, &record.transaction), &run.journal, known) {
             // A result that depends on a failed read is worth nothing.
             Ok(_) if self.versions.failure().is_some() => None,
             Ok(computed) => Some(computed),
@@ -329,15 +339,21 @@ impl<V: Versions> SerialExecutor<V> {
 
     fn compute_record(
         &self,
-        at: Timestamp,
-        transaction: &Transaction,
+        (at, transaction): (Timestamp, &Transaction),
+        journal: &Journal,
         known: impl FnOnce(&dyn View) -> Option<Effects>,
     ) -> Result<Computed, UnknownThunk> {
         if let Some(computed) = self.compute_unevaluated(at, transaction) {
             return Ok(computed);
         }
+        if let Some(effects) = journal.recall(at, transaction) {
+            return Ok(Computed::evaluated(at, transaction, effects));
+        }
         let view = self.view(at);
         let effects = known(&view).map_or_else(|| self.registry().evaluate(transaction, at, &view), Ok)?;
+        if self.versions.failure().is_none() {
+            journal.note(at, transaction, &effects);
+        }
         Ok(Computed::evaluated(at, transaction, effects))
     }
 
@@ -389,7 +405,7 @@ impl<V: Versions> SerialExecutor<V> {
 
     /// Returns the thunk that is not registered here, if one of several records of the first one's
     /// time needs it. A single record is stopped when it is evaluated.
-    fn lacking_at(&self, records: &[(Timestamp, Arc<Record>)]) -> Option<ThunkId> {
+    fn lacking_at(&self, records: &[(Timestamp, Arc<Record>)], journal: &Journal) -> Option<ThunkId> {
         let [(first, _), (second, _), ..] = records else {
             return None;
         };
@@ -400,7 +416,7 @@ impl<V: Versions> SerialExecutor<V> {
         let of_time = records.iter().take_while(|(timestamp, _)| timestamp.hlc == first.hlc);
         let mut transactions = of_time.map(|(timestamp, record)| (timestamp, &record.transaction));
         transactions.find_map(|(timestamp, transaction)| {
-            let thunk = lacking(self.registry(), transaction)?;
+            let thunk = lacking(self.registry(), transaction).filter(|_| !journal.has(*timestamp))?;
             let is_due = Outcomes::check_age(transaction.id, timestamp.hlc).is_ok();
             (is_due && self.ledger().first(transaction.id).is_none()).then_some(thunk)
         })

@@ -39,6 +39,8 @@ struct Dispute {
     /// this replica's, ascending.
     boundary: Hlc,
     with: Vec<NodeId>,
+    /// The last boundary at which a majority agreed, and the first one at which they differed.
+    arose: (Hlc, Hlc),
 }
 
 impl Agreement {
@@ -88,6 +90,11 @@ impl Agreement {
         }
     }
 
+    /// The boundaries between which the present dispute arose.
+    pub(crate) fn dispute_arose(&self) -> Option<(Hlc, Hlc)> {
+        self.dispute.as_ref().map(|dispute| dispute.arose)
+    }
+
     fn note_dispute(&mut self, boundary: Hlc, now: Monotonic) {
         let values = &self.digests[&boundary];
         let is_newest = self.dispute.as_ref().is_none_or(|dispute| dispute.boundary <= boundary);
@@ -102,6 +109,10 @@ impl Agreement {
                 since: self.dispute.as_ref().map_or(now, |dispute| dispute.since),
                 boundary,
                 with: others.into_iter().map(|(node, _)| *node).collect(),
+                arose: self
+                    .dispute
+                    .as_ref()
+                    .map_or_else(|| (self.agreed_below(boundary), boundary), |dispute| dispute.arose),
             });
         }
     }

@@ -255,6 +255,30 @@ impl Declarations {
         present.filter(lacks).collect()
     }
 
+    /// Whether `node` has declared `thunk`.
+    pub(crate) fn is_declared_by(&self, node: NodeId, thunk: &ThunkId) -> bool {
+        self.known
+            .get(&node)
+            .is_some_and(|known| known.thunks.binary_search(thunk).is_ok())
+    }
+
+    /// A thunk without which a learner cannot become one of these members: it has stopped the
+    /// learner, or all members have it and the learner has no version as late.
+    pub(crate) fn missed_by(&self, learner: NodeId, members: &[NodeId]) -> Option<ThunkId> {
+        let Declaration { thunks, blocked, .. } = self.known.get(&learner)?;
+        let is_covered = |thunk: &ThunkId| {
+            let next = thunks.get(thunks.partition_point(|has| has < thunk));
+            next.is_some_and(|next| next.name == thunk.name)
+        };
+        let is_of_all = |thunk: &ThunkId| members.iter().all(|member| self.is_declared_by(*member, thunk));
+        let own = self.known.get(&self.own)?.thunks.iter();
+        let stopping = blocked.iter().filter(|thunk| !self.is_declared_by(learner, thunk));
+        stopping
+            .chain(own.filter(|thunk| !is_covered(thunk) && is_of_all(thunk)))
+            .next()
+            .cloned()
+    }
+
     /// Whether a member that counts has not declared its code yet.
     pub(crate) fn awaits(&self, mut present: impl Iterator<Item = NodeId>) -> bool {
         self.takes_part() && present.any(|node| node != self.own && !self.known.contains_key(&node))

@@ -51,6 +51,8 @@ pub(crate) struct Evaluation {
     blocked: Option<ThunkId>,
     /// How far an earlier run of the node may have evaluated.
     reached_before: Reach,
+    /// The records whose results the executor has from an earlier run, or from another replica.
+    journalled: Arc<BTreeSet<Timestamp>>,
     /// The number of records in the batches that are out.
     records_out: usize,
     /// Whether a batch may wait for other groups. Then nothing waits for its end.
@@ -87,6 +89,7 @@ impl Evaluation {
             state: State::Open,
             blocked: None,
             reached_before: Reach::default(),
+            journalled: Arc::default(),
             records_out: 0,
             overlaps: false,
         }
@@ -98,6 +101,10 @@ impl Evaluation {
         self.reached_before = reached;
     }
 
+    pub(crate) fn note_journalled(&mut self, records: Arc<BTreeSet<Timestamp>>) {
+        self.journalled = records;
+    }
+
     /// Up to where this replica may have evaluated, in this run or an earlier one. If earlier runs
     /// certainly did not evaluate `record`, the records that they evaluated above it do not count.
     pub(crate) fn reached(&self, record: Option<Timestamp>) -> Hlc {
@@ -106,6 +113,7 @@ impl Evaluation {
             State::Open | State::Blocked { .. } => self.bound_out(),
         };
         let before = match record {
+            Some(record) if self.journalled.contains(&record) => self.reached_before.upto.max(record.hlc),
             Some(record) if !self.reached_before.covers(record) => self.reached_before.upto.min(record.hlc.prev()),
             _ => self.reached_before.upto,
         };
@@ -224,7 +232,10 @@ impl Evaluation {
             upto = records[BATCH_RECORDS_MAX - 1].0.hlc;
             records.truncate(records.partition_point(|(timestamp, _)| timestamp.hlc <= upto));
         }
-        if let Some((stop, _)) = records.iter().find(|(at, record)| stops(*at, record)) {
+        if let Some((stop, _)) = records
+            .iter()
+            .find(|(at, record)| !self.journalled.contains(at) && stops(*at, record))
+        {
             upto = stop.hlc.prev();
             records.retain(|(at, _)| at.hlc <= upto);
         }
@@ -279,6 +290,7 @@ impl Evaluation {
         );
         *self = Self {
             reached_before: std::mem::take(&mut self.reached_before),
+            journalled: std::mem::take(&mut self.journalled),
             overlaps: self.overlaps,
             ..Self::new(bound)
         };

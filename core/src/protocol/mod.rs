@@ -531,7 +531,7 @@ pub enum Refusal {
     },
     /// A member does not have the code. The transaction would stop its evaluation.
     #[error(
-        "thunk {thunk} is not registered on {}; deploy it to {} first, then submit again",
+        "thunk {thunk} is not registered on {}; deploy it to {} first, then try again",
         listed(nodes),
         if nodes.len() == 1 { "that node" } else { "those nodes" }
     )]
@@ -556,7 +556,7 @@ pub enum Refusal {
     /// The states of replicas differ, and no majority shows which of them is right.
     #[error(
         "the states of {node} and {} differ, and there is no majority to decide which is right; start the missing \
-         members",
+         members or, if all are running, keep one replica with `plimsoll rebuild`",
         listed(with)
     )]
     Disputed {
@@ -617,6 +617,27 @@ pub enum Refusal {
         /// What was asked for.
         what: String,
     },
+    /// All replicas have computed different states, so none has a majority and none ever will.
+    /// Handles report this in place of [`Refusal::Disputed`]; nodes never send it.
+    #[error(
+        "the replicas have diverged and no majority agrees, so the database has stopped; {}. Fix the code, shut the \
+         database down, and keep one replica with `plimsoll rebuild` or `Plimsoll::rebuild`",
+        suspected(suspects)
+    )]
+    Diverged {
+        /// The users' thunks that were evaluated when the states came to differ, as far as known.
+        suspects: Vec<ThunkId>,
+    },
+}
+
+fn suspected(thunks: &[ThunkId]) -> String {
+    let names: Vec<String> = thunks.iter().map(ToString::to_string).collect();
+    let thunk = if names.is_empty() {
+        "a thunk".to_owned()
+    } else {
+        format!("thunk {}", names.join(" or "))
+    };
+    format!("{thunk} is not deterministic, or its code differs among the nodes")
 }
 
 /// The nodes as a list for a sentence.

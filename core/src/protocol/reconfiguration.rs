@@ -203,6 +203,8 @@ struct Pending {
     epoch: Epoch,
     /// When to propose the skip again.
     again_at: Monotonic,
+    /// Whether the new members were proposed. From then on a decree may name them.
+    is_proposed: bool,
 }
 
 /// What a learner has reported of itself.
@@ -268,8 +270,29 @@ impl Reconfiguration {
             since: now,
             epoch: membership.epoch,
             again_at: now,
+            is_proposed: false,
         });
         Ok(())
+    }
+
+    /// The learner that the pending change waits for, if it was heard lately.
+    pub(crate) fn heard_learner(&self, now: Monotonic, profile: &Profile) -> Option<NodeId> {
+        let pending = self.pending.as_ref()?;
+        let is_heard = |node: &NodeId| {
+            self.learners
+                .get(node)
+                .is_some_and(|learner| now.since(learner.heard_at) < profile.suspect_after)
+        };
+        pending.change.joins().filter(is_heard)
+    }
+
+    pub(crate) fn has_proposed(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.is_proposed)
+    }
+
+    /// Ends the pending change without making it. Returns its request.
+    pub(crate) fn give_up(&mut self) -> Option<RequestId> {
+        self.pending.take().map(|pending| pending.request)
     }
 
     /// The record to skip, if the pending change is a skip.
@@ -310,6 +333,7 @@ impl Reconfiguration {
             since,
             epoch: tried,
             again_at,
+            ..
         }) = &mut self.pending
         else {
             return Progress::Wait;
@@ -423,6 +447,7 @@ impl Reconfiguration {
             "the {change} would leave {} members",
             members.len()
         );
+        self.pending.iter_mut().for_each(|pending| pending.is_proposed = true);
         Progress::Propose(members, placement)
     }
 }

@@ -33,6 +33,8 @@ pub struct Recovered {
     /// These do not come from the log.
     reached: BTreeMap<GroupId, Reach>,
     deadly: Vec<Timestamp>,
+    /// The records whose results are in the journal.
+    journalled: Arc<BTreeSet<Timestamp>>,
     met: BTreeMap<NodeId, Acquaintance>,
     /// The entries of the groups that own keys.
     groups: BTreeMap<GroupId, Self>,
@@ -87,6 +89,7 @@ impl Recovered {
             _ => Cow::Owned(Self {
                 ceiling: self.ceiling,
                 reached: [(GroupId::ROOT, self.reached(group))].into(),
+                journalled: self.journalled(),
                 ..self.groups.get(&group).cloned().unwrap_or_default()
             }),
         }
@@ -119,7 +122,64 @@ impl Recovered {
         self.deadly = records;
     }
 
-    /// These records.
+    /// Notes the records whose results are known without their code.
+    pub(crate) fn note_journalled(&mut self, records: BTreeSet<Timestamp>) {
+        self.journalled = Arc::new(records);
+    }
+
+    pub(crate) fn journalled(&self) -> Arc<BTreeSet<Timestamp>> {
+        Arc::clone(&self.journalled)
+    }
+
+    /// The records of one group, in no order. Those that a decree has made void are left out.
+    pub fn records(&self, group: GroupId) -> impl Iterator<Item = (Timestamp, &Arc<Record>)> {
+        let found = if group == GroupId::ROOT {
+            Some(self)
+        } else {
+            self.groups.get(&group)
+        };
+        found.into_iter().flat_map(|found| {
+            found.streams.iter().flat_map(|(&(epoch, node), records)| {
+                let cut = found
+                    .decrees
+                    .get(&epoch.next())
+                    .map_or(Hlc::MAX, |decree| decree.cut_of(node));
+                let valid = records.iter().filter(move |record| record.hlc <= cut);
+                valid.map(move |record| (Timestamp { hlc: record.hlc, node }, record))
+            })
+        })
+    }
+
+    /// The decrees and the records that these logs have of one group, as those of the root group. A
+    /// record may be there several times.
+    pub fn merged<'a>(logs: impl IntoIterator<Item = &'a Self>, group: GroupId) -> Self {
+        let mut all = Self::default();
+        for log in logs {
+            let log = log.of(group);
+            all.decrees.extend(log.decrees.clone());
+            for (stream, records) in &log.streams {
+                all.streams.entry(*stream).or_default().extend_from_slice(records);
+            }
+        }
+        all
+    }
+
+    /// Whether a decree skips the record at this timestamp.
+    pub fn is_skipped(&self, record: Timestamp) -> bool {
+        self.decrees().any(|decree| decree.skipped == Some(record))
+    }
+
+    /// The members of the last epoch; `None` in the first one.
+    pub fn members(&self) -> Option<&[NodeId]> {
+        self.decrees().last().map(|decree| &decree.members[..])
+    }
+
+    /// The highest bound below which records of the root group may be missing from the log.
+    pub fn highest_covered(&self) -> Hlc {
+        self.covered(Hlc::MAX)
+    }
+
+    /// The records that have ended earlier runs repeatedly.
     pub(crate) fn deadly(&self) -> &[Timestamp] {
         &self.deadly
     }

@@ -8,7 +8,7 @@
 //! difference. See `docs/internals/protocol.md#divergence`. Tests: `tests/upgrade.rs`, and `world`
 //! in the simulator.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -16,8 +16,9 @@ use crate::executor::{Known, Status};
 use crate::id::{NodeId, TransactionId};
 use crate::limits::DIGEST_INTERVAL;
 use crate::protocol::{Batch, Divergence};
+use crate::thunk::RESERVED_PREFIX;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::Record;
+use crate::transaction::{Record, ThunkId};
 
 /// Bytes of records that are kept for a dump.
 const RECENT_BYTES_MAX: usize = 8 << 20;
@@ -118,6 +119,15 @@ impl Recent {
             let _ = writeln!(text, "  outcome here {}", cut(outcome));
         }
         text
+    }
+
+    /// The users' thunks that were evaluated above the first bound, and up to the second.
+    pub fn thunks_between(&self, (above, upto): (Hlc, Hlc)) -> BTreeSet<ThunkId> {
+        let within = self.records.iter().filter(|(at, ..)| at.hlc > above && at.hlc <= upto);
+        let thunks = within.map(|(_, record, _)| record.transaction.submitted_thunk());
+        thunks
+            .filter(|thunk| !thunk.name.starts_with(RESERVED_PREFIX))
+            .collect()
     }
 
     /// How many transactions a dump would show.

@@ -1,4 +1,4 @@
-//! The identity of a storage. It is written once, when the storage is created.
+//! The identity of a storage. It is written when the storage is created, and never changes.
 //!
 //! The file is written under another name and renamed, so it exists completely or not at all. See
 //! `docs/internals/storage.md#identity`.
@@ -10,8 +10,12 @@ use crate::id::{ClusterId, NodeId, StorageId};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 
-/// The version of the file's format.
-const FORMAT: u32 = 1;
+/// The latest format of a data directory, which is that of level 3. It differs from the first one
+/// only in the records that its log may hold.
+const FORMAT: u32 = 2;
+
+/// The format that releases of level 2 open too.
+const FIRST_FORMAT: u32 = 1;
 
 const NAME: &str = "identity";
 const MAGIC: [u8; 8] = *b"plimsoll";
@@ -35,6 +39,10 @@ impl Identity {
     ///
     /// The file is damaged or of a later format, or the medium fails.
     pub fn load(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
+        Ok(Self::load_with_format(disk)?.map(|(identity, _)| identity))
+    }
+
+    fn load_with_format(disk: &dyn Disk) -> Result<Option<(Self, u32)>, StoreError> {
         let failed = |action| move |error| StoreError::of_medium(disk, NAME, action, error);
         let names = disk.names().map_err(failed("list"))?;
         if !names.iter().any(|name| name == NAME) {
@@ -46,7 +54,8 @@ impl Identity {
             place: "the whole file".to_owned(),
             reason: reason.to_owned(),
         };
-        if file.len().map_err(failed("inspect"))? != BYTES as u64 {
+        let length = file.len().map_err(failed("inspect"))?;
+        if length < BYTES as u64 {
             return Err(damaged("it has the wrong length for an identity file"));
         }
         let mut bytes = [0; BYTES];
@@ -67,18 +76,38 @@ impl Identity {
                 known: FORMAT,
             });
         }
-        Ok(Some(Self {
+        if length != BYTES as u64 {
+            return Err(damaged("it has the wrong length for an identity file"));
+        }
+        let identity = Self {
             cluster: ClusterId::new(wide(16)),
             node: NodeId::new(word(12)),
             storage: StorageId::new(wide(32)),
-        }))
+        };
+        Ok(Some((identity, word(8))))
     }
 
     /// Creates a storage of this identity, durably. There must be none on `disk` yet.
     pub fn create(self, disk: &dyn Disk) -> Result<(), StoreError> {
+        self.write(disk, FIRST_FORMAT)
+    }
+
+    /// Gives the storage on `disk` the latest format, durably. Earlier releases refuse it then.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Identity::load`]. The storage has one of the two formats.
+    pub fn raise_format(disk: &dyn Disk) -> Result<(), StoreError> {
+        match Self::load_with_format(disk)? {
+            Some((identity, format)) if format < FORMAT => identity.write(disk, FORMAT),
+            _ => Ok(()),
+        }
+    }
+
+    fn write(self, disk: &dyn Disk, format: u32) -> Result<(), StoreError> {
         let mut bytes = Vec::with_capacity(BYTES);
         bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&FORMAT.to_le_bytes());
+        bytes.extend_from_slice(&format.to_le_bytes());
         bytes.extend_from_slice(&self.node.number().to_le_bytes());
         bytes.extend_from_slice(&self.cluster.number().to_le_bytes());
         bytes.extend_from_slice(&self.storage.number().to_le_bytes());

@@ -4,6 +4,7 @@
 //! This module is the driver's side of storage, both for real nodes and for the simulator. It knows
 //! entries and bounds, but no threads and no time.
 
+mod deployed;
 mod divergence;
 mod genesis;
 mod identity;
@@ -11,8 +12,10 @@ mod log;
 mod notes;
 mod partition;
 mod repair;
+mod seed;
 mod state;
 
+pub use deployed::{Deployed, skipping, unjournalled};
 pub use divergence::Recent;
 pub use genesis::Genesis;
 pub use identity::Identity;
@@ -20,4 +23,5 @@ pub use log::ReplicaLog;
 pub use notes::Notes;
 pub use partition::Partition;
 pub use repair::{Repair, repair};
+pub use seed::Seed;
 pub use state::{DiskState, MemoryState, PieceReader, ReplicaState, StateOptions};

@@ -13,6 +13,9 @@
 //!
 //! Groups share the file. They evaluate in no common order, so each has its own reach in it.
 //!
+//! The notes also carry the replica's [`Journal`], and write it before they say that results may be
+//! reported.
+//!
 //! If the machine loses power, the last notes are lost as well. Tests: in this file, and
 //! `cli/tests/poison.rs`.
 
@@ -20,13 +23,16 @@ mod file;
 
 use std::sync::Arc;
 
+use super::identity::Identity;
+use crate::executor::Journal;
 use crate::handoff::Reach;
 use crate::id::GroupId;
 use crate::names::tracing;
 use crate::protocol::Recovered;
+use crate::store::StoreError;
 use crate::store::disk::{Disk, File};
 use crate::time::{Hlc, Timestamp};
-use file::{Note, UnderWay};
+use file::{Life, Note, UnderWay};
 
 /// The file of the notes.
 const NAME: &str = "evaluating";
@@ -52,6 +58,9 @@ pub struct Notes {
     before: Reach,
     /// The records in which a simulated process ends.
     doomed: Vec<Timestamp>,
+    journal: Journal,
+    /// The folder of the journal.
+    disk: Option<Arc<dyn Disk>>,
 }
 
 impl Notes {
@@ -69,6 +78,79 @@ impl Notes {
                 tracing::warn!(%folder, %error, "cannot create the crash marker, so a poison transaction will not be detected");
                 Self::default()
             }
+        }
+    }
+
+    /// Opens the notes together with the journal, beside versions that are durable up to `flushed`.
+    /// `boot` identifies this boot of the machine, if that is possible. `ceiling` is that of the
+    /// log.
+    ///
+    /// # Errors
+    ///
+    /// The journal cannot be read.
+    pub fn with_journal(
+        disk: Arc<dyn Disk>,
+        flushed: Hlc,
+        boot: Option<u64>,
+        ceiling: Hlc,
+    ) -> Result<Self, StoreError> {
+        let mut notes = Self::open(&*disk);
+        notes.journal = Journal::open(Arc::clone(&disk), flushed)?;
+        let before = std::mem::replace(&mut notes.note.life, Life::Running(boot));
+        if before != Life::Closed && before != notes.note.life || notes.journal.is_damaged() {
+            notes.note.unjournalled_upto = notes.note.unjournalled_upto.max(ceiling);
+        }
+        notes.write(UnderWay::Nothing);
+        if before == Life::Closed {
+            // After a power cut the file must not claim that this process has closed it.
+            let _ = notes.file.as_ref().map(|file| file.sync().and_then(|()| disk.sync()));
+        }
+        notes.disk = Some(disk);
+        Ok(notes)
+    }
+
+    /// [`Notes::unjournalled_upto`] of the replica on `disk`, which is not changed.
+    pub fn unjournalled_on(disk: &dyn Disk, boot: Option<u64>) -> Hlc {
+        let is_there = disk.names().is_ok_and(|names| names.iter().any(|name| name == NAME));
+        let note = is_there.then(|| Note::read(&*disk.open(NAME).ok()?).ok()).flatten();
+        let is_whole = |note: &Note| [Life::Closed, Life::Running(boot)].contains(&note.life);
+        note.filter(is_whole).map_or(Hlc::MAX, |note| note.unjournalled_upto)
+    }
+
+    /// The journal. It keeps nothing unless the notes were opened [with it](Notes::with_journal).
+    pub fn journal(&self) -> &Journal {
+        &self.journal
+    }
+
+    /// Records up to this bound may have been evaluated although the journal has no result of them:
+    /// the machine has restarted, its disk was full or damaged, or an earlier release has run.
+    pub fn unjournalled_upto(&self) -> Hlc {
+        self.note.unjournalled_upto
+    }
+
+    /// Writes the results that were noted in the journal.
+    pub(crate) fn write_journal(&mut self) {
+        let lost = self.journal.write();
+        if lost > self.note.unjournalled_upto {
+            self.note.unjournalled_upto = lost;
+            self.write(self.note.under_way);
+        }
+    }
+
+    /// Makes the journal durable, because the process evaluates nothing more.
+    pub(crate) fn close(&mut self) {
+        self.write_journal();
+        if self.journal.sync() {
+            self.note.life = Life::Closed;
+            self.write(UnderWay::Nothing);
+            let _ = self.file.as_ref().map(|file| file.sync());
+        }
+    }
+
+    /// Marks the folder as one that releases of a lower level must not open.
+    pub(crate) fn raise_format(&self) {
+        if let Some(Err(error)) = self.disk.as_deref().map(Identity::raise_format) {
+            tracing::warn!(%error, "cannot record the new level in the data directory; the next start will try again");
         }
     }
 
@@ -97,6 +179,7 @@ impl Notes {
             recovered.note_reached(*group, reach.clone());
         }
         recovered.note_deadly(self.deadly().collect());
+        recovered.note_journalled(self.journal.records());
     }
 
     /// How far this process and earlier ones may have evaluated, if there are no groups.
@@ -113,7 +196,7 @@ impl Notes {
     /// They are ascending.
     pub(crate) fn deadly(&self) -> impl Iterator<Item = Timestamp> {
         let deadly = self.note.ends.iter().filter(|(_, ends)| **ends >= ENDS_MAX);
-        deadly.map(|((at, _), _)| *at)
+        deadly.map(|((at, _), _)| *at).filter(|at| !self.journal.has(*at))
     }
 
     /// Notes a record whose evaluation does not end, so that the next process does not evaluate it
@@ -163,6 +246,7 @@ impl Notes {
         }
         if self.doomed.contains(&at) {
             self.file = None;
+            self.journal.abandon();
         }
     }
 
@@ -181,6 +265,7 @@ impl Notes {
 
     /// The same for what each of these groups has evaluated.
     pub(crate) fn end_groups(&mut self, evaluated: impl IntoIterator<Item = (GroupId, Reach)>) {
+        self.write_journal();
         self.acquit();
         let (mut is_changed, mut highest) = (false, Hlc::ZERO);
         for (group, reach) in evaluated {

@@ -125,6 +125,10 @@ pub trait ReplicaState: Send + Sync {
     /// the disk count as one byte.
     fn begin_flush(&mut self, bytes_min: u64) -> Option<Flush>;
 
+    /// Makes further flushes write the versions that newer ones cover too. The last flush of a process
+    /// does, so that watches can resume after a restart as they could from the log.
+    fn flush_history(&mut self) {}
+
     /// Ends a flush, whether it was written or has failed. Returns a report of what was written.
     /// Returns `None` if a snapshot has replaced these versions in the meantime.
     fn end_flush(&mut self, flushed: Flushed) -> Result<Option<FlushReport>, StoreError>;
@@ -463,6 +467,10 @@ impl ReplicaState for DiskState {
     fn discard(&mut self) -> Result<(), StoreError> {
         self.intake.discard();
         remove_versions(&*self.disk, 1 - self.current)
+    }
+
+    fn flush_history(&mut self) {
+        self.executor.versions_mut().retain(0);
     }
 
     fn begin_flush(&mut self, bytes_min: u64) -> Option<Flush> {

@@ -151,6 +151,12 @@ pub enum RowError {
     },
 }
 
+/// Whether a key has the form of a row's key.
+#[doc(hidden)]
+pub fn is_row(key: &Key) -> bool {
+    name_in(key.as_bytes()).is_some()
+}
+
 /// The name of the table to which a row with this key belongs. None if it is no key of a table.
 pub(crate) fn name_in(key: &[u8]) -> Option<&str> {
     let end = key

@@ -13,13 +13,13 @@ use super::cost::Metered;
 use super::invocation::{Invocation, Rules};
 use super::unwind::catch;
 use super::writes::Writes;
-use super::{Operator, OperatorError, Thunk};
+use super::{Operator, OperatorError, Thunk, View};
 use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::time::Timestamp;
-use crate::transaction::{Abort, Footprint, ThunkId, Versioned};
+use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
 
 /// The context of one evaluation: what the thunk may touch, what it has written so far, and the
 /// time at which it runs.
@@ -64,8 +64,19 @@ enum Touch<'a> {
 }
 
 impl<'a> Evaluation<'a> {
+    /// The context of `transaction` at `now`, over the snapshot just below.
+    #[deprecated(since = "0.2.0", note = "use `Registry::evaluate`")]
+    pub fn new(transaction: &'a Transaction, now: Timestamp, view: &'a dyn View) -> Self {
+        let invocation = Invocation::of(transaction, now, Rules::Bare);
+        Self::of(
+            &invocation,
+            Access::Declared(&transaction.footprint),
+            Metered::new(view, 0),
+        )
+    }
+
     /// The context of an invocation, over the snapshot just below its timestamp.
-    pub(super) fn new(invocation: &Invocation<'_>, access: Access<'a>, view: Metered<'a>) -> Self {
+    pub(super) fn of(invocation: &Invocation<'_>, access: Access<'a>, view: Metered<'a>) -> Self {
         Self {
             view,
             access,
@@ -95,6 +106,9 @@ impl<'a> Evaluation<'a> {
     /// every replica, in the order in which the thunk draws them. A nested thunk continues the
     /// sequence of the outer one. If the nested thunk is rolled back, its numbers are not drawn
     /// again.
+    ///
+    /// The traits with its methods are in the prelude: [`RngExt`](super::RngExt) has
+    /// `random_range`, for example.
     ///
     /// The generator is part of the format: xoshiro256++, with its state filled by SplitMix64 from
     /// the 64 bits of XXH3 over the id's sixteen bytes, little-endian.

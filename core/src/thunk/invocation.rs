@@ -9,7 +9,8 @@ use crate::transaction::{ThunkId, Transaction};
 /// so a rule changes only for records that say so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rules {
-    /// A scan pays for all own writes in its range, and a reason does not name its type.
+    /// A scan pays for all own writes in its range, a reason does not name its type, and a NaN is
+    /// stored with the bits that it has.
     Bare,
     /// Those of a [wrapped](super::Wrapped) thunk: a scan pays for what it reads, and a reason
     /// names its type.

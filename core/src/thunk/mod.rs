@@ -25,6 +25,7 @@ mod formats;
 mod guarded;
 mod guards;
 mod invocation;
+mod level;
 mod operator;
 mod registry;
 mod required;
@@ -50,7 +51,16 @@ pub use crate::key::Direction;
 pub use formats::FormatError;
 pub use guarded::{Guarded, Refuse};
 pub use guards::{Guards, Seen};
+pub use level::Level;
+pub(crate) use level::Raise;
 pub use operator::{Operator, OperatorError};
+/// The traits with the methods of [`Evaluation::rng`]. Their version is fixed, and so are their
+/// results.
+#[doc(no_inline)]
+pub use rand::{
+    Rng, RngExt,
+    seq::{IndexedRandom, SliceRandom},
+};
 pub use registry::{FootprintError, RESERVED_PREFIX, Registry, RegistryError, ThunkList, UnknownThunk};
 pub use required::required;
 #[doc(hidden)]
@@ -132,6 +142,11 @@ pub trait Thunk: Serialize + DeserializeOwned + 'static {
     /// use *key discovery* instead: a dry run notes the keys, and the transaction is submitted with
     /// them. If it then needs other keys, it has no effect and is tried again.
     const FINDS_KEYS: bool = false;
+
+    /// A hash of the thunk's source, which `#[thunk]` computes. If two nodes have different ones
+    /// for the same name and version, they warn of it. `None` leaves the thunk out of that
+    /// comparison.
+    const BODY_HASH: Option<u64> = None;
 
     /// All that the thunk may touch, computed from its arguments alone. It must exist for all
     /// arguments, because a client may send any.

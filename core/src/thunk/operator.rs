@@ -120,7 +120,7 @@ impl Operator {
     ///
     /// The value does not have eight bytes.
     pub fn number(value: &Value) -> Result<i64, OperatorError> {
-        let bytes = value.as_bytes();
+        let bytes = codec::of_first_format(value).unwrap_or(value.as_bytes());
         let number = <[u8; 8]>::try_from(bytes).map_err(|_| OperatorError::NotANumber { bytes: bytes.len() })?;
         Ok(i64::from_le_bytes(number))
     }

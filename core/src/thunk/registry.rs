@@ -14,8 +14,8 @@ use super::evaluation::Access;
 use super::invocation::{Invocation, Rules};
 use super::twice;
 use super::unwind::catch;
-use super::{Evaluation, Guarded, Reserve, Resolve, Skipped, Thunk, View, Wrapped, register_builtins};
-use crate::codec::{self, DecodeError, EncodeError};
+use super::{Evaluation, Guarded, Raise, Reserve, Resolve, Skipped, Thunk, View, Wrapped, register_builtins};
+use crate::codec::{self, DecodeError, Dialect, EncodeError};
 use crate::key::{Key, Value};
 use crate::limits::{OUTPUT_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::time::Timestamp;
@@ -214,10 +214,11 @@ impl Registry {
         self
     }
 
-    /// Removes the [wrapper](Wrapped), as in a release that lacks it.
+    /// Removes the [wrapper](Wrapped) and its level, as in a release that lacks them.
     #[doc(hidden)]
     pub fn without_wrapper(mut self) -> Self {
         self.thunks.shift_remove(&Wrapped::id());
+        self.thunks.shift_remove(&ThunkId::of::<Raise>());
         self.wraps = false;
         self
     }
@@ -375,6 +376,11 @@ impl Registry {
         self.thunks.get(thunk).is_some_and(|code| code.finds_keys())
     }
 
+    /// The [hash of this thunk's source](Thunk::BODY_HASH), if it is registered and has one.
+    pub fn body_hash(&self, thunk: &ThunkId) -> Option<u64> {
+        self.thunks.get(thunk)?.body_hash()
+    }
+
     /// Evaluates a thunk that is no wrapper.
     pub(super) fn invoke(
         &self,
@@ -408,7 +414,8 @@ fn evaluate_once(
     access: Access<'_>,
     view: &dyn View,
 ) -> (Effects, Footprint) {
-    let mut evaluation = Evaluation::new(invocation, access, Metered::new(view, invocation.cost));
+    let _dialect = (invocation.rules == Rules::Bare).then(|| Dialect::AnyNan.enter());
+    let mut evaluation = Evaluation::of(invocation, access, Metered::new(view, invocation.cost));
     let result = catch(|| code.evaluate(invocation.arguments, &mut evaluation)).unwrap_or_else(|message| {
         let thunk = invocation.thunk.clone();
         Err(Abort::Panicked { thunk, message })
@@ -430,6 +437,8 @@ fn evaluate_once(
 /// The code of a thunk, without its type.
 pub(super) trait Code: Send + Sync {
     fn finds_keys(&self) -> bool;
+
+    fn body_hash(&self) -> Option<u64>;
     fn footprint(&self, arguments: &Value) -> Result<Footprint, DecodeError>;
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort>;
     /// Encodes the arguments. The error says what is wrong with them.
@@ -446,6 +455,10 @@ struct CodeOf<T>(PhantomData<fn() -> T>);
 impl<T: Thunk> Code for CodeOf<T> {
     fn finds_keys(&self) -> bool {
         T::FINDS_KEYS
+    }
+
+    fn body_hash(&self) -> Option<u64> {
+        T::BODY_HASH
     }
 
     fn footprint(&self, arguments: &Value) -> Result<Footprint, DecodeError> {

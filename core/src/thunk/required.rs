@@ -30,7 +30,7 @@ pub fn unwrapped(thunk: &ThunkId, arguments: &Value) -> (ThunkId, Value) {
 impl Transaction {
     /// The thunk that the caller submitted, without any wrapper of Plimsoll's.
     pub fn submitted_thunk(&self) -> ThunkId {
-        unwrapped(&self.thunk, &self.arguments).0
+        Wrapped::plain_thunk(&self.thunk, &self.arguments).unwrap_or_else(|| unwrapped(&self.thunk, &self.arguments).0)
     }
 }
 

@@ -100,6 +100,11 @@ impl Wrapped {
         Self::is(thunk).then(|| Self::decode(arguments).ok())?
     }
 
+    /// The thunk in a wrapper of the short encoding, without a copy of its arguments.
+    pub(super) fn plain_thunk(thunk: &ThunkId, arguments: &Value) -> Option<ThunkId> {
+        Self::is(thunk).then(|| Plain::parse(arguments))??.thunk()
+    }
+
     pub(super) fn decode(arguments: &Value) -> Result<Self, DecodeError> {
         match Plain::parse(arguments).and_then(Plain::to_wrapped) {
             Some(wrapped) => Ok(wrapped),

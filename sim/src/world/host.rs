@@ -86,6 +86,8 @@ pub(super) struct Host {
     is_deadly: bool,
     /// How many times as long single transactions take to evaluate here.
     thunk_factor: f64,
+    /// Whether code was installed since its node last started.
+    has_new_code: bool,
     /// The counters of earlier nodes on this machine.
     counted: Counters,
     breaches: Vec<Breach>,
@@ -149,7 +151,7 @@ impl Host {
             let gate = Gate::new(config.profile.submissions_max);
             let driver = Driver::new(config.clone(), storage.shape(&genesis), None, POLICY, Arc::clone(&gate));
             let found = storage
-                .open()
+                .open(Vec::new())
                 .unwrap_or_else(|_| unreachable!("the disk is empty and sound"));
             Running::new(driver, gate, found.stores)
         });
@@ -175,6 +177,7 @@ impl Host {
             paused_until_us: 0,
             is_deadly: false,
             thunk_factor: 1.0,
+            has_new_code: false,
             counted: Counters::default(),
             breaches: Vec::new(),
             dump: None,

@@ -17,6 +17,7 @@ mod ending;
 mod event;
 mod faults;
 mod host;
+mod journal;
 mod library;
 mod logged;
 mod machines;
@@ -39,7 +40,7 @@ use plimsoll::id::{Epoch, GroupId, NodeId, StorageId};
 use plimsoll::protocol::LogEntry;
 use plimsoll::protocol::config::{Membership, NodeConfig, Start};
 use plimsoll::protocol::host::first_membership;
-use plimsoll::thunk::Registry;
+use plimsoll::thunk::{Level, Registry};
 use plimsoll::time::Hlc;
 use plimsoll_workload::check::WatermarkSample;
 use plimsoll_workload::random::Seed;
@@ -57,6 +58,7 @@ pub use outcome::{
 use event::{Event, Trace, content_of};
 use faults::{Fault, Trigger};
 use host::Host;
+use journal::Results;
 use outside::{Outside, Twin};
 use storage::Storage;
 
@@ -99,6 +101,8 @@ pub struct World<C> {
     /// The moment of the last event.
     last_us: u64,
     phase: Phase,
+    /// Whether crashes leave the journals; `None` if some do.
+    keeps_journals: Option<bool>,
 }
 
 /// The phase of the run.
@@ -176,6 +180,7 @@ impl<C: Clients> World<C> {
             limit_us: load_us + us(scenario.world.drain_s * 1e3),
             last_us: 0,
             phase: Phase::Load,
+            keeps_journals: None,
         })
     }
 
@@ -195,6 +200,21 @@ impl<C: Clients> World<C> {
         // Before other events of the same moment, so that a node that starts then has the code.
         let place = self.plan.partition_point(|(planned_us, _)| *planned_us < at_us);
         self.plan.insert(place, (at_us, install));
+        self.keeps_journals.get_or_insert(true);
+    }
+
+    /// Makes every crash a power cut that loses the node's journal of results. Without this call half
+    /// of the crashes do, and none in a world where code is [installed](World::install).
+    pub fn lose_journals(&mut self) {
+        self.keeps_journals = Some(false);
+    }
+
+    /// Makes the cluster one that the release before has begun, at that release's level. Its nodes
+    /// have that release if their registry is [without the wrapper](Registry::without_wrapper).
+    pub fn begin_at_oldest_level(&mut self) {
+        self.outside.first_level = Level::OLDEST;
+        let genesis = self.outside.genesis();
+        self.hosts.iter_mut().for_each(|host| host.begin_as(genesis));
     }
 
     /// Keeps the content of every log for [`Run::logs`] at one step of the end of an epoch: when a
@@ -404,7 +424,17 @@ impl<C: Clients> World<C> {
                 }
             }
             Fault::Restart { node } => {
-                if self.hosts[node].restart(time_us, outside) {
+                // A node with new code fetches the results of the others before it evaluates.
+                let others = self
+                    .hosts
+                    .iter()
+                    .filter(|host| self.hosts[node].has_new_code() && host.is_counted_on());
+                let mut inherited: Results = others.flat_map(Host::results).collect();
+                if !self.keeps_journals.unwrap_or(self.hosts[node].keeps_journal()) {
+                    self.hosts[node].lose_journal();
+                    inherited.clear();
+                }
+                if self.hosts[node].restart(time_us, inherited, outside) {
                     count(outside, "restart");
                 }
             }
@@ -420,7 +450,7 @@ impl<C: Clients> World<C> {
                 if let Some(mut twin) = self.hosts[node].twin(machine) {
                     outside.twins.insert(node, Twin { machine, is_next: true });
                     outside.watcher.on_copied(self.hosts[node].id());
-                    twin.restart(time_us, outside);
+                    twin.restart(time_us, Vec::new(), outside);
                     self.hosts.push(twin);
                     count(outside, "copy-disk");
                 }

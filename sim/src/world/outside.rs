@@ -11,6 +11,7 @@ use plimsoll::protocol::config::Membership;
 use plimsoll::protocol::frame::Frame;
 use plimsoll::protocol::invariants::Watcher;
 use plimsoll::protocol::message::{HostMessage, Message};
+use plimsoll::thunk::Level;
 use plimsoll::time::Hlc;
 use plimsoll_workload::random::Seed;
 
@@ -35,6 +36,8 @@ pub(super) type Distort = Box<dyn Fn(usize, &mut plimsoll::protocol::Evaluated)>
 
 /// Everything outside the nodes.
 pub(super) struct Outside {
+    /// The level at which the cluster begins.
+    pub(super) first_level: Level,
     pub(super) topology: Topology,
     pub(super) cluster: ClusterId,
     pub(super) queue: Queue<Event>,
@@ -129,6 +132,7 @@ impl Outside {
                 None => Watcher::new(genesis, thoroughness),
             },
             tape: None,
+            first_level: Level::CURRENT,
             planted: scenario.faults.planted,
             bug: scenario.faults.core_bug(),
             speculation_bug: scenario.faults.speculation_bug(),
@@ -179,7 +183,7 @@ impl Outside {
 
     /// The genesis id of the cluster.
     pub(super) fn genesis(&self) -> GenesisId {
-        GenesisId::new(self.cluster.number())
+        self.first_level.genesis(self.cluster.number())
     }
 
     /// Changes the result of an evaluation, if the replica at this place has a fault.

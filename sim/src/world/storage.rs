@@ -17,7 +17,7 @@ use plimsoll::protocol::config::Membership;
 use plimsoll::protocol::config::NodeConfig;
 use plimsoll::protocol::host::Task;
 use plimsoll::protocol::{Effect, LogEntry, Recovered};
-use plimsoll::replica::{DiskState, Identity, Notes, Repair, ReplicaLog, StateOptions, repair};
+use plimsoll::replica::{DiskState, Identity, Repair, ReplicaLog, StateOptions, repair};
 use plimsoll::store::disk::{self, Disk as _, Fault, SimulatedDisk};
 use plimsoll::store::segments::{SegmentLog, SegmentOptions};
 use plimsoll::store::versions::Flush;
@@ -28,6 +28,7 @@ use plimsoll_workload::random::{Seed, Stream};
 
 use super::caller::Caller;
 use super::faults::FaultCounts;
+use super::journal::{Results, Unsynced};
 use super::logged::Logged;
 use super::section::Section;
 use crate::scenario::DiskFault;
@@ -74,8 +75,7 @@ pub(super) struct Storage {
     registry: Arc<Registry>,
     layout: Option<Arc<Layout>>,
     disk: SimulatedDisk,
-    /// The notes of what is evaluated. The end of a process never damages them.
-    notes: SimulatedDisk,
+    notes: Unsynced,
     random: Stream,
     logged: Logged,
     /// What was written to the log since its last sync.
@@ -165,7 +165,7 @@ impl Storage {
         let mut random = seed.stream(&format!("storage.{node}"));
         Self {
             disk: SimulatedDisk::new(random.bits()),
-            notes: SimulatedDisk::new(0),
+            notes: Unsynced::new(),
             node,
             cluster,
             id,
@@ -262,7 +262,7 @@ impl Storage {
     pub(super) fn replace(&mut self, id: StorageId) {
         self.happened = self.faults();
         self.disk = SimulatedDisk::new(self.random.bits());
-        self.notes = SimulatedDisk::new(0);
+        self.notes = Unsynced::new();
         self.id = id;
         self.logged = Logged::default();
         self.pending.clear();
@@ -278,7 +278,11 @@ impl Storage {
 
     /// Removes the notes of what is evaluated.
     pub(super) fn forget_notes(&mut self) {
-        self.notes = SimulatedDisk::new(0);
+        self.notes = Unsynced::new();
+    }
+
+    pub(super) fn unsynced(&self) -> &Unsynced {
+        &self.notes
     }
 
     /// Whether durable bits were flipped.
@@ -425,19 +429,12 @@ impl Storage {
     /// Notes up to where the versions report to be durable.
     pub(super) fn on_flushed(&mut self, stores: &Stores) {
         self.flushed = stores.flushed();
-        // The system writes the notes back too. Otherwise their disk would keep every one of them.
-        let write_back = || {
-            self.notes
-                .names()?
-                .iter()
-                .try_for_each(|name| self.notes.open(name)?.sync())
-        };
-        write_back().expect("the disk of the notes has no faults");
+        self.notes.write_back();
     }
 
     /// Opens what is on the disk, as a real node does. Checks that everything is there that was
-    /// reported durable.
-    pub(super) fn open(&mut self) -> Result<Found, Trouble> {
+    /// reported durable. The journal takes over the `inherited` results.
+    pub(super) fn open(&mut self, inherited: Results) -> Result<Found, Trouble> {
         let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.clone());
         self.open_identity(&*disk)?;
         let dropped = self.happened.get(VERSIONS_DROPPED).copied();
@@ -459,7 +456,10 @@ impl Storage {
         installed.retain(|group, bound| self.flushed(*group) == *bound);
         self.flushing = None;
         self.pruning = None;
-        let notes = Notes::open(&self.notes);
+        let notes = self.notes.open(
+            states.values().map(DiskState::flushed).min().unwrap_or_default(),
+            inherited,
+        );
         notes.complete(&mut recovered);
         let root = states.remove(&GroupId::ROOT).expect("it was opened first");
         let mut worker = Worker::noting(self.node, root, POLICY, notes);

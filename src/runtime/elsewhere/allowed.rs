@@ -26,16 +26,19 @@ fn needed(request: &Request) -> Role {
     match request {
         Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
         Request::Read { .. } | Request::DryRun { .. } | Request::Changes(_) | Request::Status(_) => Role::Reader,
-        Request::Trace(_) => Role::Reader,
+        Request::Trace(_) | Request::Code => Role::Reader,
+        Request::Results(..) => Role::Node,
         Request::Submit { .. } => Role::Writer,
         Request::Change(_) => Role::Admin,
     }
 }
 
 /// Whether a role may ask this. The role of a node is not above those of clients: a node may ask
-/// what nodes tell each other, and gets data through the protocol only.
+/// what nodes tell each other, and gets data only through the protocol and from
+/// the journals of its peers.
 pub(crate) fn is_allowed(role: Role, request: &Request) -> bool {
     match role {
+        _ if matches!(request, Request::Results(..)) => role == Role::Node,
         Role::Node => !request.is_of_data(),
         Role::Reader | Role::Writer | Role::Admin => role >= needed(request),
     }
@@ -54,7 +57,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             // These touch no keys, or are transactions.
             Request::Submit { .. } | Request::DryRun { .. } | Request::Status(_) | Request::Change(_) => Ok(()),
             Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
-            Request::Trace(_) => Ok(()),
+            Request::Trace(_) | Request::Code | Request::Results(..) => Ok(()),
         };
     }
     let needed = needed(request);

@@ -20,7 +20,7 @@ use crate::id::{GenesisId, NodeId};
 use crate::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
 use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError};
 use crate::protocol::{Refusal, Reply};
-use crate::replica::Genesis;
+
 use crate::runtime::mail::calls::Caller;
 
 /// How long an attempt to connect may take before another node is asked.
@@ -320,12 +320,14 @@ impl Remote {
             Ok(Response::Status(status)) => Some(Answer::Status(status)),
             Ok(Response::Inspected(status)) => Some(Answer::Inspected(status)),
             Ok(Response::Traced(trace)) => Some(Answer::Traced(trace)),
+            Ok(Response::Code(code)) => Some(Answer::Code(code)),
             Ok(Response::Stopped) => refused(self.stopped()),
             Ok(Response::Malformed(reason)) => refused(self.takes_none(reason)),
             Err(NoResponse::Refused(refusal)) => refused(refusal),
             // A call that changes nothing may be asked again at any replica.
             _ if is_snapshot_read => refused(self.stopped()),
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
+            | Ok(Response::Results(_) | Response::Unfounded(_))
             | Err(NoResponse::Unknown) => None,
         };
         // Before the caller wakes up: it may have another transaction at once.
@@ -345,14 +347,6 @@ impl Remote {
         Refusal::Unreachable {
             node: self.node,
             reason: "its replica has stopped".to_owned(),
-        }
-    }
-
-    /// Asks the node how the cluster began.
-    pub(crate) async fn genesis(&self) -> Option<Genesis> {
-        match self.request(&Request::Genesis).await {
-            Ok(Response::Genesis(id, members)) => Genesis::new(id, members).ok(),
-            _ => None,
         }
     }
 

@@ -8,8 +8,8 @@ use crate::encoding::{Decode, Encode};
 use super::directory::Directory;
 use crate::client;
 use crate::codec::{decode_plain, decode_value, encode_plain};
-use crate::driver::{Answer, Call, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
-use crate::executor::{Changes, ChangesQuery, SnapshotError, Status};
+use crate::driver::{Answer, Call, CodeStatus, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
+use crate::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
 use crate::id::{GenesisId, NodeId, TransactionId};
 use crate::key::Value;
 use crate::protocol::{Change, Query, ReadMode, Reply, Trace};
@@ -17,7 +17,8 @@ use crate::thunk::{Registry, Resolve};
 use crate::time::Hlc;
 use crate::transaction::{ThunkId, Transaction};
 
-/// A request to a node.
+/// A request to a node. A release that does not know a variant answers that it is malformed, so
+/// new ones are added at the end.
 #[derive(Clone, Debug, Encode, Decode)]
 pub(crate) enum Request {
     Submit {
@@ -47,6 +48,10 @@ pub(crate) enum Request {
     Silent(Vec<NodeId>),
     /// Asks where the time of a transaction went.
     Trace(TransactionId),
+    /// Asks for the release and the thunks of the node.
+    Code,
+    /// Asks for the journalled results above a bound, from a place on.
+    Results(Hlc, JournalCursor),
 }
 
 impl Request {
@@ -55,7 +60,7 @@ impl Request {
     pub(crate) fn is_of_data(&self) -> bool {
         !matches!(
             self,
-            Self::Inspect | Self::Directory(_) | Self::Genesis | Self::Silent(_)
+            Self::Inspect | Self::Directory(_) | Self::Genesis | Self::Silent(_) | Self::Code
         )
     }
 
@@ -85,6 +90,7 @@ impl Request {
             Call::Silent(known) => Self::Silent(known),
             Call::Trace(id) => Self::Trace(id),
             Call::Inspect => Self::Inspect,
+            Call::Code => Self::Code,
             Call::Resign => return None,
         };
         Some((request, None))
@@ -118,6 +124,10 @@ pub(crate) enum Response {
     /// The nodes that the node does not hear, ascending.
     Silent(Vec<NodeId>),
     Traced(Option<Trace>),
+    Code(Box<CodeStatus>),
+    Results(JournalPage),
+    /// The node belongs to no cluster yet, and waits to found one with these members.
+    Unfounded(Vec<NodeId>),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.
@@ -145,6 +155,7 @@ impl From<Answer> for Answered {
             Answer::Silent(nodes) => return Response::Silent(nodes).into(),
             Answer::Traced(trace) => return Response::Traced(trace).into(),
             Answer::Inspected(status) => return Response::Inspected(status).into(),
+            Answer::Code(code) => return Response::Code(code).into(),
             // No caller elsewhere can ask for this.
             Answer::Resigned => return Response::Lost.into(),
         };

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use crate::key::Value;
 use crate::net;
 use crate::protocol::{Change, ReadMode, Refusal, Reply};
 use crate::runtime::mail::calls::{Calls, NotTaken};
-use crate::runtime::mail::inbox::Event;
+
 use crate::runtime::time::wall;
 use crate::thunk::{Registry, Resolution, Resolve, Thunk, Wrapped};
 use crate::time::{Hlc, Timestamp};
@@ -34,9 +34,6 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(5);
 
 /// The longest such pause. It applies to reads for whose answer the replicas have no room.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-
-/// How long a shutdown waits for the replicas to give back their holds.
-const RESIGN_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A handle on a database. A clone is another handle on the same database. When the last handle is
 /// dropped, the replicas of this process stop at once, as in a crash.
@@ -113,11 +110,11 @@ impl Plimsoll {
         Self::id_of(wall().unix_millis())
     }
 
-    /// Like [`Plimsoll::new_id`], from the later of two times: this process's clock, and the newest
-    /// timestamp that this handle has seen. So the database accepts the id even if its time is
-    /// ahead of this machine's.
+    /// Like [`Plimsoll::new_id`], from the database's time. So the database accepts the id even if
+    /// this machine's clock is wrong. A handle on a database elsewhere knows that time from its
+    /// first strict read or transaction on.
     pub fn next_id(&self) -> TransactionId {
-        Self::id_of(wall().unix_millis().max(self.shared.newest_ms()))
+        Self::id_of(self.shared.now_ms())
     }
 
     fn id_of(unix_millis: u64) -> TransactionId {
@@ -146,10 +143,13 @@ impl Plimsoll {
         let arguments = client::arguments(thunk)?;
         let (called, mut attempts) = ((&ThunkId::of::<T>(), &arguments), Attempts::default());
         let mut settlement = self.settle_thunk(&mut attempts, self.next_id(), called).await?;
-        let is_expired = matches!(&settlement.outcome, Outcome::Aborted(Abort::Expired { .. }));
-        if is_expired && attempts.doubt.is_none() && attempts.race.is_over() && !attempts.has_others {
+        let is_mistimed = matches!(
+            &settlement.outcome,
+            Outcome::Aborted(Abort::Expired { .. } | Abort::FromFuture { .. })
+        );
+        if is_mistimed && attempts.doubt.is_none() && attempts.race.is_over() && !attempts.has_others {
             // The id was made here, and no earlier attempt can have had an effect. So this
-            // machine's clock is behind the database's time, which is known now.
+            // machine's clock is far from the database's time, which is known now.
             attempts = Attempts::default();
             settlement = self.settle_thunk(&mut attempts, self.next_id(), called).await?;
         }
@@ -259,7 +259,7 @@ impl Plimsoll {
         }
         Err(match (attempts.doubt.clone(), attempts.refusal.clone()) {
             (Some(why), _) => SubmitError::Unknown { id, why },
-            (None, Some(refusal)) => SubmitError::Refused(refusal),
+            (None, Some(refusal)) => SubmitError::Refused(self.explained(refusal).await),
             (None, None) => Unavailable::Stopped.into(),
         })
     }
@@ -334,6 +334,7 @@ impl Plimsoll {
         let mut refusal = None;
         let reading = self.read_by_turns((mode, pace), call, take, &mut refusal);
         match (timeout(self.shared.deadline, reading).await, refusal) {
+            (Ok(Err(ReadError::Refused(refusal))), _) => Err(ReadError::Refused(self.explained(refusal).await)),
             (Ok(result), _) => result,
             (Err(_), Some(refusal)) => Err(ReadError::Refused(refusal)),
             (Err(_), None) => Err(ReadError::Deadline(self.shared.deadline)),
@@ -509,66 +510,6 @@ impl Plimsoll {
             Ok(Answer::Reply(Reply::Refused(refusal))) => Err(ChangeMembersError::Refused(refusal)),
             Ok(Answer::Reply(Reply::Unknown(doubt))) => Err(ChangeMembersError::Unknown(Uncertain::Doubt(doubt))),
             _ => Err(ChangeMembersError::Unknown(Uncertain::Stopped)),
-        }
-    }
-
-    /// Stops one replica at once, as a crash would. The others go on while they are a majority.
-    ///
-    /// # Errors
-    ///
-    /// No replica of this process has that number. This handle cannot stop a replica elsewhere.
-    pub async fn stop_replica(&self, number: u32) -> Result<(), ChangeMembersError> {
-        let own = self.shared.own.iter();
-        let found = own.clone().find(|replica| replica.node.number() == number);
-        let replica = found.ok_or(ChangeMembersError::NoReplica(number))?;
-        // A replica that does not take this has stopped already.
-        let _ = replica.inbox.send(Event::Stop).await;
-        replica.inbox.closed().await;
-        Ok(())
-    }
-
-    /// Shuts down the replicas of this process: they take nothing new, finish what they have, and
-    /// stop. Other handles get errors from then on.
-    ///
-    /// Replicas elsewhere go on; this handle only closes its connections to them. Outside of a
-    /// tokio runtime the call does not wait for the replicas to finish: they stop as in a crash.
-    pub async fn shutdown(self) {
-        let replicas = &self.shared.own;
-        let mut resignations = Vec::new();
-        for replica in replicas.iter() {
-            let (told, resigned) = replica.calls.caller();
-            if replica.inbox.send(Event::Resign(told)).await.is_ok() {
-                resignations.push(resigned);
-            }
-        }
-        let all = async {
-            for resigned in resignations {
-                // A replica that has stopped meanwhile holds back nothing.
-                let _ = resigned.await;
-            }
-        };
-        let have_resigned = match check_runtime() {
-            Ok(()) => timeout(RESIGN_PATIENCE, all).await.is_ok(),
-            Err(_) => false,
-        };
-        if !have_resigned {
-            tracing::warn!("not every replica handed over in time during shutdown; a majority may be unreachable");
-        }
-        for replica in replicas.iter() {
-            let _ = replica.inbox.send(Event::Stop).await;
-        }
-        let threads = std::mem::take(&mut *self.shared.threads.lock().unwrap_or_else(PoisonError::into_inner));
-        for replica in replicas.iter() {
-            replica.inbox.closed().await;
-        }
-        for thread in threads {
-            // The thread ends now. If it has panicked, it has reported that itself.
-            let _ = thread.join();
-        }
-        if let Some(network) = &self.shared.network
-            && check_runtime().is_ok()
-        {
-            network.endpoint().close().await;
         }
     }
 }

@@ -10,6 +10,7 @@ mod read;
 mod register;
 mod renew;
 pub(crate) mod shared;
+mod shutdown;
 pub(crate) mod snapshot;
 pub(crate) mod spread;
 pub(crate) mod staged;

@@ -123,7 +123,10 @@ impl Pages {
             // To copy this large future would be much of the cost of a read on this thread.
             None => Box::pin(ask(database, self.mode, query)).await?,
         };
-        database.shared().saw(page.at);
+        match self.mode {
+            ReadMode::Strict => shared.saw_present(page.at),
+            _ => shared.saw(page.at),
+        }
         self.mode = ReadMode::At(page.at);
         self.rest = page.end.as_ref().map(|end| query.behind(end));
         self.is_begun = true;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -22,10 +22,14 @@ use crate::protocol::{Query, ReadMode, Refusal};
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::ReplicaHandle;
+use crate::runtime::time::wall;
 use crate::time::{Hlc, Timestamp};
 
 /// How often to try the first replica while another one is asked first.
 const PROBE_EVERY: Duration = Duration::from_secs(5);
+
+/// From this difference to the database's time on, this machine's clock counts as wrong.
+const CLOCK_WRONG_FROM: Duration = Duration::from_secs(10);
 
 /// For how long transactions go without the wrapper after a node has refused it.
 const UNWRAPPED_FOR: Duration = Duration::from_secs(1);
@@ -88,6 +92,8 @@ pub(crate) struct Shared {
     strict_reads: StrictReads,
     /// The newest timestamp that any answer has named, in milliseconds since the Unix epoch.
     newest_ms: AtomicU64,
+    /// By how many milliseconds this machine's clock was last found ahead of a database elsewhere.
+    ahead_ms: AtomicI64,
     /// The bits of the newest timestamp of a transaction that was answered.
     answered: AtomicU64,
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
@@ -136,6 +142,7 @@ impl Shared {
             suspects: Suspects::default(),
             strict_reads: StrictReads::default(),
             newest_ms: AtomicU64::new(0),
+            ahead_ms: AtomicI64::new(0),
             answered: AtomicU64::new(0),
             threads: Mutex::new(Vec::new()),
         })
@@ -164,18 +171,47 @@ impl Shared {
         }
     }
 
+    /// Notes a timestamp that was issued during a call which has just been answered.
+    pub(super) fn saw_present(&self, hlc: Hlc) {
+        self.saw(hlc);
+        if self.own.is_empty() {
+            let ahead_ms = wall().unix_millis() as i64 - hlc.unix_millis() as i64;
+            // A small difference may be the time that the call took.
+            let is_wrong = u128::from(ahead_ms.unsigned_abs()) > CLOCK_WRONG_FROM.as_millis();
+            let ahead_ms = if is_wrong { ahead_ms } else { 0 };
+            if self.ahead_ms.load(Ordering::Relaxed) != ahead_ms {
+                self.ahead_ms.store(ahead_ms, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// The database's time, in milliseconds since the Unix epoch: that of a replica here, or this
+    /// machine's clock as corrected by answers. It is never below a timestamp that was seen.
+    pub(super) fn now_ms(&self) -> u64 {
+        let running = self.own.iter().find(|replica| !replica.inbox.is_closed());
+        let corrected = || {
+            wall()
+                .unix_millis()
+                .saturating_add_signed(-self.ahead_ms.load(Ordering::Relaxed))
+        };
+        let now_ms = running
+            .and_then(|replica| replica.clock.unix_millis())
+            .unwrap_or_else(corrected);
+        now_ms.max(self.newest_ms())
+    }
+
     /// Notes the timestamp of a transaction that is about to be answered.
     pub(super) fn on_settled(&self, hlc: Hlc) {
-        self.saw(hlc);
+        self.saw_present(hlc);
         self.answered.fetch_max(hlc.bits(), Ordering::Relaxed);
     }
 
-    fn answered(&self) -> Hlc {
+    pub(super) fn answered(&self) -> Hlc {
         Hlc::from_bits(self.answered.load(Ordering::Relaxed))
     }
 
     /// The newest timestamp that was seen, in milliseconds since the Unix epoch.
-    pub(crate) fn newest_ms(&self) -> u64 {
+    fn newest_ms(&self) -> u64 {
         self.newest_ms.load(Ordering::Relaxed)
     }
 

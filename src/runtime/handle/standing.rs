@@ -1,17 +1,18 @@
 //! What operators ask: the state of the replicas, the members, and where a transaction's time went.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Instant, timeout_at};
 
 use super::database::Plimsoll;
 use super::error::{Unavailable, Uncertain};
 use super::shared::check_runtime;
-use crate::driver::{Answer, Call, ReplicaStatus};
+use crate::driver::{Answer, Call, CodeStatus, ReplicaStatus};
 use crate::id::{Epoch, NodeId, TransactionId};
 use crate::net::Address;
-use crate::protocol::{Reply, Trace};
+use crate::protocol::{Refusal, Reply, Trace};
 use crate::runtime::mail::calls::{Calls, NotTaken};
 
 /// The members of a database, and where nodes are.
@@ -45,6 +46,51 @@ impl Plimsoll {
             return BTreeMap::new();
         }
         self.ask_each(|| Call::Inspect, status).collect().await
+    }
+
+    /// Returns the release, the level and the thunks of each replica that this handle asks, and
+    /// what it knows of edited thunks. Replicas that do not answer are left out, and so are those
+    /// of the release before. Outside of a tokio runtime the map is empty.
+    pub async fn code(&self) -> BTreeMap<NodeId, CodeStatus> {
+        let nodes: Vec<NodeId> = self.shared.replicas().iter().map(|replica| replica.node).collect();
+        self.code_of(nodes).await
+    }
+
+    /// The same for some of the replicas, so that the call need not wait for those that are down.
+    #[doc(hidden)]
+    pub async fn code_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, CodeStatus> {
+        let code = |answer| match answer {
+            Answer::Code(code) => Some(*code),
+            _ => None,
+        };
+        if check_runtime().is_err() {
+            return BTreeMap::new();
+        }
+        let (mut awaited, mut found) = (BTreeSet::from_iter(nodes), BTreeMap::new());
+        let mut answers = self.ask_each(|| Call::Code, code);
+        while !awaited.is_empty()
+            && let Some((node, answer)) = answers.next().await
+        {
+            found.extend(answer.ok().filter(|_| awaited.contains(&node)).map(|code| (node, code)));
+            awaited.remove(&node);
+        }
+        found
+    }
+
+    /// Turns a dispute that no member can decide into the refusal that names its suspects. The box
+    /// keeps this rare way out of the future of every call.
+    pub(super) fn explained(&self, refusal: Refusal) -> BoxFuture<'_, Refusal> {
+        Box::pin(async move {
+            let Refusal::Disputed { node, with } = &refusal else {
+                return refusal;
+            };
+            let nodes = [&[*node][..], with].concat();
+            let found = self.code_of(nodes).await.into_values().filter_map(|code| code.suspects);
+            let found: Option<BTreeSet<_>> = found.map(BTreeSet::from_iter).reduce(|all, more| &all | &more);
+            found.map_or(refusal, |suspects| Refusal::Diverged {
+                suspects: suspects.into_iter().collect(),
+            })
+        })
     }
 
     /// Returns where the time of a transaction went. Only the node that issued the transaction

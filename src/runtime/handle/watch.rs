@@ -21,7 +21,7 @@ use crate::key::{Key, KeyRange};
 use crate::limits::{CHANGES_MAX, VERSION_RETENTION};
 use crate::protocol::{Query, ReadMode, Refusal, Reply, Scan};
 use crate::runtime::mail::calls::{Calls, NotTaken};
-use crate::runtime::time::wall;
+
 use crate::time::{Hlc, Timestamp};
 
 /// Changes in one batch, unless the watch sets another limit.
@@ -280,8 +280,7 @@ impl Watch {
 
     /// Whether every replica that has run for long enough has the changes after this place.
     fn is_young(&self) -> bool {
-        let now_ms = wall().unix_millis().max(self.database.shared().newest_ms());
-        now_ms < self.resume.hlc.plus(VERSION_RETENTION).unix_millis()
+        self.database.shared().now_ms() < self.resume.hlc.plus(VERSION_RETENTION).unix_millis()
     }
 
     /// Returns the answer of the first replica that has one.

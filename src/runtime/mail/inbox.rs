@@ -1,5 +1,6 @@
 //! Events that reach a replica of this process from outside, and their channel.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread;
 
@@ -10,6 +11,8 @@ use super::calls::{Caller, Calls, ReaderHere};
 use crate::driver::{Call, Gate};
 use crate::id::NodeId;
 use crate::protocol::message::Message;
+use crate::runtime::time::ClusterClock;
+use crate::transaction::ThunkId;
 
 /// How many frames may wait for a replica. Further frames are lost.
 const INBOX_MAX: usize = 65_536;
@@ -27,6 +30,12 @@ pub(crate) enum Event {
     Resign(Caller),
     /// The process has other thunks than before.
     Load,
+    /// The hashes of another node's thunks.
+    PeerCode(NodeId, BTreeMap<ThunkId, u64>),
+    /// The journal has the results of the other members, so evaluation may begin.
+    Release,
+    /// Flush what is evaluated, and stop.
+    Close,
     Stop,
 }
 
@@ -39,6 +48,7 @@ pub(crate) struct ReplicaHandle {
     /// Calls have a small channel of their own. So frames do not wait behind calls, and a caller
     /// that calls too much is refused at once.
     pub(crate) calls: Calls,
+    pub(crate) clock: Arc<ClusterClock>,
 }
 
 impl ReplicaHandle {
@@ -63,6 +73,8 @@ pub(crate) struct Inbox {
     pub(crate) gate: Arc<Gate>,
     /// Where the replica puts the reader that reads it without a call.
     pub(crate) reader: ReaderHere,
+    /// Where the replica says what time it is.
+    pub(crate) clock: Arc<ClusterClock>,
 }
 
 /// Makes the handle of a replica, and the inbox at its other end. At most `submissions_max`
@@ -76,12 +88,14 @@ pub(crate) fn inbox(node: NodeId, submissions_max: usize) -> (ReplicaHandle, Inb
         node,
         inbox,
         calls: calls_in,
+        clock: Arc::default(),
     };
     let inbox = Inbox {
         events,
         calls,
         gate,
         reader,
+        clock: Arc::clone(&handle.clock),
     };
     (handle, inbox)
 }

@@ -12,8 +12,10 @@ use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
 
 use super::Opening;
+use super::deploy;
 use super::failure::OpenError;
 use super::machine;
+use super::migration;
 use super::storage::{self, Opened, RUN_BYTES};
 use super::thunks::Thunks;
 use crate::runtime::mail::inbox::{ReplicaHandle, inbox};
@@ -203,7 +205,7 @@ impl Builder {
     }
 
     /// Starts the replicas, and waits until they answer. Call it within a tokio runtime, whose
-    /// timer is used. After a crash they first evaluate again what they had not flushed. The call
+    /// timer is used. After a crash they first recover what they had not flushed. The call
     /// waits for that beyond the [deadline](Builder::deadline), unless they stand still for 10 s.
     ///
     /// # Errors
@@ -245,8 +247,11 @@ impl Builder {
         if let Some(folder) = folder.clone() {
             let (nodes, registry) = (nodes.clone(), Arc::clone(&registry));
             let cache_bytes = self.cache_bytes / nodes.len();
-            let opening =
-                tokio::task::spawn_blocking(move || storage::open_all(&folder, &nodes, &map, &registry, cache_bytes));
+            let opening = tokio::task::spawn_blocking(move || {
+                migration::migrate_embedded(&folder, nodes.len(), &registry)?;
+                let (genesis, stores) = storage::open_all(&folder, &nodes, &map, &registry, cache_bytes)?;
+                deploy::to_all(&stores, &registry).map(|()| (genesis, stores))
+            });
             // The task is never cancelled, so it can only have panicked.
             (genesis, stores) = opening
                 .await
@@ -283,33 +288,28 @@ impl Builder {
             };
             let transport = Channels::new(node, inboxes.clone());
             let thread = match stores.next() {
-                Some(Opened {
-                    log,
-                    recovered,
-                    state,
-                    identity,
-                    notes,
-                    groups,
-                }) => {
+                Some(store) => {
+                    let (flushed, now) = (&store.flushed(), clocks.now().monotonic);
+                    let Opened {
+                        log,
+                        mut recovered,
+                        state,
+                        identity,
+                        notes,
+                        groups,
+                        ..
+                    } = store;
+                    notes.complete(&mut recovered);
                     config.storage = identity.storage;
-                    let now = clocks.now().monotonic;
-                    let states = groups.iter().chain([(&GroupId::ROOT, &state)]);
-                    let (recovered, flushed) = (
-                        &recovered,
-                        &states.map(|(group, state)| (*group, state.flushed())).collect(),
-                    );
+                    let restart = Restart {
+                        recovered: &recovered,
+                        flushed,
+                        now,
+                    };
+                    let mut driver = Driver::new(config, shape.clone(), Some(restart), Policy::default(), gate);
+                    driver.assume_current_level();
                     replica::start(Parts {
-                        driver: Driver::new(
-                            config,
-                            shape.clone(),
-                            Some(Restart {
-                                recovered,
-                                flushed,
-                                now,
-                            }),
-                            Policy::default(),
-                            gate,
-                        ),
+                        driver,
                         log: LogWriter::new(log),
                         worker: shaped(Worker::noting(id, state, Policy::default(), notes), &shape, groups)?,
                         evaluation_threads: self.evaluation_threads,
@@ -318,6 +318,7 @@ impl Builder {
                         code: Arc::clone(&code),
                         folder: folder.as_ref().map(|folder| storage::folder_of(folder, id)),
                         inbox,
+                        is_held: false,
                     })
                 }
                 None => {
@@ -334,6 +335,7 @@ impl Builder {
                         code: Arc::clone(&code),
                         folder: None,
                         inbox,
+                        is_held: false,
                     })
                 }
             };
@@ -376,7 +378,7 @@ async fn read_after_replay(database: &Plimsoll) -> Result<(), ReadError> {
             .chain(of_groups.map(|group| group.evaluated))
             .fold(opened, Hlc::min);
         if evaluated > reached {
-            tracing::info!(%evaluated, "re-evaluating the transactions since the last flush");
+            tracing::info!(%evaluated, "recovering the transactions since the last flush");
             (reached, stands_for) = (evaluated, Duration::ZERO);
         } else {
             // Timers count whole milliseconds.

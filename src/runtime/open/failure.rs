@@ -10,6 +10,7 @@ use crate::protocol::config::InvalidProfile;
 use crate::runtime::handle::error::{ReadError, Unavailable};
 use crate::store::StoreError;
 use crate::thunk::RegistryError;
+use crate::transaction::ThunkId;
 
 /// Why a database was not opened. Nothing runs, and existing data is as it was.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +28,7 @@ pub enum OpenError {
     #[error("{0} is listed twice; list each initial member once")]
     Twice(NodeId),
     /// The folder holds another number of replicas.
-    #[error("{} holds a database of {found} replicas, not {asked}; open it with {found}", folder.display())]
+    #[error("{} holds a database of {found} replicas, not {asked}; open it with {found}, or copy it into one of {asked} with `Plimsoll::rebuild`", folder.display())]
     OtherReplicas {
         /// The folder.
         folder: PathBuf,
@@ -89,6 +90,44 @@ pub enum OpenError {
     NoReplica {
         /// The folder.
         folder: PathBuf,
+    },
+    /// A node was to be opened in the folder of an embedded database.
+    #[error(
+        "{}: belongs to an embedded database; make data directories for nodes from it with `plimsoll rebuild`",
+        folder.display()
+)]
+    Embedded {
+        /// The folder.
+        folder: PathBuf,
+    },
+    /// A thunk was edited, and the results of some of its transactions may be lost.
+    #[error(
+        "{}: thunk {thunk} was edited, and the machine went down before all its results were on disk, so the new code \
+         could change acknowledged transactions; open and shut down the database once with the earlier code. To \
+         accept the risk instead, delete the file `code` from each replica's directory",
+        folder.display()
+)]
+    Edited {
+        /// The folder of a replica.
+        folder: PathBuf,
+        /// The thunk.
+        thunk: ThunkId,
+    },
+    /// The folder was written by the first release, and cannot be migrated where it is.
+    #[error("{}: has format 1, and was not migrated: {reason}", folder.display())]
+    FirstFormat {
+        /// The folder.
+        folder: PathBuf,
+        /// Why, and what to do.
+        reason: String,
+    },
+    /// A database was not [rebuilt](crate::Plimsoll::rebuild), or not completely.
+    #[error("{}: {reason}", folder.display())]
+    NotRebuilt {
+        /// The folder that is at fault.
+        folder: PathBuf,
+        /// Why, and what to do.
+        reason: String,
     },
     /// A replica's store cannot be opened.
     #[error(transparent)]

@@ -1,6 +1,8 @@
-//! How much of its machine a process uses by default.
+//! How much of its machine a process uses by default, and what identifies its boot and its build.
 
 use std::thread::available_parallelism;
+
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The cache gets one part in this many of the machine's memory.
 const PART: u64 = 8;
@@ -18,6 +20,19 @@ pub(super) fn evaluation_threads() -> usize {
     available_parallelism()
         .map_or(THREADS.0, usize::from)
         .clamp(THREADS.0, THREADS.1)
+}
+
+/// Identifies this boot of the machine. `None` where the system does not tell.
+pub(super) fn boot() -> Option<u64> {
+    let id = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(xxh3_64(&id))
+}
+
+/// Identifies this build of the program, by the length and the age of its file.
+pub(super) fn build() -> u64 {
+    let file = std::env::current_exe().and_then(std::fs::metadata).ok();
+    let described = file.map(|file| format!("{} {:?}", file.len(), file.modified().ok()));
+    xxh3_64(described.unwrap_or_default().as_bytes())
 }
 
 /// How many bytes of the data on disk are kept in memory for reads: an eighth of the machine's

@@ -1,13 +1,20 @@
 //! Opens replicas of this process, a node of a cluster, or a handle on a database elsewhere.
-//! Repairs folders that cannot be opened.
+//! Repairs and rebuilds folders that cannot be opened.
 
 pub(crate) mod builder;
 pub(crate) mod connect;
+mod deploy;
 mod distance;
 pub(crate) mod failure;
+mod first_format;
+mod founding;
 mod machine;
+mod migration;
+mod neighbours;
 pub(crate) mod node;
+pub(crate) mod rebuild;
 pub(crate) mod repair;
+mod serving;
 mod shares;
 mod storage;
 mod thunks;

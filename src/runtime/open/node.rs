@@ -6,61 +6,34 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::panic::resume_unwind;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::sync::mpsc::Sender;
-use tokio::sync::oneshot;
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Opening;
-use super::distance::Distances;
 use super::failure::OpenError;
-use super::machine;
-use super::shares::{Client, Door, Shares};
-use super::storage;
+use super::founding::Founders;
+use super::neighbours::{Connected, Neighbours, Tasks};
+use super::serving::Served;
 use super::thunks::Thunks;
-use crate::driver::{Answer, Call, Driver, LogWriter, Policy, Shape, Worker};
-use crate::executor::Changes;
-use crate::id::{GroupId, NodeId};
-use crate::net::{self, Address, AnswerBytes, Bounds, Caller, Credentials, Endpoint, Peers, Service};
+use super::{Opening, deploy, machine, migration, storage};
+use crate::driver::{Driver, LogWriter, Policy, Shape, Worker};
+use crate::id::{ClusterId, NodeId};
+use crate::net::{self, Address, Bounds, Caller, Credentials, Endpoint};
 use crate::protocol::config::{NodeConfig, Profile, Start};
 use crate::protocol::host::Restart;
-use crate::protocol::{Refusal, Reply};
 use crate::replica::Genesis;
-use crate::runtime::elsewhere::allowed::{
-    ADMINISTRATION, check, check_confined, check_found, check_transaction, confined,
-};
-use crate::runtime::elsewhere::directory::Directory;
-use crate::runtime::elsewhere::remote::Remote;
-use crate::runtime::elsewhere::wire::{Answered, Request, Response, admit, decode, encode};
 use crate::runtime::handle::database::Plimsoll;
-use crate::runtime::handle::shared::{DEADLINE, Network, Shared, check_runtime};
-use crate::runtime::mail::calls::{Calls, NotTaken};
+use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
-use crate::runtime::mail::inbox::{Event, ReplicaHandle, inbox};
+use crate::runtime::mail::inbox::{Event, Inbox, inbox};
 use crate::runtime::threads::replica::{self, Parts};
-use crate::runtime::time::{Clocks, wall};
-use crate::thunk::{Registry, Thunk, ThunkList};
-
-/// How often a node tells each of the others where it is, and asks where others are.
-const TELL_EVERY: Duration = Duration::from_secs(4);
-
-/// A node warns from this many days before its certificate ends, and this often.
-const WARN_DAYS: u64 = 30;
-const WARN_EVERY: Duration = Duration::from_secs(86_400);
-
-/// How long a client waits here for changes of a range, or for other silent nodes, before the
-/// answer is that there are none. The client itself waits longer before it gives up on the node.
-const CHANGES_PATIENCE: Duration = Duration::from_secs(4);
+use crate::runtime::time::Clocks;
+use crate::thunk::{Level, Registry, Thunk, ThunkList};
 
 /// How long to wait for an address that is in use. A node of this process that was shut down frees
 /// its address soon, but not at once.
 const ADDRESS_PATIENCE: Duration = Duration::from_secs(2);
-
-/// How long a joining node waits before it asks the others again.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 /// The pause before the address is tried again.
 const ADDRESS_PAUSE: Duration = Duration::from_millis(20);
@@ -73,6 +46,8 @@ pub struct NodeBuilder {
     listen: SocketAddr,
     advertise: Option<Address>,
     peers: BTreeMap<NodeId, Address>,
+    members: Option<Vec<NodeId>>,
+    commit: &'static str,
     profile: Profile,
     deadline: Duration,
     bounds: Bounds,
@@ -98,6 +73,8 @@ impl NodeBuilder {
             listen: ([0, 0, 0, 0], 7400).into(),
             advertise: None,
             peers: BTreeMap::new(),
+            members: None,
+            commit: "",
             profile: Profile::lan(),
             deadline: DEADLINE,
             bounds: Bounds::default(),
@@ -134,6 +111,27 @@ impl NodeBuilder {
     /// reaches.
     pub fn peer(mut self, node: u32, address: Address) -> Self {
         self.peers.insert(NodeId::new(node), address);
+        self
+    }
+
+    /// Sets the first members of a new cluster, in place of [`Plimsoll::begin`]. It counts only if
+    /// the folder is empty, so it may stay in the program.
+    ///
+    /// The cluster begins once all of them run with the same list and with empty folders. Until
+    /// then [`open`](NodeBuilder::open) returns, but calls get no answer. If any peer belongs to a
+    /// cluster already, this node joins that one.
+    ///
+    /// Without this call the first members are this node and its peers, and `open` waits for them
+    /// up to the deadline. With an empty list the node only ever joins.
+    pub fn members(mut self, members: impl IntoIterator<Item = u32>) -> Self {
+        self.members = Some(members.into_iter().map(NodeId::new).collect());
+        self
+    }
+
+    /// Sets the commit that the node reports as that of its program.
+    #[doc(hidden)]
+    pub fn commit(mut self, commit: &'static str) -> Self {
+        self.commit = commit;
         self
     }
 
@@ -221,47 +219,131 @@ impl NodeBuilder {
         Box::pin(self.start())
     }
 
-    async fn start(self) -> Result<Plimsoll, OpenError> {
+    async fn start(mut self) -> Result<Plimsoll, OpenError> {
         check_runtime()?;
         let Caller::Node(own) = self.credentials.caller() else {
             return Err(OpenError::NotANode);
         };
-        let folder = self.folder.ok_or(OpenError::NoFolder)?;
+        let folder = self.folder.take().ok_or(OpenError::NoFolder)?;
         self.profile.validate()?;
         let code = Code::new(self.thunks.into_registry()?);
-        let cluster = self.credentials.cluster();
         let endpoint = Arc::new(endpoint_when_free(self.listen, &self.credentials, self.bounds).await?);
-        let reading = {
-            let folder = folder.clone();
-            tokio::task::spawn_blocking(move || storage::genesis_of(&folder))
-        };
-        let kept = reading
-            .await
-            .unwrap_or_else(|failed| resume_unwind(failed.into_panic()))?;
-        let genesis = match kept {
-            Some(genesis) => genesis,
-            None => {
-                let asking = ask_for_genesis(&endpoint, &self.peers);
-                let asked = timeout(self.deadline, asking).await;
-                let genesis = asked
-                    .ok()
-                    .flatten()
-                    .ok_or_else(|| OpenError::NoCluster { folder: folder.clone() })?;
-                storage::keep_genesis(&folder, &genesis)?;
-                genesis
-            }
-        };
-        let opening = {
+        let founders = Founders::new(own, self.members.as_deref(), self.peers.keys().copied())?;
+        let kept = blocking({
             let (folder, registry) = (folder.clone(), code.current());
-            tokio::task::spawn_blocking(move || storage::open_one(&folder, own, cluster, &registry, self.cache_bytes))
-        };
-        // The task is never cancelled, so it can only have panicked.
-        let opened = opening
-            .await
-            .unwrap_or_else(|failed| resume_unwind(failed.into_panic()))?;
-        let replica_folder = folder.clone();
+            let is_alone = self.peers.keys().all(|peer| *peer == own);
+            move || {
+                migration::migrate_node(&folder, own, is_alone, &registry)?;
+                storage::genesis_of(&folder)
+            }
+        });
+        let kept = kept.await?;
+        let listening = endpoint.local_address().map_err(OpenError::Threads)?;
+        let advertise = self.advertise.unwrap_or(Address::Socket(listening));
+        let (handle, inbox) = inbox(own, self.profile.submissions_max);
+        let neighbours = Neighbours::new(&endpoint, &folder, (advertise, &self.peers), &handle);
         let clocks = Clocks::start();
-        let submissions_max = self.profile.submissions_max;
+        let served = Served::new(handle.clone(), Arc::clone(&code), Arc::clone(&neighbours), clocks);
+        let tasks = Arc::new(Tasks::default());
+        let network = Box::new(Connected {
+            endpoint: Arc::clone(&endpoint),
+            neighbours,
+            tasks: Arc::clone(&tasks),
+        });
+        let shared = Shared::here(vec![handle], code, self.deadline, Some(network));
+        let starting = Starting {
+            cluster: self.credentials.cluster(),
+            folder,
+            profile: self.profile,
+            cache_bytes: self.cache_bytes,
+            evaluation_threads: self.evaluation_threads,
+            commit: self.commit,
+            served: Arc::clone(&served),
+            shared: Arc::downgrade(&shared),
+            tasks: Arc::downgrade(&tasks),
+        };
+        match kept {
+            Some(genesis) => starting.start(genesis, inbox).await?,
+            None => {
+                served.serve_unfounded(&endpoint, founders.proposed());
+                if founders.are_awaited() {
+                    tasks.spawn(starting.start_when_founded(founders, inbox));
+                } else {
+                    let found = timeout(self.deadline, founders.find(&served.neighbours))
+                        .await
+                        .ok()
+                        .flatten();
+                    let folder = starting.folder.clone();
+                    starting
+                        .start_new(found.ok_or(OpenError::NoCluster { folder })?, inbox)
+                        .await?;
+                }
+            }
+        }
+        served.serve(&endpoint);
+        Ok(Plimsoll::new(shared))
+    }
+}
+
+/// What starts the replica of a node, once its cluster is known.
+struct Starting {
+    cluster: ClusterId,
+    folder: PathBuf,
+    profile: Profile,
+    cache_bytes: usize,
+    evaluation_threads: usize,
+    commit: &'static str,
+    served: Arc<Served>,
+    shared: Weak<Shared>,
+    tasks: Weak<Tasks>,
+}
+
+impl Starting {
+    /// Waits for the other founders, unless the node is shut down first.
+    async fn start_when_founded(self, founders: Founders, mut inbox: Inbox) {
+        let is_ended =
+            async { while let Some(Event::Frame { .. } | Event::Gone(_) | Event::Load) = inbox.events.recv().await {} };
+        let found = tokio::select! {
+            found = founders.find(&self.served.neighbours) => found,
+            () = is_ended => None,
+        };
+        if let Some(genesis) = found
+            && let Err(error) = self.start_new(genesis, inbox).await
+        {
+            tracing::error!(%error, "the node has found its cluster, but cannot start");
+        }
+    }
+
+    async fn start_new(self, genesis: Genesis, inbox: Inbox) -> Result<(), OpenError> {
+        let (folder, kept) = (self.folder.clone(), genesis.clone());
+        blocking(move || storage::keep_genesis(&folder, &kept)).await?;
+        self.start(genesis, inbox).await
+    }
+
+    async fn start(self, genesis: Genesis, inbox: Inbox) -> Result<(), OpenError> {
+        let Self {
+            served,
+            cluster,
+            cache_bytes,
+            ..
+        } = self;
+        let own = served.neighbours.own();
+        let (mut opened, heir) = blocking({
+            let (folder, registry, genesis) = (self.folder.clone(), served.code.current(), genesis.clone());
+            move || {
+                let opened = storage::open_one(&folder, own, cluster, &registry, cache_bytes)?;
+                if Level::at_genesis(genesis.id) == Level::CURRENT {
+                    opened.raise_format()?;
+                }
+                let members = opened.recovered.members().unwrap_or(&genesis.first.members);
+                deploy::to_one(&opened, members, &registry).map(|heir| (opened, heir))
+            }
+        })
+        .await?;
+        let (Some(shared), Some(tasks)) = (self.shared.upgrade(), self.tasks.upgrade()) else {
+            return Ok(());
+        };
+        opened.notes.complete(&mut opened.recovered);
         let config = NodeConfig {
             id: own,
             cluster,
@@ -271,136 +353,42 @@ impl NodeBuilder {
             profile: self.profile,
             seed: uuid::Uuid::new_v4().as_u64_pair().0,
         };
-        let listening = endpoint.local_address().map_err(OpenError::Threads)?;
-        let mut directory = Directory::load(&folder);
-        for (node, address) in &self.peers {
-            directory.configure(*node, address);
-        }
-        let advertise = self.advertise.unwrap_or(Address::Socket(listening));
-        directory.announce(own, &advertise, wall().unix_millis());
-        let (handle, inbox) = inbox(own, submissions_max);
-        let peers = Arc::new(peers(&endpoint, &handle.inbox));
-        for (node, address) in directory.addresses() {
-            if node != own {
-                peers.set_address(node, address);
-            }
-        }
         let restart = Restart {
             recovered: &opened.recovered,
-            flushed: &[(GroupId::ROOT, opened.state.flushed())].into(),
-            now: clocks.now().monotonic,
+            flushed: &opened.flushed(),
+            now: served.clocks.now().monotonic,
         };
-        let gate = Arc::clone(&inbox.gate);
-        let shape = Shape::Whole(genesis.first.clone());
-        let driver = Driver::new(config, shape, Some(restart), Policy::default(), gate);
-        let places = Arc::new(Places {
-            own,
-            genesis,
-            folder,
-            peers: Arc::clone(&peers),
-            directory: Mutex::new(directory),
-            endpoint: Arc::downgrade(&endpoint),
-        });
-        let telling = tell(Arc::clone(&endpoint), Arc::clone(&places), handle.inbox.clone());
-        let tending = tend(Arc::clone(&endpoint), Arc::clone(&places), handle.calls.clone());
-        let tasks = [
-            tokio::spawn(telling).abort_handle(),
-            tokio::spawn(tending).abort_handle(),
-        ];
-        let network = Neighbours {
-            endpoint: Arc::clone(&endpoint),
-            places: Arc::clone(&places),
-            tasks,
-        };
-        let here = vec![handle.clone()];
-        let shared = Shared::here(here, Arc::clone(&code), self.deadline, Some(Box::new(network)));
+        let (gate, shape) = (Arc::clone(&inbox.gate), Shape::Whole(genesis.first.clone()));
+        let mut driver = Driver::new(config, shape, Some(restart), Policy::default(), gate);
+        driver.set_commit(self.commit);
+        served.on_started(genesis, opened.notes.journal());
         shared.add_thread(replica::start(Parts {
             driver,
             log: LogWriter::new(opened.log),
             worker: Worker::noting(own, opened.state, Policy::default(), opened.notes),
             evaluation_threads: self.evaluation_threads,
-            transport: peers,
-            clocks,
-            code: Arc::clone(&code),
-            folder: Some(replica_folder),
+            transport: served.neighbours.peers(),
+            clocks: served.clocks,
+            code: Arc::clone(&served.code),
+            folder: Some(self.folder),
             inbox,
+            is_held: heir.is_some(),
         })?);
-        endpoint.serve(service(handle, code, places, clocks));
-        Ok(Plimsoll::new(shared))
-    }
-}
-
-/// What a node uses of the network.
-struct Neighbours {
-    endpoint: Arc<Endpoint>,
-    places: Arc<Places>,
-    tasks: [AbortHandle; 2],
-}
-
-impl Network for Neighbours {
-    fn addresses(&self) -> BTreeMap<NodeId, Address> {
-        self.places.directory().addresses()
-    }
-
-    fn endpoint(&self) -> &Endpoint {
-        &self.endpoint
-    }
-}
-
-impl Drop for Neighbours {
-    fn drop(&mut self) {
-        self.tasks.iter().for_each(AbortHandle::abort);
-    }
-}
-
-/// Where nodes are, and what must know of a change.
-struct Places {
-    own: NodeId,
-    genesis: Genesis,
-    folder: PathBuf,
-    peers: Arc<Peers>,
-    directory: Mutex<Directory>,
-    /// A weak reference: the endpoint serves these places, and must close when its owner drops it.
-    endpoint: Weak<Endpoint>,
-}
-
-impl Places {
-    fn directory(&self) -> MutexGuard<'_, Directory> {
-        // Each change is one step, so the data is complete even if a thread has panicked.
-        self.directory.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Takes over newer addresses, and sends frames to them from then on.
-    fn learn(&self, other: Directory) {
-        let mut directory = self.directory();
-        let changed = directory.merge(other);
-        if changed.is_empty() {
-            return;
+        let (neighbours, replica) = (&served.neighbours, &served.replica);
+        tasks.spawn(Arc::clone(neighbours).tell(replica.inbox.clone(), Arc::clone(&served.code)));
+        tasks.spawn(Arc::clone(neighbours).tend(replica.calls.clone()));
+        if let Some(heir) = heir {
+            tasks.spawn(heir.inherit(Arc::clone(neighbours), replica.clone()));
         }
-        for (node, address) in changed {
-            if node != self.own {
-                tracing::info!(%node, %address, "learned a node's address");
-                self.peers.set_address(node, address);
-            }
-        }
-        if let Err(error) = directory.save(&self.folder) {
-            let folder = self.folder.display();
-            tracing::warn!(%folder, %error, "cannot save the peer addresses, so they will be forgotten at a restart");
-        }
+        Ok(())
     }
 }
 
-/// Makes the connections to the other nodes. They tell the replica when the process of a node has
-/// ended.
-fn peers(endpoint: &Endpoint, replica: &Sender<Event>) -> Peers {
-    // The replica holds these connections, so they must not keep the replica alive.
-    let replica = replica.downgrade();
-    Peers::telling(endpoint, move |peer| {
-        if let Some(replica) = replica.upgrade() {
-            // If this event is lost, it is sent again later.
-            let _ = replica.try_send(Event::Gone(peer));
-        }
-    })
+/// Does something on a thread that may wait.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    // The task is never cancelled, so it can only have panicked.
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|failed| resume_unwind(failed.into_panic()))
 }
 
 /// Opens an endpoint at an address that an earlier node may be about to free.
@@ -419,219 +407,5 @@ async fn endpoint_when_free(
             }
             opened => return opened,
         }
-    }
-}
-
-/// Asks how the cluster began, and returns the first answer. Returns `None` if there is no other
-/// node to ask.
-async fn ask_for_genesis(endpoint: &Arc<Endpoint>, peers: &BTreeMap<NodeId, Address>) -> Option<Genesis> {
-    let others = peers
-        .iter()
-        .filter(|(node, _)| Caller::Node(**node) != endpoint.caller());
-    let remotes: Vec<_> = others
-        .map(|(node, address)| Remote::new(*node, Arc::clone(endpoint), address.clone(), Arc::default()))
-        .collect();
-    if remotes.is_empty() {
-        return None;
-    }
-    tracing::info!("the data directory is empty; asking the peers which cluster to join");
-    loop {
-        for remote in &remotes {
-            if let Some(genesis) = remote.genesis().await {
-                return Some(genesis);
-            }
-        }
-        sleep(ASK_AGAIN).await;
-    }
-}
-
-/// Exchanges addresses with each of the other nodes, for ever. Also tells the replica which nodes
-/// answer.
-async fn tell(endpoint: Arc<Endpoint>, places: Arc<Places>, replica: Sender<Event>) {
-    let mut others: BTreeMap<NodeId, Arc<Remote>> = BTreeMap::new();
-    loop {
-        let addresses = places.directory().addresses();
-        for (node, address) in addresses {
-            if node == places.own {
-                continue;
-            }
-            let remote = others
-                .entry(node)
-                .or_insert_with(|| Remote::new(node, Arc::clone(&endpoint), address.clone(), Arc::default()));
-            remote.set_address(address);
-            let (remote, places, replica) = (Arc::clone(remote), Arc::clone(&places), replica.clone());
-            tokio::spawn(async move {
-                let known = places.directory().clone();
-                if let Some(theirs) = remote.directory(known).await {
-                    places.learn(theirs);
-                    // If this event is lost, it is sent again later.
-                    let _ = replica.try_send(Event::Reachable(node));
-                }
-            });
-        }
-        sleep(TELL_EVERY).await;
-    }
-}
-
-/// Looks after the certificates of a node, for ever: sets the time by which they are judged, and
-/// warns before the node's own ends. Also warns if the node is far from all others.
-async fn tend(endpoint: Arc<Endpoint>, places: Arc<Places>, calls: Calls) {
-    let (own, mut last_warning, mut distances) = (places.own, None::<Instant>, Distances::default());
-    loop {
-        if let Response::Inspected(status) = answered(calls.send(Call::Inspect)).await.response {
-            endpoint.set_clock_ahead(status.clock_ahead_ms);
-            let addresses = places.directory().addresses();
-            distances.look(*status, &endpoint, addresses).await;
-        }
-        let validity = endpoint.validity();
-        let is_due = last_warning.is_none_or(|last| last.elapsed() >= WARN_EVERY);
-        if is_due && validity.days_left() < WARN_DAYS {
-            last_warning = Some(Instant::now());
-            let (ends, days_left) = (validity.last_day(), validity.days_left());
-            tracing::warn!(node = %own, %ends, days_left, "this node's certificate expires soon, and peers will then reject it; renew it with `plimsoll certs \
-                 renew`");
-        }
-        sleep(TELL_EVERY).await;
-    }
-}
-
-/// Handles what comes in: frames for the replica, and requests.
-fn service(replica: ReplicaHandle, code: Arc<Code>, places: Arc<Places>, clocks: Clocks) -> Service {
-    let ReplicaHandle {
-        inbox: frames, calls, ..
-    } = replica;
-    let take = move |from, messages| frames.try_send(Event::Frame { from, messages }).is_ok();
-    let shares = Shares::default();
-    Service::for_connections(take, move |caller| {
-        let client = shares.of(&caller);
-        let calls = calls.of_client(Arc::clone(&client.share));
-        let connection = Arc::new((caller, client, calls, Arc::clone(&code), Arc::clone(&places)));
-        move |bytes: Vec<u8>| {
-            let connection = Arc::clone(&connection);
-            async move {
-                let (caller, client, calls, code, places) = &*connection;
-                let request = decode(&bytes);
-                // The request may wait for long, and holds its own copy of the bytes.
-                drop(bytes);
-                let Answered { response, held } = match request {
-                    Ok(request) => match check(caller, &request) {
-                        Ok(()) => {
-                            let client = (caller, &**client, clocks);
-                            answer(client, request, calls, &code.current(), places).await
-                        }
-                        Err(refusal) => Response::Reply(Reply::Refused(calls.refuse(refusal))).into(),
-                    },
-                    Err(error) => Response::Malformed(error).into(),
-                };
-                AnswerBytes::holding(encode(&response), held)
-            }
-        }
-    })
-}
-
-async fn answer(
-    (caller, client, clocks): (&Caller, &Client, Clocks),
-    request: Request,
-    calls: &Calls,
-    registry: &Registry,
-    places: &Places,
-) -> Answered {
-    let refused = |refusal| Answered::from(Response::Reply(Reply::Refused(calls.refuse(refusal))));
-    let not_admitted = |reason| {
-        let node = places.own;
-        refused(Refusal::NotAdmitted { node, reason })
-    };
-    match request {
-        Request::Submit { id, thunk, arguments } => {
-            let ticket = match client.enter(calls, (id, &thunk, &arguments), clocks).await {
-                Door::Open(ticket) => ticket,
-                Door::Settled(settlement) => return Response::Reply(Reply::Settled(settlement)).into(),
-                Door::Refused(refusal) => return refused(refusal),
-            };
-            let confined = confined(caller, &thunk, &arguments);
-            let is_confined = confined.is_some();
-            match admit(registry, id, thunk, confined.unwrap_or(arguments)) {
-                Ok(transaction) => match check_transaction(caller, &transaction) {
-                    Ok(()) => {
-                        let ended = answered(calls.submit_with(ticket, transaction)).await;
-                        let kept_to_scope = match &ended.response {
-                            Response::Reply(Reply::Settled(end)) if is_confined => check_confined(caller, end),
-                            _ => Ok(()),
-                        };
-                        kept_to_scope.map_or_else(refused, |()| ended)
-                    }
-                    Err(refusal) => refused(refusal),
-                },
-                Err(reason) => not_admitted(reason),
-            }
-        }
-        Request::Change(change) => {
-            let response = answered(calls.send(Call::Change(change.clone()))).await;
-            let (role, name) = (caller.role(), caller.name());
-            tracing::info!(target: ADMINISTRATION, %role, name, %change, response = ?response.response, "answered");
-            response
-        }
-        Request::Status(id) => answered(calls.send(Call::Status(id))).await,
-        Request::Trace(id) => answered(calls.send(Call::Trace(id))).await,
-        Request::Inspect => match answered(calls.send(Call::Inspect)).await.response {
-            Response::Inspected(mut status) => {
-                let endpoint = places.endpoint.upgrade();
-                status.certificate_ends_unix_s = endpoint.map(|endpoint| endpoint.validity().ends_unix_s);
-                Response::Inspected(status).into()
-            }
-            other => other.into(),
-        },
-        Request::Read { mode, query } => answered(calls.send(Call::Read { mode, query })).await,
-        Request::DryRun {
-            mode,
-            id,
-            thunk,
-            arguments,
-        } => match admit(registry, id, thunk, arguments) {
-            Ok(transaction) => match check_transaction(caller, &transaction) {
-                Ok(()) => {
-                    let tried = answered(calls.send(Call::DryRun { mode, transaction })).await;
-                    let found = match &tried.response {
-                        Response::Tried(Ok((_, found))) => check_found(caller, found),
-                        _ => Ok(()),
-                    };
-                    found.map_or_else(refused, |()| tried)
-                }
-                Err(refusal) => refused(refusal),
-            },
-            Err(reason) => not_admitted(reason),
-        },
-        Request::Changes(query) => {
-            // The caller may be gone, and changes may never come. So no place is kept for ever.
-            let upto = query.after.clone();
-            let asked = answered(calls.send(Call::Changes(query)));
-            let answer = timeout(CHANGES_PATIENCE, asked).await;
-            answer.unwrap_or_else(|_| Response::Changes(Ok(Changes::none(upto))).into())
-        }
-        Request::Silent(known) => {
-            let asked = answered(calls.send(Call::Silent(known.clone())));
-            let answer = timeout(CHANGES_PATIENCE, asked).await;
-            answer.unwrap_or_else(|_| Response::Silent(known).into())
-        }
-        Request::Genesis => {
-            let members = places.genesis.first.members.clone();
-            Response::Genesis(places.genesis.id, members).into()
-        }
-        Request::Directory(theirs) => {
-            // Clients get the directory, but what they say is not believed.
-            if let Caller::Node(_) = caller {
-                places.learn(theirs);
-            }
-            Response::Directory(places.directory().clone()).into()
-        }
-    }
-}
-
-/// Waits for the answer to a call, if the replica has taken it.
-async fn answered(sent: Result<oneshot::Receiver<Answer>, NotTaken>) -> Answered {
-    match sent {
-        Ok(answer) => answer.await.map_or_else(|_| Response::Lost.into(), Answered::from),
-        Err(NotTaken::Refused(refusal)) => Response::Reply(Reply::Refused(refusal)).into(),
-        Err(NotTaken::Stopped) => Response::Stopped.into(),
     }
 }

@@ -5,12 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::failure::OpenError;
+use super::migration;
 use super::storage::{LOG_OPTIONS, folder_when_free, group_disks, has_replica};
 use crate::id::NodeId;
+use crate::protocol::LogEntry;
 use crate::replica::{DiskState, Identity, Repair, StateOptions, repair};
 use crate::runtime::handle::database::Plimsoll;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
+use crate::store::segments::SegmentLog;
 
 /// The result of repairing the folder of a replica.
 #[derive(Clone, Debug)]
@@ -56,8 +59,8 @@ impl Plimsoll {
         Ok(Repaired { node, repair })
     }
 
-    /// Gives back all space that deleted data has left in the folder of a replica. A running
-    /// replica gives back most of it by itself.
+    /// Gives back all space that deleted data and unused parts of the log take in the folder of a
+    /// replica. A running replica gives back most of it by itself.
     ///
     /// `folder` is as for [`Plimsoll::repair`]. The call reads all data, and writes what is in use
     /// beside the old files. Returns the size before and after.
@@ -75,6 +78,9 @@ impl Plimsoll {
         for disk in group_disks(folder.as_ref(), &*disk)?.iter().chain([&disk]) {
             compacted.bytes_before += bytes(&**disk)?;
             DiskState::compact(disk, StateOptions::default())?;
+            if let Some(identity) = Identity::load(&**disk)? {
+                SegmentLog::<LogEntry>::trim(&**disk, identity.storage)?;
+            }
             compacted.bytes += bytes(&**disk)?;
         }
         Ok(compacted)
@@ -87,6 +93,7 @@ fn open(folder: &Path) -> Result<Arc<dyn Disk>, OpenError> {
         let folder = folder.to_owned();
         return Err(OpenError::NoReplica { folder });
     }
+    migration::refuse(folder)?;
     Ok(Arc::new(folder_when_free(folder)?))
 }
 

@@ -9,15 +9,17 @@ use std::thread;
 use std::time::Duration;
 
 use super::failure::OpenError;
+use super::machine;
 use crate::groups::GroupMap;
-use crate::id::{ClusterId, GenesisId, GroupId, NodeId, StorageId};
+use crate::id::{ClusterId, GroupId, NodeId, StorageId};
 use crate::protocol::config::MembershipError;
 use crate::protocol::{LogEntry, Recovered};
-use crate::replica::{DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, StateOptions};
+use crate::replica::{DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed, StateOptions};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, FolderDisk};
 use crate::store::segments::{SegmentLog, SegmentOptions};
-use crate::thunk::Registry;
+use crate::thunk::{Level, Registry};
+use crate::time::Hlc;
 
 /// A part of a log with this many bytes of records is dropped as a whole.
 pub(crate) const RUN_BYTES: usize = 1 << 20;
@@ -36,7 +38,7 @@ pub(super) const LOG_OPTIONS: SegmentOptions = SegmentOptions {
 /// The log shows progress after each this many entries.
 const PROGRESS_ENTRIES: u64 = 100_000;
 
-/// A replica's store, and what was found in it.
+/// A replica's store, and what was found in it. The notes have not completed `recovered` yet.
 pub(crate) struct Opened {
     pub(crate) identity: Identity,
     pub(crate) log: ReplicaLog<SegmentLog<LogEntry>>,
@@ -45,6 +47,28 @@ pub(crate) struct Opened {
     pub(crate) notes: Notes,
     /// The versions of the groups that own keys. With these, `state` is the root group's.
     pub(crate) groups: BTreeMap<GroupId, DiskState>,
+    pub(crate) disk: Arc<dyn Disk>,
+}
+
+impl Opened {
+    /// Up to where the versions of each group are durable.
+    pub(crate) fn flushed(&self) -> BTreeMap<GroupId, Hlc> {
+        let states = self.groups.iter().chain([(&GroupId::ROOT, &self.state)]);
+        states.map(|(group, state)| (*group, state.flushed())).collect()
+    }
+
+    /// Keeps the release before from opening the folder. On a full disk the next start does it.
+    pub(crate) fn raise_format(&self) -> Result<(), StoreError> {
+        unless_full(Identity::raise_format(&*self.disk))
+    }
+}
+
+/// Ignores a lack of space, with which a replica must still start.
+pub(super) fn unless_full(result: Result<(), StoreError>) -> Result<(), StoreError> {
+    match result {
+        Err(StoreError::Full { .. }) => Ok(()),
+        result => result,
+    }
 }
 
 /// How long the threads of a store may need to end after its last use.
@@ -64,6 +88,10 @@ pub(crate) fn open_all(
     let genesis = Genesis::load(&shared)?;
     if let Some(genesis) = &genesis {
         check_replicas(folder, &genesis.first.members)?;
+    } else {
+        nodes
+            .iter()
+            .try_for_each(|node| check_not_half_rebuilt(&folder_of(folder, *node)))?;
     }
     let found = fs::read_dir(folder).map_or(0, |entries| {
         let names = entries.flatten().map(|entry| entry.file_name());
@@ -103,6 +131,8 @@ pub(crate) fn open_all(
         }
         .into());
     }
+    // All replicas are in this process, so all have this release.
+    stores.iter().try_for_each(Opened::raise_format)?;
     let genesis = match genesis {
         Some(genesis) => genesis,
         None => {
@@ -118,7 +148,7 @@ pub(crate) fn open_all(
 pub(crate) fn new_genesis(members: impl IntoIterator<Item = NodeId>) -> Result<Genesis, OpenError> {
     let members: Vec<NodeId> = members.into_iter().collect();
     let count = members.len() as u32;
-    let id = GenesisId::new(uuid::Uuid::new_v4().as_u128());
+    let id = Level::CURRENT.genesis(uuid::Uuid::new_v4().as_u128());
     Genesis::new(id, members).map_err(|error| match error {
         MembershipError::Twice { node, .. } => OpenError::Twice(node),
         MembershipError::Count { limit, .. } => OpenError::Replicas { count, limit },
@@ -127,7 +157,32 @@ pub(crate) fn new_genesis(members: impl IntoIterator<Item = NodeId>) -> Result<G
 
 /// Whether there is a replica in `folder`, which need not exist.
 pub(super) fn has_replica(folder: &Path) -> bool {
-    folder.join("identity").exists()
+    folder.join("identity").exists() || folder.join(Seed::NAME).exists()
+}
+
+/// The folders of the replicas in that of an embedded database, ascending; none in any other.
+pub(super) fn replicas_in(folder: &Path) -> Vec<PathBuf> {
+    let folders = (1..).map(|number| folder_of(folder, NodeId::new(number)));
+    folders.take_while(|replica| replica.is_dir()).collect()
+}
+
+/// The folder of the embedded database to which the replica in `folder` belongs, if there is one.
+pub(super) fn embedding(folder: &Path) -> Option<&Path> {
+    let is_replica = folder.file_name()?.to_str()?.starts_with("replica-");
+    folder
+        .parent()
+        .filter(|above| is_replica && above.join("genesis").exists())
+}
+
+/// Checks that a folder without a genesis is not what an interrupted rebuild has left.
+fn check_not_half_rebuilt(folder: &Path) -> Result<(), OpenError> {
+    match folder.join(Seed::NAME).exists() {
+        true => Err(OpenError::NotRebuilt {
+            folder: folder.to_owned(),
+            reason: "a rebuild into this directory was interrupted; delete what it wrote, and run it again".to_owned(),
+        }),
+        false => Ok(()),
+    }
 }
 
 /// Returns an error if a replica's folder was emptied or removed: the other replicas rely on what
@@ -156,7 +211,19 @@ pub(crate) fn begin(folder: &Path, genesis: &Genesis) -> Result<(), OpenError> {
 
 /// Returns how the cluster of `folder` began; `None` if the folder belongs to no cluster yet.
 pub(crate) fn genesis_of(folder: &Path) -> Result<Option<Genesis>, OpenError> {
-    Ok(Genesis::load(&folder_when_free(folder)?)?)
+    let disk = folder_when_free(folder)?;
+    // A folder of a later format is refused before anything else is made of it.
+    Identity::load(&disk)?;
+    let genesis = Genesis::load(&disk)?;
+    if !has_replica(folder) && !replicas_in(folder).is_empty() || genesis.is_none() && embedding(folder).is_some() {
+        return Err(OpenError::Embedded {
+            folder: folder.to_owned(),
+        });
+    }
+    if genesis.is_none() {
+        check_not_half_rebuilt(folder)?;
+    }
+    Ok(genesis)
 }
 
 /// Writes how the cluster began that a node joins into the node's folder.
@@ -235,11 +302,16 @@ fn open_groups(
     Ok(group_disks(folder, &**disk)?)
 }
 
+/// The folder in which the replica in `folder` has the versions of a group.
+pub(super) fn group_folder(folder: &Path, group: u32) -> PathBuf {
+    folder.join(format!("group-{group}"))
+}
+
 /// Opens the folders in which the replica in `folder` has the versions of its groups, ascending.
 pub(super) fn group_disks(folder: &Path, disk: &dyn Disk) -> Result<Vec<Arc<dyn Disk>>, StoreError> {
     let count = Partition::load(disk)?.map_or(0, |partition| partition.groups);
     let open = |group| {
-        let own = folder.join(format!("group-{group}"));
+        let own = group_folder(folder, group);
         if has_replica(folder) && !own.exists() {
             return Err(StoreError::Damaged {
                 file: own.display().to_string(),
@@ -284,16 +356,16 @@ fn open(
         ..StateOptions::default()
     };
     let state = DiskState::open(Arc::clone(&disk), Arc::clone(registry), options)?;
-    let notes = Notes::open(&*disk);
-    let (segments, opened) = SegmentLog::open(disk, identity.storage, LOG_OPTIONS, &mut |_, _| {})?;
+    let (segments, opened) = SegmentLog::open(Arc::clone(&disk), identity.storage, LOG_OPTIONS, &mut |_, _| {})?;
     if opened.is_torn {
         tracing::info!(%node, "discarded a torn write that a crash left at the end of the log");
     }
-    let (log, mut recovered) = ReplicaLog::open(segments, RUN_BYTES, &mut |entries| {
+    let (mut log, mut recovered) = ReplicaLog::open(segments, RUN_BYTES, &mut |entries| {
         if entries.is_multiple_of(PROGRESS_ENTRIES) {
             tracing::info!(%node, entries, of = opened.entries, "replaying the log");
         }
     })?;
+    Seed::sow(&*disk, &mut log, &mut recovered)?;
     state.check_reach(log.needs_versions(GroupId::ROOT))?;
     let mut groups = BTreeMap::new();
     for (group, disk) in (1..).map(GroupId::new).zip(group_disks) {
@@ -301,7 +373,8 @@ fn open(
         state.check_reach(log.needs_versions(group))?;
         groups.insert(group, state);
     }
-    notes.complete(&mut recovered);
+    let flushed = groups.values().map(DiskState::flushed).fold(state.flushed(), Hlc::min);
+    let notes = Notes::with_journal(Arc::clone(&disk), flushed, machine::boot(), recovered.ceiling())?;
     Ok(Opened {
         identity,
         log,
@@ -309,5 +382,6 @@ fn open(
         state,
         notes,
         groups,
+        disk,
     })
 }

@@ -16,14 +16,16 @@ use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender, unbounded_
 
 use super::log;
 use super::worker::{self, Asked, Order, Outlets};
-use crate::driver::{Call, Driver, Effect, Input, LocalReader, LogWriter, MayBeFull, Reader, Work, Worker, Write};
+use crate::driver::{
+    Call, Driver, Effect, Input, LocalReader, LogWriter, MayBeFull, Pipeline, Reader, Work, Worker, Write,
+};
 use crate::protocol::LogEntry;
 use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::{Event, Inbox};
 use crate::runtime::mail::transport::Transport;
-use crate::runtime::time::{Clocks, Waiter};
+use crate::runtime::time::{Clocks, ClusterClock, Waiter};
 use crate::store::Log;
 use crate::store::versions::Flush;
 use crate::time::{Hlc, Monotonic};
@@ -32,6 +34,9 @@ use crate::time::{Hlc, Monotonic};
 /// sooner.
 const ENDING: Duration = Duration::from_secs(3);
 
+/// A worker that stays at one record for this long is not asked for the last flush.
+const STUCK: Duration = Duration::from_secs(1);
+
 /// The stack of a thread that runs thunks, in bytes. The machine provides only what is used of it.
 ///
 /// It must be enough for [`CALLS_NESTED_MAX`](crate::limits::CALLS_NESTED_MAX) thunks within each
@@ -39,7 +44,7 @@ const ENDING: Duration = Duration::from_secs(3);
 /// nesting](crate::limits::VALUE_NESTING_MAX). All this must fit in a debug build, whose frames are
 /// the largest. `tests/values/stack.rs` tries it with frames of a quarter of a mebibyte. Embedded
 /// databases evaluate them twice in debug builds.
-const EVALUATION_STACK_BYTES: usize = 64 << 20;
+pub(crate) const EVALUATION_STACK_BYTES: usize = 64 << 20;
 
 /// How many inputs are taken in before the log gets the resulting writes.
 const INPUTS_AT_ONCE: usize = 256;
@@ -57,6 +62,8 @@ pub(crate) struct Parts<L, S, T> {
     /// The replica's own folder; `None` for a replica in memory.
     pub(crate) folder: Option<PathBuf>,
     pub(crate) inbox: Inbox,
+    /// Whether the worker gets nothing before [`Event::Release`].
+    pub(crate) is_held: bool,
 }
 
 /// Starts the replica's threads. Returns the one that ends last, or an error if the machine cannot
@@ -94,7 +101,11 @@ where
     let mut driver = parts.driver;
     driver.watch_over(&worker);
     let Inbox {
-        events, calls, reader, ..
+        events,
+        calls,
+        reader,
+        clock,
+        ..
     } = parts.inbox;
     // Setting it cannot fail: an inbox has only one replica.
     let _ = reader.set(LocalReader::beside(&worker));
@@ -123,7 +134,11 @@ where
         questions,
         trials,
         flushes,
+        clock,
+        held: parts.is_held.then(Vec::new),
+        pipeline: Arc::clone(&pipeline),
         has_halted: false,
+        closes: false,
     };
     thread::Builder::new().name(name("protocol")).spawn(move || {
         let (work, questions, trials) = (replica.work.clone(), replica.questions.clone(), replica.trials.clone());
@@ -207,7 +222,13 @@ struct Replica<T> {
     questions: mpsc::Sender<Asked>,
     trials: mpsc::Sender<Asked>,
     flushes: mpsc::Sender<Flush>,
+    clock: Arc<ClusterClock>,
+    /// The work that waits while the worker is held.
+    held: Option<Vec<Work>>,
+    pipeline: Arc<Pipeline>,
     has_halted: bool,
+    /// Whether it flushes before it stops.
+    closes: bool,
 }
 
 /// What has woken a waiting replica.
@@ -254,10 +275,32 @@ impl<T: Transport> Replica<T> {
             self.driver.write_out(&mut self.effects);
             self.carry_out();
         }
+        if self.closes && self.held.is_none() {
+            self.close(&mut inlets.inputs, &waiter);
+        }
         // Callers learn of the end when the inlets close, which is after this.
         self.driver.end();
         tracing::info!(node = %id, "replica stopped");
         self.driver.node().evaluated()
+    }
+
+    /// Carries out the last flushes. It gives up if a thunk keeps the worker from beginning them.
+    fn close(&mut self, inputs: &mut UnboundedReceiver<Input<Caller>>, waiter: &Waiter) {
+        self.driver.close(&mut self.effects);
+        loop {
+            self.carry_out();
+            let (turn, deadline) = (
+                self.pipeline.turn(),
+                self.clocks.moment(self.clocks.now().monotonic.plus(STUCK)),
+            );
+            let goes_on = match waiter.wait(Some(deadline), |context| inputs.poll_recv(context)) {
+                Some(input) => input.is_some_and(|input| self.driver.step_closing(input, &mut self.effects)),
+                None => turn.is_none() || turn != self.pipeline.turn(),
+            };
+            if !goes_on {
+                return;
+            }
+        }
     }
 
     /// Takes in the inputs that are there already.
@@ -285,12 +328,21 @@ impl<T: Transport> Replica<T> {
             Event::Gone(node) => self.step(Input::Gone(node)),
             Event::Resign(caller) => self.step(Input::Call(caller, Call::Resign)),
             Event::Load => self.step(Input::Load(self.code.current())),
+            Event::PeerCode(node, hashes) => self.step(Input::PeerCode(node, hashes)),
+            Event::Release => {
+                self.effects
+                    .extend(self.held.take().into_iter().flatten().map(Effect::Work));
+                self.carry_out();
+            }
+            Event::Close => (self.has_halted, self.closes) = (true, true),
             Event::Stop => self.has_halted = true,
         }
     }
 
     fn step(&mut self, input: Input<Caller>) {
-        self.driver.step(self.clocks.now(), input, &mut self.effects);
+        let now = self.clocks.now();
+        self.driver.step(now, input, &mut self.effects);
+        self.clock.set(self.clocks, now.monotonic, self.driver.node().time(now));
         self.carry_out();
     }
 
@@ -302,7 +354,10 @@ impl<T: Transport> Replica<T> {
                 Effect::Send { to, messages } => self.transport.send(to, messages),
                 Effect::Answer(caller, answer) => caller.send(answer),
                 Effect::Write(write) => drop(self.writes.send(write)),
-                Effect::Work(work) => drop(self.work.send(Some(work))),
+                Effect::Work(work) => match &mut self.held {
+                    Some(held) => held.push(work),
+                    None => drop(self.work.send(Some(work))),
+                },
                 Effect::Ask(question) => drop(self.questions.send(Some(question))),
                 Effect::Try(question) => drop(self.trials.send(Some(question))),
                 Effect::Flush(flush) => drop(self.flushes.send(flush)),

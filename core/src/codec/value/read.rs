@@ -25,8 +25,8 @@ pub(super) struct ValueReader<'de> {
 }
 
 impl<'de> ValueReader<'de> {
-    pub(super) fn new(whole: &'de [u8]) -> Self {
-        let (rest, written_shape) = whole.split_at(whole.len().saturating_sub(SHAPE_BYTES));
+    pub(super) fn new(whole: &'de [u8], has_shape: bool) -> Self {
+        let (rest, written_shape) = whole.split_at(whole.len().saturating_sub(if has_shape { SHAPE_BYTES } else { 0 }));
         Self {
             rest,
             written_shape,

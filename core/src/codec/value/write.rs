@@ -6,13 +6,19 @@ use serde::ser::{
 };
 
 use super::VALUE_ENCODING_BYTES_MAX;
+use super::dialect::Dialect;
 use super::fault::Fault;
+use super::order;
 use super::shape::{BARE, Kind, Shape};
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
 
 /// Most values fit into so many bytes. They lie on the stack, so that a short value allocates
 /// nothing.
 const SHORT_BYTES: usize = 64;
+
+/// The one NaN that is stored. The bits of a computed one differ among builds and processors.
+const NAN_32: u32 = 0x7FC0_0000;
+const NAN_64: u64 = 0x7FF8_0000_0000_0000;
 
 /// The bytes that were written, as far as they are within the bound, and their full number.
 pub(super) struct Written {
@@ -153,6 +159,35 @@ impl ValueWriter {
         self.elements = self.elements.saturating_add(length as u64);
         self.enter()
     }
+
+    /// Writes a map, or a list as a map whose values have no bytes.
+    fn collection<K: Serialize, V: Serialize>(
+        &mut self,
+        mut entries: impl Iterator<Item = (K, V)>,
+        is_random: bool,
+    ) -> Result<(), Fault> {
+        let (least, most) = entries.size_hint();
+        self.list(most.filter(|most| *most == least))?;
+        let write = |(key, value): (K, V)| key.serialize(&mut *self).and_then(|()| value.serialize(&mut *self));
+        match is_random {
+            true => sorted(entries)?.into_iter().try_for_each(write)?,
+            false => entries.try_for_each(write)?,
+        }
+        self.depth -= 1;
+        Ok(())
+    }
+}
+
+/// The entries, ascending by the encodings of their keys.
+fn sorted<K: Serialize, V>(entries: impl Iterator<Item = (K, V)>) -> Result<Vec<(K, V)>, Fault> {
+    let with_bytes = |(key, value): (K, V)| {
+        let mut writer = ValueWriter::new();
+        key.serialize(&mut writer)?;
+        Ok((writer.written.bytes().to_vec(), (key, value)))
+    };
+    let mut entries = entries.map(with_bytes).collect::<Result<Vec<_>, Fault>>()?;
+    entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+    Ok(entries.into_iter().map(|(_, entry)| entry).collect())
 }
 
 impl Serializer for &mut ValueWriter {
@@ -230,12 +265,16 @@ impl Serializer for &mut ValueWriter {
     }
 
     fn serialize_f32(self, value: f32) -> Result<(), Fault> {
+        let is_replaced = value.is_nan() && Dialect::spoken() == Dialect::Current;
+        let value = if is_replaced { f32::from_bits(NAN_32) } else { value };
         self.shape.add(Kind::Float32);
         self.written.push(&value.to_le_bytes());
         Ok(())
     }
 
     fn serialize_f64(self, value: f64) -> Result<(), Fault> {
+        let is_replaced = value.is_nan() && Dialect::spoken() == Dialect::Current;
+        let value = if is_replaced { f64::from_bits(NAN_64) } else { value };
         self.shape.add(Kind::Float64);
         self.written.push(&value.to_le_bytes());
         Ok(())
@@ -321,6 +360,15 @@ impl Serializer for &mut ValueWriter {
 
     fn serialize_map(self, length: Option<usize>) -> Result<Self, Fault> {
         self.list(length)
+    }
+
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Result<(), Fault> {
+        let entries = elements.into_iter().map(|element| (element, ()));
+        self.collection(entries, order::is_random::<I>())
+    }
+
+    fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(self, entries: I) -> Result<(), Fault> {
+        self.collection(entries.into_iter(), order::is_random::<I>())
     }
 
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, Fault> {

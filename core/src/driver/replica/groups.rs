@@ -11,7 +11,7 @@ use crate::executor::{self, SnapshotError};
 use crate::groups::Unread;
 use crate::id::GroupId;
 use crate::limits::CONTRIBUTION_BYTES_MAX;
-use crate::protocol::host::{Gathered, Host, HostEffects, HostInput};
+use crate::protocol::host::{Gathered, Host, HostEffects, HostInput, Task};
 use crate::protocol::node::Node;
 use crate::protocol::{Refusal, Reply, Scan};
 use crate::thunk::{Portion, Resolve, View, Wrapped};
@@ -102,6 +102,11 @@ impl<C: Caller> Driver<C> {
         self.watchdog.look_at_groups();
         for effect in out.effects.drain(..) {
             self.route(now, effect, effects);
+        }
+        for (_, task) in &out.tasks {
+            if let Task::Evaluate { batch, .. } = task {
+                self.code.on_batch(batch, now.monotonic);
+            }
         }
         if !out.tasks.is_empty() {
             effects.push(Effect::Work(Work::Groups {

@@ -13,7 +13,7 @@ use super::super::pipeline::Pipeline;
 use super::super::published::Publisher;
 use super::super::work::{Done, Report};
 use super::Worker;
-use crate::executor::{Computed, Participant};
+use crate::executor::{Computed, Journal, Participant};
 use crate::groups::{Given, GroupSet, Layout};
 use crate::handoff::{Batch, Gift};
 use crate::id::GroupId;
@@ -39,6 +39,7 @@ pub(super) struct Part<S> {
     group: GroupId,
     layout: Arc<Layout>,
     participant: Participant,
+    journal: Journal,
     /// The batches that are out, and what has come of the first one so far.
     batches: VecDeque<Batch>,
     settled: Vec<(Settlement, u64)>,
@@ -77,6 +78,7 @@ impl<S: ReplicaState> Worker<S> {
             root.apply(&mut run, map);
             root.finish(run)?;
         }
+        let journal = self.shared.pipeline().journal().clone();
         for (group, state) in states {
             let worker = Self::new(self.node, state, self.policy);
             let noted = Publisher::new(Arc::clone(worker.shared.published()));
@@ -86,7 +88,8 @@ impl<S: ReplicaState> Worker<S> {
                 noted,
                 group,
                 layout: Arc::clone(layout),
-                participant: Participant::new(group, Arc::clone(layout)),
+                participant: Participant::new(group, Arc::clone(layout)).journalled(journal.clone()),
+                journal: journal.clone(),
                 batches: VecDeque::new(),
                 settled: Vec::new(),
                 digests: Vec::new(),
@@ -266,7 +269,8 @@ impl<S: ReplicaState> Part<S> {
             Effect::DiscardChunks => shared.write().discard().map(|()| None)?,
             Effect::Restore { bound } => {
                 shared.write().restore(bound)?;
-                self.participant = Participant::new(self.group, Arc::clone(&self.layout));
+                self.participant =
+                    Participant::new(self.group, Arc::clone(&self.layout)).journalled(self.journal.clone());
                 self.reported_bytes = 0;
                 (self.batches, self.settled, self.digests, self.reads) = Default::default();
                 Some(Input::Restored { bound })

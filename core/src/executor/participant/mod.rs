@@ -15,6 +15,7 @@ mod views;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::journal::Journal;
 use super::schedule::Schedule;
 use super::serial::SerialExecutor;
 use super::steps::{Computed, EXPECTED};
@@ -53,6 +54,7 @@ pub struct Participant {
     highest: Hlc,
     gifts: Vec<Gift>,
     ended: Vec<Settlement>,
+    journal: Journal,
 }
 
 #[derive(Debug)]
@@ -92,7 +94,15 @@ impl Participant {
             highest: Hlc::ZERO,
             gifts: Vec::new(),
             ended: Vec::new(),
+            journal: Journal::default(),
         }
+    }
+
+    /// Takes the results of records from this journal where it has them, and notes all others
+    /// there.
+    #[must_use]
+    pub fn journalled(self, journal: Journal) -> Self {
+        Self { journal, ..self }
     }
 
     /// Adds the next batch. `void` are its records outside their coordinators' tenures, ascending.
@@ -299,6 +309,7 @@ impl Participant {
             route,
             layout,
             executor,
+            journal: &self.journal,
             view,
         };
         let is_new = !std::mem::replace(is_begun, true);

@@ -1,6 +1,7 @@
 //! What becomes of one record in one group: what the group gives, and what it concludes from what
 //! the others gave. No result depends on the order in which contributions arrive (I-23).
 
+use super::super::journal::Journal;
 use super::super::outcomes::Outcomes;
 use super::super::resolve::{resolution, target_of};
 use super::super::serial::SerialExecutor;
@@ -21,6 +22,7 @@ pub(super) struct Case<'a, V> {
     pub(super) route: Route,
     pub(super) layout: &'a Layout,
     pub(super) executor: &'a SerialExecutor<V>,
+    pub(super) journal: &'a Journal,
     pub(super) view: Whole<'a, V>,
 }
 
@@ -124,8 +126,14 @@ impl<V: Versions> Case<'_, V> {
                 limit: CONTRIBUTION_BYTES_MAX as u64,
             });
         }
-        let evaluated = self.executor.registry().evaluate(transaction, at, &self.view);
-        let mut effects = evaluated.expect("a group stops before a record whose code is not declared");
+        let mut effects = self.journal.recall(at, transaction).unwrap_or_else(|| {
+            let evaluated = self.executor.registry().evaluate(transaction, at, &self.view);
+            let effects = evaluated.expect("a group stops before a record whose code is not declared");
+            if self.executor.versions().failure().is_none() {
+                self.journal.note(at, transaction, &effects);
+            }
+            effects
+        });
         if self.route.is_across() {
             effects.writes.retain(|key, _| own.map.owner(key) == own.group);
         }

@@ -260,16 +260,21 @@ impl Host {
             !self.is_in_step(),
             "what is restated must follow the entries of the step"
         );
-        let members = self
-            .nodes()
-            .map(|(_, node)| node)
-            .chain([root])
-            .filter(|node| node.is_member());
         let mut entries = root.restate();
         for group in self.groups.values() {
             entries.extend(group.node.restate().into_iter().filter_map(|entry| group.logged(entry)));
         }
-        (members.map(Node::log_floor).min().unwrap_or_default(), entries)
+        (self.log_floor(root), entries)
+    }
+
+    /// [`Node::log_floor`] for the log that all groups share.
+    pub(crate) fn log_floor(&self, root: &Node) -> Hlc {
+        let nodes = self.nodes().map(|(_, node)| node).chain([root]);
+        nodes
+            .filter(|node| node.is_member())
+            .map(Node::log_floor)
+            .min()
+            .unwrap_or_default()
     }
 
     /// Plants a bug in the node of every group that owns keys. Never use it in production.

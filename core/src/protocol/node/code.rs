@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::super::config::Membership;
 use super::super::declared::Verdict;
 use super::super::message::{Declared, Message};
-use super::super::{Batch, Change, ChangeError, Doubt, Effect, Refusal};
+use super::super::{Batch, Change, ChangeError, Doubt, Effect, Refusal, Reply};
 use super::{GroupState, Hosted, Node, Process, Stop};
 use crate::id::NodeId;
 use crate::names::tracing;
@@ -30,6 +30,13 @@ impl Node {
         self.process
             .declarations
             .lacking(thunk, self.state.present(&self.process, &members, now))
+    }
+
+    /// Whether every member is heard, and has declared this thunk.
+    pub(crate) fn is_everywhere(&self, thunk: &ThunkId, now: Monotonic) -> bool {
+        let has =
+            |member: &NodeId| self.process.declarations.is_declared_by(*member, thunk) && self.hears_at(*member, now);
+        self.membership().members.iter().all(has)
     }
 
     /// The transaction at this timestamp, if this node holds its record and has not evaluated it
@@ -163,6 +170,23 @@ impl GroupState {
             thunk: thunk.clone(),
             is_registered: process.declarations.has(thunk),
         })
+    }
+
+    /// Ends a change whose learner lacks code, unless it has been proposed already.
+    pub(super) fn refuse_learner_without_code(&mut self, process: &Process, now: Monotonic, effects: &mut Vec<Effect>) {
+        let membership = self.period.membership();
+        if let Some(learner) = self.reconfiguration.heard_learner(now, &self.config.profile)
+            && !membership.is_member(learner)
+            && !self.reconfiguration.has_proposed()
+            && let Some(thunk) = process.declarations.missed_by(learner, &membership.members)
+            && let Some(request) = self.reconfiguration.give_up()
+        {
+            let reply = Reply::Refused(Refusal::Lacking {
+                thunk,
+                nodes: vec![learner],
+            });
+            effects.push(Effect::Reply { request, reply });
+        }
     }
 
     /// If the change is a skip, this checks that evaluation has stopped before the record.

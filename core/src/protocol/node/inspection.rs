@@ -10,7 +10,7 @@ use super::counters::Counters;
 use super::period::Period;
 use super::{GroupState, Node};
 use crate::id::{Epoch, NodeId};
-use crate::time::Hlc;
+use crate::time::{Hlc, Monotonic};
 use crate::transaction::ThunkId;
 
 impl Node {
@@ -42,6 +42,17 @@ impl Node {
         let coordinators = self.membership().coordinators.iter();
         let reached = coordinators.map(|coordinator| (*coordinator, self.stable(*coordinator)));
         reached.filter(|(_, reached)| *reached != Hlc::MAX)
+    }
+
+    /// The boundaries between which replicas came to differ, while no majority agrees.
+    pub(crate) fn dispute_arose(&self) -> Option<(Hlc, Hlc)> {
+        self.state.agreement.dispute_arose()
+    }
+
+    /// Whether all members have reported their states, and no majority agrees with this one.
+    pub(crate) fn is_deadlocked(&self, now: Monotonic) -> bool {
+        let others = self.state.disputed_with(now).len();
+        others > 0 && others + 1 == self.membership().members.len() && self.quarantine().is_none()
     }
 
     /// What this node has counted since it started.

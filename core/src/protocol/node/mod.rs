@@ -250,6 +250,7 @@ impl GroupState {
         state.agreement = Agreement::new(own, membership.members.len());
         state.evaluation = Evaluation::new(evaluated);
         state.evaluation.note_reached(recovered.reached(GroupId::ROOT));
+        state.evaluation.note_journalled(recovered.journalled());
         state.last_step = now;
         state.bounds = (state.watermark(), state.evaluated());
         state

@@ -151,7 +151,7 @@ impl fmt::Display for Standing {
             Self::Disputed { with } => write!(
                 f,
                 "its state differs from that of {}, and there is no majority to decide which is right; start the \
-                 missing members",
+                 missing members or, if all are running, keep one replica with `plimsoll rebuild`",
                 listed(with)
             ),
             Self::Behind { ms } => write!(f, "behind: evaluation is {ms} ms late"),

@@ -31,6 +31,21 @@ pub(super) struct Note {
     pub(super) careful_upto: Hlc,
     /// How often the process has ended in each record.
     pub(super) ends: BTreeMap<(Timestamp, GroupId), u32>,
+    pub(super) life: Life,
+    /// Records up to this bound may have been evaluated although the journal has no result of them.
+    pub(super) unjournalled_upto: Hlc,
+}
+
+/// What is known of the process that wrote a note.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub(super) enum Life {
+    /// The note is torn, or the process kept no journal.
+    #[default]
+    Unknown,
+    /// It ran during this boot of the machine, if the machine tells its boots apart.
+    Running(Option<u64>),
+    /// Its journal is durable, or there was no such process.
+    Closed,
 }
 
 /// What is being evaluated.
@@ -58,6 +73,10 @@ impl Note {
     pub(super) fn read(file: &dyn File) -> io::Result<Self> {
         if file.len()? == 0 {
             file.write(0, &[0; BYTES])?;
+            return Ok(Self {
+                life: Life::Closed,
+                ..Self::default()
+            });
         }
         let mut bytes = vec![0; file.len()?.min(BYTES_MAX) as usize];
         file.read(0, &mut bytes)?;
@@ -89,6 +108,7 @@ impl Note {
             group,
             careful_upto,
             ends: suspect.map(|(at, ends)| ((at, group), ends)).into_iter().collect(),
+            ..Self::default()
         })
     }
 }

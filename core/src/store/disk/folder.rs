@@ -6,10 +6,11 @@
 
 use std::fs::{self, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt};
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, Weak};
 
+use super::platform::{create_private, is_exposed, make_private, read_at, sync_folder, write_at};
 use super::{Disk, File, LOCK, check_name};
 use crate::names::tracing;
 use crate::store::StoreError;
@@ -67,12 +68,21 @@ impl FolderDisk {
         }
         // This number is for a process that finds the folder locked. On a full disk the lock works
         // without it.
-        let _ = lock.write_all_at(&std::process::id().to_le_bytes(), 0);
+        let _ = write_at(&lock, &std::process::id().to_le_bytes(), 0);
         Ok(Self {
             path,
             lock: Arc::new(lock),
             handles: Arc::default(),
         })
+    }
+
+    /// Takes the rights of other users on a folder away. Format 1 left them as they were.
+    ///
+    /// # Errors
+    ///
+    /// The folder does not exist, or belongs to another user.
+    pub fn make_private(path: &Path) -> io::Result<()> {
+        make_private(path)
     }
 
     fn file(&self, name: &str) -> io::Result<PathBuf> {
@@ -105,7 +115,8 @@ fn options() -> fs::OpenOptions {
 /// Whether this process has locked the folder.
 fn is_own(lock: &fs::File) -> bool {
     let mut holder = [0; 4];
-    lock.read_exact_at(&mut holder, 0).is_ok() && u32::from_le_bytes(holder) == std::process::id()
+    // Windows lets nobody read a locked file. There the holder may always be this process.
+    read_at(lock, &mut holder, 0).map_or(cfg!(windows), |()| u32::from_le_bytes(holder) == std::process::id())
 }
 
 /// Drops what the system has cached of a file whose sync has failed. The system may treat the cache
@@ -123,14 +134,10 @@ fn forget(file: &fs::File) {
     }
 }
 
-/// The owner of a folder has all rights on it, and other users have none.
-const OF_THE_OWNER: u32 = 0o700;
-
 /// Whether only the owner can read the folder. If the folder is empty, the function takes the
 /// rights of others away.
 fn is_private(path: &Path) -> io::Result<bool> {
-    const OF_OTHERS: u32 = 0o077;
-    if fs::metadata(path)?.permissions().mode() & OF_OTHERS == 0 {
+    if !is_exposed(path)? {
         return Ok(true);
     }
     for entry in fs::read_dir(path)? {
@@ -138,7 +145,7 @@ fn is_private(path: &Path) -> io::Result<bool> {
             return Ok(false);
         }
     }
-    fs::set_permissions(path, fs::Permissions::from_mode(OF_THE_OWNER))?;
+    make_private(path)?;
     Ok(true)
 }
 
@@ -154,15 +161,11 @@ fn create(path: &Path) -> io::Result<()> {
         None => return Ok(()),
     };
     create(above)?;
-    match fs::DirBuilder::new().mode(OF_THE_OWNER).create(path) {
+    match create_private(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
         created => created?,
     }
     sync_folder(above)
-}
-
-fn sync_folder(path: &Path) -> io::Result<()> {
-    fs::File::open(path)?.sync_all()
 }
 
 impl Disk for FolderDisk {
@@ -265,7 +268,7 @@ impl File for FolderFile {
     }
 
     fn read(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.with(|file| file.read_exact_at(buffer, offset))
+        self.with(|file| read_at(file, buffer, offset))
     }
 
     #[cfg(target_os = "linux")]
@@ -283,7 +286,7 @@ impl File for FolderFile {
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.with(|file| file.write_all_at(bytes, offset))
+        self.with(|file| write_at(file, bytes, offset))
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -7,6 +7,7 @@
 //! `docs/internals/storage.md` says what is assumed.
 
 mod folder;
+mod platform;
 mod simulated;
 mod verified;
 

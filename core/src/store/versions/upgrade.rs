@@ -11,6 +11,7 @@ use super::manifest::{Contents, Manifest};
 use super::state::outcome_key;
 use crate::id::TransactionId;
 use crate::names::tracing;
+use crate::transaction::Content;
 
 const VERSIONS: TableDefinition<'_, VersionKey, &[u8]> = TableDefinition::new("versions");
 const OUTCOMES: TableDefinition<'_, &[u8; 16], &[u8]> = TableDefinition::new("outcomes");
@@ -94,7 +95,9 @@ pub(super) fn from_tables(
         let id = TransactionId::from_u128(u128::from_be_bytes(*id.value()));
         let (effective, value) = split_timestamp(content.value())
             .ok_or_else(|| place.damaged(&id, "the row is too short for a timestamp"))?;
-        outcomes.add(row_name.of(&outcome_key(id), effective), Some(value))?;
+        // Format 1 did not say what was submitted under an id.
+        let value = [&Content::UNKNOWN.bits().to_be_bytes(), value].concat();
+        outcomes.add(row_name.of(&outcome_key(id), effective), Some(&value))?;
     }
 
     let entry = |run: Option<Run>| run.map(|run| *run.entry()).into_iter().collect();

@@ -23,7 +23,7 @@ pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
 use super::wrapped::Declaration;
-use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve};
+use super::{Guarded, Raise, Refuse, Registry, RegistryError, Reserve, Resolve};
 
 /// Adds every thunk of this module, [`Resolve`], and the thunks of staged transactions to
 /// `registry`.
@@ -41,6 +41,6 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<Append>()?.add::<Merge>()?.add::<Operations>()?;
     registry.add::<Resolve>()?;
     registry.add::<Guarded>()?.add::<Refuse>()?.add::<Reserve>()?;
-    registry.add::<Declaration>()?;
+    registry.add::<Declaration>()?.add::<Raise>()?;
     Ok(())
 }

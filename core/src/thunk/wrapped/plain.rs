@@ -64,13 +64,14 @@ impl<'a> Plain<'a> {
 
     /// Returns `None` if the name is no text.
     pub(super) fn to_wrapped(self) -> Option<Wrapped> {
-        let (name, version) = (str::from_utf8(self.name).ok()?.into(), self.version);
         let keys = if self.is_open { Keys::Open } else { Keys::Declared };
-        Some(Wrapped::new(
-            ThunkId { name, version },
-            Value::new(self.arguments),
-            keys,
-        ))
+        Some(Wrapped::new(self.thunk()?, Value::new(self.arguments), keys))
+    }
+
+    /// Returns `None` if the name is no text.
+    pub(super) fn thunk(self) -> Option<ThunkId> {
+        let (name, version) = (str::from_utf8(self.name).ok()?.into(), self.version);
+        Some(ThunkId { name, version })
     }
 
     pub(super) fn content(self) -> Content {

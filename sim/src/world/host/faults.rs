@@ -16,6 +16,7 @@ use super::super::caller::Caller;
 use super::super::crash::Crash;
 use super::super::event::content_of;
 use super::super::faults::{Replacement, Trigger};
+use super::super::journal::Results;
 use super::super::outcome::Rule;
 use super::super::outside::Outside;
 use super::super::storage::{Found, POLICY, Trouble};
@@ -167,6 +168,7 @@ impl Host {
             paused_until_us: 0,
             is_deadly: false,
             thunk_factor: 1.0,
+            has_new_code: false,
             counted: Counters::default(),
             breaches: Vec::new(),
             dump: None,
@@ -264,6 +266,47 @@ impl Host {
     /// The node has these thunks at its next start.
     pub(in crate::world) fn install(&mut self, registry: Arc<Registry>) {
         self.storage.install(registry);
+        self.has_new_code = true;
+    }
+
+    pub(in crate::world) fn has_new_code(&self) -> bool {
+        self.has_new_code
+    }
+
+    /// The results in its journal.
+    pub(in crate::world) fn results(&self) -> Results {
+        self.storage.unsynced().results()
+    }
+
+    /// Whether its last crash has left the journal, if only some crashes do.
+    pub(in crate::world) fn keeps_journal(&self) -> bool {
+        content_of(&(self.config.seed, self.incarnation)).is_multiple_of(2)
+    }
+
+    /// Loses the journal, unless a node runs.
+    pub(in crate::world) fn lose_journal(&mut self) {
+        if self.running.is_none() {
+            self.storage.unsynced().lose_journal();
+        }
+    }
+
+    /// Gives the cluster another genesis, before the node's first step.
+    pub(in crate::world) fn begin_as(&mut self, genesis: GenesisId) {
+        self.config.genesis = genesis;
+        if self.running.take().is_some() {
+            let gate = Gate::new(self.config.profile.submissions_max);
+            let driver = Driver::new(
+                self.config.clone(),
+                self.storage.shape(&self.genesis),
+                None,
+                POLICY,
+                Arc::clone(&gate),
+            );
+            let Ok(Found { stores, .. }) = self.storage.open(Vec::new()) else {
+                unreachable!("the disk is empty and sound")
+            };
+            self.running = Some(Running::new(driver, gate, stores));
+        }
     }
 
     /// Asks the node to resign.
@@ -272,12 +315,12 @@ impl Host {
     }
 
     /// Starts the node again with what a crash has left. Returns whether it did: not if one runs.
-    pub(in crate::world) fn restart(&mut self, time_us: u64, outside: &mut Outside) -> bool {
+    pub(in crate::world) fn restart(&mut self, time_us: u64, inherited: Results, outside: &mut Outside) -> bool {
         if self.running.is_some() {
             return false;
         }
         self.protocol.begin(time_us);
-        let found = match self.storage.open() {
+        let found = match self.storage.open(inherited) {
             Ok(found) => found,
             Err(trouble) => {
                 self.on_trouble(trouble, outside);
@@ -335,6 +378,7 @@ impl Host {
                     .in_group(group, |watcher| watcher.on_snapshot(self.id, bound));
             }
         }
+        self.has_new_code = false;
         self.running = Some(Running::new(driver, gate, stores));
         self.start(time_us, outside);
         true

@@ -1,0 +1,62 @@
+//! The ways in which earlier releases encoded values.
+//!
+//! A logged record evaluates to the same bytes in every release. So while a record of an earlier
+//! release is evaluated, its thread encodes values as that release did. Thunks encode values with
+//! free functions, which is why this is no argument.
+
+use std::cell::Cell;
+
+use crate::key::Value;
+
+/// How values are encoded. Each dialect has the peculiarities of those before it too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Dialect {
+    /// That of this release.
+    Current,
+    /// A NaN keeps its bits.
+    AnyNan,
+    /// No shape follows a value, as in format 1.
+    Shapeless,
+}
+
+thread_local! {
+    static SPOKEN: Cell<Dialect> = const { Cell::new(Dialect::Current) };
+}
+
+/// Restores the thread's earlier dialect when it is dropped.
+#[derive(Debug)]
+pub struct Spoken(Dialect);
+
+impl Dialect {
+    /// Makes this thread use this dialect, unless it uses an older one already.
+    #[must_use]
+    pub fn enter(self) -> Spoken {
+        Spoken(SPOKEN.replace(self.max(SPOKEN.get())))
+    }
+
+    pub(super) fn spoken() -> Self {
+        SPOKEN.get()
+    }
+}
+
+impl Drop for Spoken {
+    fn drop(&mut self) {
+        SPOKEN.set(self.0);
+    }
+}
+
+/// Follows a value of format 1, in place of the shape that only its type could tell.
+const FIRST_FORMAT: [u8; 8] = *b"\xffformt1\xff";
+
+/// A value without a shape, marked so that every dialect reads it.
+pub fn marked_as_first_format(value: &Value) -> Value {
+    Value::new([value.as_bytes(), &FIRST_FORMAT].concat())
+}
+
+/// The bytes before that mark; `None` if the value has none.
+pub(crate) fn of_first_format(value: &Value) -> Option<&[u8]> {
+    value
+        .as_bytes()
+        .strip_suffix(&FIRST_FORMAT)
+        .filter(|bytes| !bytes.is_empty())
+}

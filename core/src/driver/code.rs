@@ -1,0 +1,155 @@
+//! What a replica knows of the code that runs in its cluster: its level, edited thunks, versions
+//! that are no longer needed, and the suspects of a divergence.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use crate::encoding::{Decode, Encode};
+use crate::handoff::Batch;
+use crate::id::NodeId;
+use crate::names::tracing;
+use crate::thunk::{Level, RESERVED_PREFIX, Registry};
+use crate::time::{Hlc, Monotonic};
+use crate::transaction::ThunkId;
+
+/// An old version is not called removable before it was unused for this long.
+const UNUSED_MIN: Duration = Duration::from_secs(10);
+
+/// The code of a replica, and how it compares with that of the others.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[non_exhaustive]
+pub struct CodeStatus {
+    /// The node.
+    pub node: NodeId,
+    /// Its release of Plimsoll, such as `0.2.0`.
+    pub release: String,
+    /// The commit from which its program was built; empty if that is not known.
+    pub commit: String,
+    /// The level of the cluster, as far as this node has evaluated.
+    pub level: Level,
+    /// The highest level that this node supports.
+    pub level_max: Level,
+    /// The [hash of the source](crate::thunk::Thunk::BODY_HASH) of each thunk that has one.
+    pub hashes: BTreeMap<ThunkId, u64>,
+    /// The thunks that other nodes have with another source, and these nodes.
+    pub edited: BTreeMap<ThunkId, Vec<NodeId>>,
+    /// Thunks of which a later version is registered, and that no member has to evaluate any more.
+    /// Each comes with the seconds for which no client has submitted it.
+    pub removable: BTreeMap<ThunkId, u64>,
+    /// If all replicas have diverged from each other: the thunks that were evaluated at that time.
+    pub suspects: Option<Vec<ThunkId>>,
+}
+
+/// What the worker finds out for the driver.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// Whether the cluster has the level of this release.
+    is_current: AtomicBool,
+    suspects: Mutex<BTreeSet<ThunkId>>,
+}
+
+impl Findings {
+    pub(super) fn is_current(&self) -> bool {
+        self.is_current.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_current(&self) {
+        self.is_current.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn suspects(&self) -> MutexGuard<'_, BTreeSet<ThunkId>> {
+        self.suspects.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Watches over the code of one replica.
+#[derive(Debug, Default)]
+pub(super) struct CodeWatch {
+    pub(super) findings: Arc<Findings>,
+    pub(super) commit: &'static str,
+    hashes: BTreeMap<ThunkId, u64>,
+    /// The thunks of each other node that differ from those here.
+    edited: BTreeMap<NodeId, BTreeSet<ThunkId>>,
+    /// The thunks with a later version, each with the time and the moment of its last record.
+    superseded: BTreeMap<ThunkId, (Hlc, Monotonic)>,
+}
+
+impl CodeWatch {
+    /// Notes that these thunks are registered, at a replica that has evaluated up to `evaluated`.
+    pub(super) fn load(&mut self, registry: &Registry, evaluated: Hlc, now: Monotonic) {
+        let hash = |thunk: &ThunkId| Some((thunk.clone(), registry.body_hash(thunk)?));
+        self.hashes = registry.ids().filter_map(hash).collect();
+        for (thunk, next) in registry.ids().zip(registry.ids().skip(1)) {
+            if thunk.name == next.name && !thunk.name.starts_with(RESERVED_PREFIX) {
+                self.superseded.entry(thunk.clone()).or_insert((evaluated, now));
+            }
+        }
+    }
+
+    /// Notes a batch that is handed out.
+    pub(super) fn on_batch(&mut self, batch: &Batch, now: Monotonic) {
+        if self.superseded.is_empty() {
+            return;
+        }
+        for (at, record) in &batch.records {
+            if let Some(last) = self.superseded.get_mut(&record.transaction.submitted_thunk()) {
+                *last = (last.0.max(at.hlc), now);
+            }
+        }
+    }
+
+    /// Compares the hashes of another node with those of `own`, and warns of new differences.
+    pub(super) fn compare(&mut self, own: NodeId, peer: NodeId, hashes: &BTreeMap<ThunkId, u64>) {
+        let differs = |(thunk, hash): &(&ThunkId, &u64)| hashes.get(thunk).is_some_and(|theirs| theirs != *hash);
+        let edited: BTreeSet<ThunkId> = self
+            .hashes
+            .iter()
+            .filter(differs)
+            .map(|(thunk, _)| thunk.clone())
+            .collect();
+        let known = self.edited.entry(peer).or_default();
+        for thunk in edited.difference(known) {
+            tracing::warn!(node = %own, %peer, %thunk, "two nodes have different code under the same thunk name and version; if its behaviour changed, give it a new version, or the replicas will diverge");
+        }
+        *known = edited;
+    }
+
+    pub(super) fn level(&self) -> Level {
+        if self.findings.is_current() {
+            Level::CURRENT
+        } else {
+            Level::OLDEST
+        }
+    }
+
+    /// The status of `node`. No member needs records at or below `floor` any more.
+    pub(super) fn status(&self, node: NodeId, floor: Hlc, is_deadlocked: bool, now: Monotonic) -> CodeStatus {
+        let mut edited = BTreeMap::<_, Vec<_>>::new();
+        for (peer, thunk) in self
+            .edited
+            .iter()
+            .flat_map(|(peer, thunks)| thunks.iter().map(move |thunk| (peer, thunk)))
+        {
+            edited.entry(thunk.clone()).or_default().push(*peer);
+        }
+        let unused = self
+            .superseded
+            .iter()
+            .filter(|(_, (at, moment))| *at <= floor && now.since(*moment) >= UNUSED_MIN);
+        CodeStatus {
+            node,
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: self.commit.to_owned(),
+            level: self.level(),
+            level_max: Level::CURRENT,
+            hashes: self.hashes.clone(),
+            edited,
+            removable: unused
+                .map(|(thunk, (_, moment))| (thunk.clone(), now.since(*moment).as_secs()))
+                .collect(),
+            suspects: is_deadlocked.then(|| self.findings.suspects().iter().cloned().collect()),
+        }
+    }
+}

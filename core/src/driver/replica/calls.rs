@@ -1,0 +1,128 @@
+//! The calls of a driver: those that it answers itself, and those that it passes to the core.
+
+use std::sync::PoisonError;
+
+use super::super::call::{Answer, Call, Caller};
+use super::super::queues::Queues;
+use super::super::status::ReplicaStatus;
+use super::super::work::Question;
+use super::{Driver, Effect, Waiting};
+use crate::executor::Search;
+use crate::id::RequestId;
+use crate::protocol::{self, Query, ReadMode, Refusal, Reply};
+use crate::time::Now;
+
+impl<C: Caller> Driver<C> {
+    /// Converts a call into an input for the core. Returns `None` if the core need not know of it.
+    pub(super) fn on_call(
+        &mut self,
+        now: Now,
+        caller: C,
+        call: Call,
+        effects: &mut Vec<Effect<C>>,
+    ) -> Option<protocol::Input> {
+        let in_groups = self.groups.as_mut().map_or(Ok(()), |groups| groups.admit(&call, now));
+        if let Err(refusal) = in_groups.and_then(|()| self.check_level(&call, now)) {
+            effects.push(Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))));
+            return None;
+        }
+        if call.waits_for_evaluation() {
+            self.gate.note(caller.share(), now.monotonic);
+        }
+        let request = RequestId(self.requests + 1);
+        let (waiting, input) = match call {
+            Call::Submit { ticket, .. } if self.is_full => {
+                drop(ticket);
+                let node = self.node.id();
+                let refused = Answer::Reply(Reply::Refused(Refusal::StorageFull { node }));
+                effects.push(Effect::Answer(caller, refused));
+                return None;
+            }
+            Call::Submit { transaction, ticket } => (
+                Waiting::Submit(caller, ticket, now.monotonic),
+                protocol::Input::Submit { request, transaction },
+            ),
+            Call::Change(change) => (Waiting::Change(caller), protocol::Input::Change { request, change }),
+            Call::Read { mode, query } => {
+                let since = (mode == ReadMode::Strict).then_some(now.monotonic);
+                let input = protocol::Input::Read { request, mode, query };
+                (Waiting::Read(caller, since), input)
+            }
+            Call::DryRun { mode, transaction } => {
+                // For the node this is a read of nothing. The node only chooses the snapshot.
+                let query = Query::default();
+                let input = protocol::Input::Read { request, mode, query };
+                (Waiting::DryRun(caller, transaction), input)
+            }
+            Call::Changes(query) => {
+                // If the node serves at all, changes that are evaluated are reported without it.
+                effects.push(match self.node.check_tells(query.after.timestamp.hlc, now) {
+                    Ok(()) => {
+                        let search = Search::new(query);
+                        Effect::Ask(Question::Changes { search, caller })
+                    }
+                    Err(refusal) => Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))),
+                });
+                return None;
+            }
+            Call::Status(id) => {
+                effects.push(Effect::Ask(Question::Status { id, caller }));
+                return None;
+            }
+            Call::End(id) => {
+                effects.push(match self.node.check_answers(now.monotonic) {
+                    Ok(()) => Effect::Ask(Question::Status { id, caller }),
+                    Err(refusal) => Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))),
+                });
+                return None;
+            }
+            Call::Trace(id) => {
+                effects.push(Effect::Answer(caller, Answer::Traced(self.traces.find(id))));
+                return None;
+            }
+            Call::Silent(known) => {
+                self.listeners.add(known, caller);
+                return None;
+            }
+            Call::Inspect => {
+                effects.push(Effect::Answer(caller, Answer::Inspected(Box::new(self.status(now)))));
+                return None;
+            }
+            Call::Code => {
+                effects.push(Effect::Answer(caller, Answer::Code(Box::new(self.code_status(now)))));
+                return None;
+            }
+            Call::Resign if self.has_resigned => {
+                effects.push(Effect::Answer(caller, Answer::Resigned));
+                return None;
+            }
+            Call::Resign => {
+                self.resigning.push(caller);
+                return Some(protocol::Input::Resign);
+            }
+        };
+        self.requests += 1;
+        self.waiting.insert(request, waiting);
+        Some(input)
+    }
+
+    fn status(&self, now: Now) -> ReplicaStatus {
+        let long = self.watchdog.long(now.monotonic);
+        let mut status = ReplicaStatus {
+            refusals: self.gate.refusals(),
+            queues: Queues::of(&self.node, self.gate.transactions(), self.gate.answer_bytes()),
+            transactions: self.transactions,
+            stages: self.traces.stages(),
+            slowest: self.traces.slowest(now.monotonic),
+            strict_reads: self.strict_reads,
+            syncs: self.syncs,
+            flushes: self.flushes,
+            tables: self.table_sizes.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            ..ReplicaStatus::of(&self.node, &self.registry, (self.is_full, long), now)
+        };
+        if let Some(host) = self.host() {
+            status.add_groups(host, &self.node, long, now);
+        }
+        status
+    }
+}

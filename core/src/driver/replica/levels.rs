@@ -1,0 +1,86 @@
+//! How a driver raises the level of its cluster, and what it refuses until then.
+
+use std::time::Duration;
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::super::call::{Call, Caller};
+use super::super::code::CodeStatus;
+use super::super::observer::Observer;
+use super::super::work::Work;
+use super::{Driver, Effect, Waiting};
+use crate::id::{RequestId, TransactionId};
+use crate::protocol::{self, Refusal};
+use crate::thunk::{Level, Raise, Wrapped};
+use crate::time::{Monotonic, Now};
+use crate::transaction::ThunkId;
+
+/// The pause between two attempts to raise the level.
+pub(super) const RAISE_AGAIN: Duration = Duration::from_millis(100);
+
+impl<C: Caller> Driver<C> {
+    /// The level of the cluster, as far as this replica has evaluated.
+    pub fn level(&self) -> Level {
+        self.code.level()
+    }
+
+    /// Uses the level of this release from the start. Every replica of the database must be in
+    /// this process.
+    pub fn assume_current_level(&mut self) {
+        self.code.findings.set_current();
+    }
+
+    /// Sets the commit that the replica reports as that of its program.
+    pub fn set_commit(&mut self, commit: &'static str) {
+        self.code.commit = commit;
+    }
+
+    /// Refuses what a member of the release before could not evaluate. Handles then submit the
+    /// transaction as that release did.
+    pub(super) fn check_level(&self, call: &Call, now: Now) -> Result<(), Refusal> {
+        match call {
+            Call::Submit { transaction, .. } if self.level() < Level::CURRENT && Wrapped::is(&transaction.thunk) => {
+                let thunk = Wrapped::id();
+                let nodes = self.node.lacking(&thunk, now.monotonic);
+                Err(Refusal::Lacking { thunk, nodes })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Submits the record that raises the level, once every member supports it.
+    pub(super) fn raise_level(&mut self, observer: &mut impl Observer, now: Now, effects: &mut Vec<Effect<C>>) {
+        if self.level() == Level::CURRENT || now.monotonic < self.raise_at {
+            return;
+        }
+        if !self.node.is_member() || !self.node.is_everywhere(&ThunkId::of::<Raise>(), now.monotonic) {
+            return;
+        }
+        self.raise_at = Monotonic::NEVER;
+        self.requests += 1;
+        let request = RequestId(self.requests);
+        self.waiting.insert(request, Waiting::Raise);
+        let unique = [self.node.id().number().into(), now.wall.0].map(u64::to_le_bytes);
+        let [random @ .., _, _, _, _, _, _] = xxh3_128(unique.as_flattened()).to_le_bytes();
+        let transaction = Raise::transaction(TransactionId::from_parts(self.node.time(now).unix_millis(), random));
+        self.step_node(observer, now, protocol::Input::Submit { request, transaction }, effects);
+    }
+
+    /// Has the worker name the suspects of a dispute that has just begun, while it remembers them.
+    pub(super) fn look_for_disputes(&mut self, effects: &mut Vec<Effect<C>>) {
+        let arose = self
+            .nodes()
+            .find_map(|(group, node)| Some((group, node.dispute_arose()?)));
+        if std::mem::replace(&mut self.dispute, arose) != arose
+            && let Some((group, between)) = arose
+        {
+            effects.push(Effect::Work(Work::Suspect { group, between }));
+        }
+    }
+
+    pub(super) fn code_status(&self, now: Now) -> CodeStatus {
+        let is_deadlocked = self.nodes().any(|(_, node)| node.is_deadlocked(now.monotonic));
+        self.code
+            .status(self.node.id(), self.log_floor(), is_deadlocked, now.monotonic)
+    }
+}

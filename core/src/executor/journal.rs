@@ -1,0 +1,210 @@
+//! The journal: what users' thunks returned and wrote, kept until every replica has flushed it.
+//!
+//! A replica that restarts takes the results of the records in its log from here, and runs no thunk
+//! a second time. So what it has acknowledged does not depend on the code with which it restarts.
+//! Results are written before anyone is told of them, but not synced: the operating system keeps
+//! what a process has written. Built-in thunks give the same results in every release, and have no
+//! entries. See `docs/internals/storage.md#the-journal`. Tests: `tests/storage/journal.rs`.
+
+mod files;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use crate::codec;
+use crate::key::Value;
+use crate::store::StoreError;
+use crate::store::disk::Disk;
+use crate::thunk::{Effects, Guarded, RESERVED_PREFIX, Wrapped};
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::Transaction;
+use files::Files;
+pub use files::{JournalCursor, JournalPage};
+
+/// The journal of one replica. Clones share it. The default one keeps nothing.
+#[derive(Clone, Debug, Default)]
+pub struct Journal(Option<Arc<Shared>>);
+
+/// A journal that does not keep its folder open.
+#[derive(Clone, Debug, Default)]
+pub struct WeakJournal(Weak<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    files: Mutex<Files>,
+    /// The encoded results that come from earlier processes or from other replicas.
+    inherited: Mutex<BTreeMap<Timestamp, Value>>,
+    /// The bits of the highest time among them, so that later records need no lock.
+    inherited_upto: AtomicU64,
+    /// The bits of the bound up to which no replica needs results any more.
+    floor: AtomicU64,
+}
+
+/// Locks. Each change is one step, so the state is whole even if a thread has panicked.
+fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
+    lock.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Journal {
+    /// Opens the journal on `disk`, beside versions that are durable up to `flushed`.
+    ///
+    /// # Errors
+    ///
+    /// The files cannot be read. A torn or damaged end is no error.
+    pub fn open(disk: Arc<dyn Disk>, flushed: Hlc) -> Result<Self, StoreError> {
+        let (files, results) = Files::open(disk, flushed)?;
+        let inherited = BTreeMap::from_iter(results);
+        let highest = inherited.last_key_value().map_or(Hlc::ZERO, |(at, _)| at.hlc);
+        Ok(Self(Some(Arc::new(Shared {
+            files: Mutex::new(files),
+            inherited: Mutex::new(inherited),
+            inherited_upto: AtomicU64::new(highest.bits()),
+            floor: AtomicU64::new(0),
+        }))))
+    }
+
+    /// Reads all results above a bound from the journal on `disk`, and changes nothing there.
+    ///
+    /// # Errors
+    ///
+    /// The files cannot be read.
+    pub fn read(disk: &dyn Disk, above: Hlc) -> Result<Vec<(Timestamp, Value)>, StoreError> {
+        Ok(files::page(disk, above, JournalCursor::default(), usize::MAX)?.results)
+    }
+
+    /// The effects in one of these results; `None` if the bytes are none.
+    pub fn effects_of(result: &Value) -> Option<Effects> {
+        let (outcome, writes, cost) = codec::decode_verified(result.as_bytes()).ok()?;
+        Some(Effects { outcome, writes, cost })
+    }
+
+    /// The result that holds these effects.
+    pub fn result_of(effects: &Effects) -> Value {
+        let mut bytes = Vec::new();
+        encode(effects, &mut bytes);
+        Value::new(bytes)
+    }
+
+    /// The next results above a bound, for another replica: about `bytes` of them at most.
+    ///
+    /// # Errors
+    ///
+    /// The files cannot be read.
+    pub fn page(&self, above: Hlc, from: JournalCursor, bytes: usize) -> Result<JournalPage, StoreError> {
+        match &self.0 {
+            // The lock keeps files from being renamed or removed meanwhile.
+            Some(shared) => files::page(lock(&shared.files).disk(), above, from, bytes),
+            None => Ok(JournalPage::default()),
+        }
+    }
+
+    /// Takes over results for records that have none here, and writes them. Call it before the
+    /// replica evaluates anything.
+    pub fn adopt(&self, results: impl IntoIterator<Item = (Timestamp, Value)>) {
+        let Some(shared) = &self.0 else { return };
+        let (mut files, mut inherited) = (lock(&shared.files), lock(&shared.inherited));
+        for (at, result) in results {
+            inherited.entry(at).or_insert_with(|| {
+                files.add(at, |bytes| bytes.extend_from_slice(result.as_bytes()));
+                result
+            });
+            shared.inherited_upto.fetch_max(at.hlc.bits(), Ordering::Relaxed);
+        }
+        files.write();
+    }
+
+    /// A handle for those that may outlive the replica.
+    pub fn downgrade(&self) -> WeakJournal {
+        WeakJournal(self.0.as_ref().map(Arc::downgrade).unwrap_or_default())
+    }
+
+    /// Whether the record at `at` has a result from an earlier process or another replica.
+    pub fn has(&self, at: Timestamp) -> bool {
+        self.inherited(at).is_some()
+    }
+
+    /// Whether results were lost to damage when it was opened.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.0.as_ref().is_some_and(|shared| lock(&shared.files).is_damaged)
+    }
+
+    /// All records with a result from an earlier process or another replica.
+    pub(crate) fn records(&self) -> BTreeSet<Timestamp> {
+        let records = |shared: &Arc<Shared>| lock(&shared.inherited).keys().copied().collect();
+        self.0.as_ref().map(records).unwrap_or_default()
+    }
+
+    fn inherited(&self, at: Timestamp) -> Option<Value> {
+        let shared = self.0.as_ref()?;
+        let may_have = at.hlc.bits() <= shared.inherited_upto.load(Ordering::Relaxed);
+        may_have.then(|| lock(&shared.inherited).get(&at).cloned())?
+    }
+
+    /// The effects that a record had when it was evaluated before.
+    pub(crate) fn recall(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
+        Self::effects_of(&self.inherited(at).filter(|_| runs_users_code(transaction))?)
+    }
+
+    /// Notes the effects of a record that was just evaluated. They must not rest on a failed read.
+    pub(crate) fn note(&self, at: Timestamp, transaction: &Transaction, effects: &Effects) {
+        if let Some(shared) = self.0.as_ref().filter(|_| runs_users_code(transaction)) {
+            lock(&shared.files).add(at, |bytes| encode(effects, bytes));
+        }
+    }
+
+    /// Writes what was noted. Returns the highest time of a result that could not be written in
+    /// this process, or [`Hlc::ZERO`].
+    pub(crate) fn write(&self) -> Hlc {
+        self.0.as_ref().map_or(Hlc::ZERO, |shared| lock(&shared.files).write())
+    }
+
+    /// Makes everything durable. Returns whether that has succeeded.
+    pub(crate) fn sync(&self) -> bool {
+        self.0.as_ref().is_none_or(|shared| lock(&shared.files).sync())
+    }
+
+    /// Ends the present file, because a flush begins that covers its results.
+    pub(crate) fn seal(&self) {
+        if let Some(shared) = &self.0 {
+            lock(&shared.files).seal();
+        }
+    }
+
+    /// Notes that no replica needs the results at or below this bound.
+    pub(crate) fn release(&self, floor: Hlc) {
+        if let Some(shared) = &self.0 {
+            shared.floor.fetch_max(floor.bits(), Ordering::Relaxed);
+        }
+    }
+
+    /// Drops what is not needed now that the versions are durable up to `flushed`.
+    pub(crate) fn tidy(&self, flushed: Hlc) {
+        let Some(shared) = &self.0 else { return };
+        let floor = Hlc::from_bits(shared.floor.load(Ordering::Relaxed));
+        lock(&shared.files).remove_old(floor.min(flushed), flushed);
+        lock(&shared.inherited).retain(|at, _| at.hlc > flushed);
+    }
+
+    /// Writes nothing from now on, like a simulated process that has ended.
+    pub(crate) fn abandon(&self) {
+        if let Some(shared) = &self.0 {
+            lock(&shared.files).abandon();
+        }
+    }
+}
+
+impl WeakJournal {
+    /// The journal, which keeps nothing once its replica has stopped.
+    pub fn upgrade(&self) -> Journal {
+        Journal(self.0.upgrade())
+    }
+}
+
+fn encode(effects: &Effects, bytes: &mut Vec<u8>) {
+    codec::encode_plain(&(&effects.outcome, &effects.writes, effects.cost), bytes);
+}
+
+fn runs_users_code(Transaction { thunk, .. }: &Transaction) -> bool {
+    !thunk.name.starts_with(RESERVED_PREFIX) || Wrapped::is(thunk) || Guarded::is(thunk)
+}

@@ -1,0 +1,334 @@
+//! The files of a journal.
+//!
+//! A file is a sequence of frames: a length of four bytes, the XXH3 of the content, and the
+//! content. That is a sequence of results, each behind its timestamp and its length. Numbers are
+//! little-endian. A file is written by one process only, so nothing ever follows a torn frame. Once
+//! it is complete, its name also says the highest time in it, and it need not be read to know that.
+
+use std::io;
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::encoding::{Decode, Encode};
+use crate::id::NodeId;
+use crate::key::Value;
+use crate::names::tracing;
+use crate::store::StoreError;
+use crate::store::disk::{Disk, File};
+use crate::time::{Hlc, Timestamp};
+
+const PREFIX: &str = "results-";
+
+/// The bytes in front of the content of a frame.
+const HEAD_BYTES: usize = 4 + 8;
+
+/// A frame is written as soon as it has this many bytes, even if nobody waits for it.
+const FRAME_BYTES: usize = 1 << 20;
+
+/// How many bytes of results that are flushed here are kept for replicas that lag.
+const FLUSHED_BYTES_MAX: u64 = 256 << 20;
+
+/// A place in a journal. The default is its beginning.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct JournalCursor {
+    file: u64,
+    offset: u64,
+}
+
+/// Some results of a journal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct JournalPage {
+    /// Each result with the timestamp of its record.
+    pub results: Vec<(Timestamp, Value)>,
+    /// Where to continue; `None` at the end of the journal.
+    pub next: Option<JournalCursor>,
+}
+
+/// What the name of a file says.
+#[derive(Clone, Copy, Debug)]
+struct Name {
+    number: u64,
+    /// The highest time in a complete file.
+    highest: Option<Hlc>,
+}
+
+impl Name {
+    fn parse(name: &str) -> Option<Self> {
+        let mut numbers = name
+            .strip_prefix(PREFIX)?
+            .split('-')
+            .map(|digits| u64::from_str_radix(digits, 16));
+        let (number, highest) = (numbers.next()?.ok()?, numbers.next().transpose().ok()?);
+        let parsed = Self {
+            number,
+            highest: highest.map(Hlc::from_bits),
+        };
+        (parsed.text() == name).then_some(parsed)
+    }
+
+    fn text(self) -> String {
+        match self.highest {
+            None => format!("{PREFIX}{:016x}", self.number),
+            Some(highest) => format!("{PREFIX}{:016x}-{:016x}", self.number, highest.bits()),
+        }
+    }
+
+    /// The names on a disk, ascending.
+    fn all(disk: &dyn Disk) -> Result<Vec<Self>, StoreError> {
+        let names = disk
+            .names()
+            .map_err(|error| StoreError::of_medium(disk, PREFIX, "list", error))?;
+        Ok(names.iter().filter_map(|name| Self::parse(name)).collect())
+    }
+}
+
+/// A file with its length and the highest time in it.
+#[derive(Debug)]
+struct Kept {
+    name: Name,
+    bytes: u64,
+    highest: Hlc,
+}
+
+/// The files of an open journal.
+#[derive(Debug)]
+pub(super) struct Files {
+    disk: Arc<dyn Disk>,
+    /// The files that get no more results, ascending.
+    sealed: Vec<Kept>,
+    current: Option<(Kept, Arc<dyn File>)>,
+    next_number: u64,
+    /// The frame that is being filled, and the highest time in it.
+    frame: Vec<u8>,
+    frame_highest: Hlc,
+    /// The highest time of a result that could not be written.
+    lost: Hlc,
+    /// Whether the last write has failed, which the log has said then.
+    is_failing: bool,
+    is_abandoned: bool,
+    /// Whether a whole frame failed its checksum when the files were opened.
+    pub(super) is_damaged: bool,
+}
+
+impl Files {
+    /// Opens the files, and returns their results above `flushed`.
+    pub(super) fn open(disk: Arc<dyn Disk>, flushed: Hlc) -> Result<(Self, Vec<(Timestamp, Value)>), StoreError> {
+        let (mut sealed, mut results, mut is_damaged) = (Vec::new(), Vec::new(), false);
+        for name in Name::all(&*disk)? {
+            let failed = |error| StoreError::of_medium(&*disk, &name.text(), "read", error);
+            let file = disk.open(&name.text()).map_err(failed)?;
+            let (bytes, mut highest, mut offset) = (file.len().map_err(failed)?, name.highest.unwrap_or_default(), 0);
+            while name.highest.is_none_or(|highest| highest > flushed) {
+                let start = offset;
+                let Some(frame) = frame_at(&*file, &mut offset, bytes).map_err(failed)? else {
+                    is_damaged |= offset > start;
+                    break;
+                };
+                for (at, result) in results_in(&frame) {
+                    highest = highest.max(at.hlc);
+                    results.extend((at.hlc > flushed).then(|| (at, Value::new(result))));
+                }
+            }
+            sealed.push(Kept { name, bytes, highest }.sealed(&*disk));
+        }
+        let files = Self {
+            next_number: sealed.last().map_or(1, |last| last.name.number + 1),
+            disk,
+            sealed,
+            current: None,
+            frame: Vec::new(),
+            frame_highest: Hlc::ZERO,
+            lost: Hlc::ZERO,
+            is_failing: false,
+            is_abandoned: false,
+            is_damaged,
+        };
+        Ok((files, results))
+    }
+
+    pub(super) fn disk(&self) -> &dyn Disk {
+        &*self.disk
+    }
+
+    /// Adds a result, whose bytes `encode` appends.
+    pub(super) fn add(&mut self, at: Timestamp, encode: impl FnOnce(&mut Vec<u8>)) {
+        let frame = &mut self.frame;
+        frame.resize(frame.len().max(HEAD_BYTES), 0);
+        frame.extend_from_slice(&at.hlc.bits().to_le_bytes());
+        frame.extend_from_slice(&at.node.number().to_le_bytes());
+        frame.extend_from_slice(&[0; 4]);
+        let start = frame.len();
+        encode(frame);
+        let length = (frame.len() - start) as u32;
+        frame[start - 4..start].copy_from_slice(&length.to_le_bytes());
+        self.frame_highest = self.frame_highest.max(at.hlc);
+        if frame.len() >= FRAME_BYTES {
+            self.write();
+        }
+    }
+
+    /// Writes the frame. Returns the highest time of any result that could not be written.
+    pub(super) fn write(&mut self) -> Hlc {
+        if !self.frame.is_empty() && !self.is_abandoned {
+            let written = self.write_frame();
+            if let Err(error) = &written {
+                self.lost = self.lost.max(self.frame_highest);
+                if !self.is_failing {
+                    let folder = self.disk.path();
+                    tracing::warn!(%folder, %error, "cannot write the journal of results; do not edit thunks before a clean shutdown");
+                }
+            }
+            self.is_failing = written.is_err();
+        }
+        self.frame.clear();
+        self.frame.shrink_to(2 * FRAME_BYTES);
+        self.frame_highest = Hlc::ZERO;
+        self.lost
+    }
+
+    /// After an error the next frame takes the place of this one.
+    fn write_frame(&mut self) -> io::Result<()> {
+        let (kept, file) = match &mut self.current {
+            Some(current) => current,
+            None => {
+                let name = Name {
+                    number: self.next_number,
+                    highest: None,
+                };
+                let file = self.disk.open(&name.text())?;
+                self.next_number += 1;
+                self.current.insert((
+                    Kept {
+                        name,
+                        bytes: 0,
+                        highest: Hlc::ZERO,
+                    },
+                    file,
+                ))
+            }
+        };
+        let (head, content) = self.frame.split_at_mut(HEAD_BYTES);
+        head[..4].copy_from_slice(&(content.len() as u32).to_le_bytes());
+        head[4..].copy_from_slice(&xxh3_64(content).to_le_bytes());
+        file.write(kept.bytes, &self.frame)?;
+        kept.bytes += self.frame.len() as u64;
+        kept.highest = kept.highest.max(self.frame_highest);
+        Ok(())
+    }
+
+    /// Ends the present file. The next result begins another one.
+    pub(super) fn seal(&mut self) {
+        self.write();
+        if let Some((kept, _)) = self.current.take().filter(|_| !self.is_abandoned) {
+            self.sealed.push(kept.sealed(&*self.disk));
+        }
+    }
+
+    /// Makes all files durable. Returns whether that has succeeded.
+    pub(super) fn sync(&mut self) -> bool {
+        self.seal();
+        let sync = |kept: &Kept| self.disk.open(&kept.name.text())?.sync();
+        self.sealed
+            .iter()
+            .try_for_each(sync)
+            .and_then(|()| self.disk.sync())
+            .is_ok()
+    }
+
+    /// Removes the files at or below `floor`, and the oldest at or below `flushed` if these take
+    /// too much space.
+    pub(super) fn remove_old(&mut self, floor: Hlc, flushed: Hlc) {
+        let flushed_files = self.sealed.iter().filter(|kept| kept.highest <= flushed);
+        let mut bytes: u64 = flushed_files.map(|kept| kept.bytes).sum();
+        self.sealed.retain(|kept| {
+            let is_old = kept.highest <= floor || kept.highest <= flushed && bytes > FLUSHED_BYTES_MAX;
+            bytes -= if is_old { kept.bytes } else { 0 };
+            !is_old || self.is_abandoned || self.disk.remove(&kept.name.text()).is_err()
+        });
+    }
+
+    pub(super) fn abandon(&mut self) {
+        self.is_abandoned = true;
+    }
+}
+
+impl Kept {
+    /// Gives the file the name of a complete one. If that fails, it is only read more often.
+    fn sealed(self, disk: &dyn Disk) -> Self {
+        let name = Name {
+            highest: Some(self.highest),
+            ..self.name
+        };
+        match self.name.highest.is_none() && disk.rename(&self.name.text(), &name.text()).is_ok() {
+            true => Self { name, ..self },
+            false => self,
+        }
+    }
+}
+
+/// Reads the results above a bound, in whole frames, until about `bytes_max` bytes were read.
+pub(super) fn page(
+    disk: &dyn Disk,
+    above: Hlc,
+    from: JournalCursor,
+    bytes_max: usize,
+) -> Result<JournalPage, StoreError> {
+    let (mut page, mut read) = (JournalPage::default(), 0);
+    let is_wanted = |name: &Name| name.number >= from.file && name.highest.is_none_or(|highest| highest > above);
+    for name in Name::all(disk)?.into_iter().filter(is_wanted) {
+        let failed = |error| StoreError::of_medium(disk, &name.text(), "read", error);
+        let file = disk.open(&name.text()).map_err(failed)?;
+        let (bytes, mut offset) = (
+            file.len().map_err(failed)?,
+            if name.number == from.file { from.offset } else { 0 },
+        );
+        while let Some(frame) = frame_at(&*file, &mut offset, bytes).map_err(failed)? {
+            let wanted = results_in(&frame).filter(|(at, _)| at.hlc > above);
+            page.results.extend(wanted.map(|(at, result)| (at, Value::new(result))));
+            read += frame.len();
+            if read >= bytes_max {
+                page.next = Some(JournalCursor {
+                    file: name.number,
+                    offset,
+                });
+                return Ok(page);
+            }
+        }
+    }
+    Ok(page)
+}
+
+/// The content of the frame at `offset`, which moves behind it. `None` at the end of the file, at
+/// a frame that is cut off, and at one that is damaged. Only the last of these moves the offset.
+fn frame_at(file: &dyn File, offset: &mut u64, file_bytes: u64) -> io::Result<Option<Vec<u8>>> {
+    let Some(left) = file_bytes.checked_sub(offset.saturating_add(HEAD_BYTES as u64)) else {
+        return Ok(None);
+    };
+    let mut head = [0; HEAD_BYTES];
+    file.read(*offset, &mut head)?;
+    let [a, b, c, d, sum @ ..] = head;
+    let length = u64::from(u32::from_le_bytes([a, b, c, d]));
+    if length > left {
+        return Ok(None);
+    }
+    let mut content = vec![0; length as usize];
+    file.read(*offset + HEAD_BYTES as u64, &mut content)?;
+    *offset += HEAD_BYTES as u64 + length;
+    Ok((xxh3_64(&content).to_le_bytes() == sum).then_some(content))
+}
+
+fn results_in(mut content: &[u8]) -> impl Iterator<Item = (Timestamp, &[u8])> {
+    std::iter::from_fn(move || {
+        let (hlc, rest) = content.split_first_chunk()?;
+        let (node, rest) = rest.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (result, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        content = rest;
+        let (hlc, node) = (
+            Hlc::from_bits(u64::from_le_bytes(*hlc)),
+            NodeId::new(u32::from_le_bytes(*node)),
+        );
+        Some((Timestamp { hlc, node }, result))
+    })
+}

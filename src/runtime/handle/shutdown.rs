@@ -1,0 +1,100 @@
+//! Ends the replicas of this process.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::database::Plimsoll;
+use super::error::ChangeMembersError;
+use super::shared::check_runtime;
+use crate::driver::Call;
+use crate::protocol::{Query, ReadMode};
+use crate::runtime::mail::inbox::Event;
+use crate::time::Timestamp;
+
+/// How long a shutdown waits for the replicas to give back their holds.
+const RESIGN_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How long it waits before that for a replica that lags behind the others of this process.
+const LAG_PATIENCE: Duration = Duration::from_secs(2);
+
+impl Plimsoll {
+    /// Waits until every replica here has evaluated what any of them has answered.
+    async fn until_caught_up(&self) {
+        let (mode, query) = (
+            ReadMode::After(Timestamp::last_at(self.shared.answered())),
+            Query::default,
+        );
+        for replica in &self.shared.own {
+            if let Ok(answer) = replica.calls.send(Call::Read { mode, query: query() }) {
+                // A replica that refuses will not get there.
+                let _ = answer.await;
+            }
+        }
+    }
+
+    /// Stops one replica at once, as a crash would. The others go on while they are a majority.
+    ///
+    /// # Errors
+    ///
+    /// No replica of this process has that number. This handle cannot stop a replica elsewhere.
+    pub async fn stop_replica(&self, number: u32) -> Result<(), ChangeMembersError> {
+        let own = self.shared.own.iter();
+        let found = own.clone().find(|replica| replica.node.number() == number);
+        let replica = found.ok_or(ChangeMembersError::NoReplica(number))?;
+        // A replica that does not take this has stopped already.
+        let _ = replica.inbox.send(Event::Stop).await;
+        replica.inbox.closed().await;
+        Ok(())
+    }
+
+    /// Shuts down the replicas of this process: they take nothing new, finish what they have,
+    /// flush it and stop. The next start has nothing to replay. Other handles get errors from then
+    /// on.
+    ///
+    /// Replicas elsewhere go on; this handle only closes its connections to them. Outside of a
+    /// tokio runtime the call does not wait for the replicas to finish: they stop as in a crash.
+    pub async fn shutdown(self) {
+        let replicas = &self.shared.own;
+        let has_runtime = check_runtime().is_ok();
+        if has_runtime && replicas.len() > 1 {
+            let _ = timeout(LAG_PATIENCE, self.until_caught_up()).await;
+        }
+        let mut resignations = Vec::new();
+        for replica in replicas.iter() {
+            let (told, resigned) = replica.calls.caller();
+            if replica.inbox.send(Event::Resign(told)).await.is_ok() {
+                resignations.push(resigned);
+            }
+        }
+        let all = async {
+            for resigned in resignations {
+                // A replica that has stopped meanwhile holds back nothing.
+                let _ = resigned.await;
+            }
+        };
+        if !has_runtime || timeout(RESIGN_PATIENCE, all).await.is_err() {
+            tracing::warn!("not every replica handed over in time during shutdown; a majority may be unreachable");
+        }
+        for replica in replicas.iter() {
+            let _ = replica
+                .inbox
+                .send(if has_runtime { Event::Close } else { Event::Stop })
+                .await;
+        }
+        let threads = std::mem::take(&mut *self.shared.threads.lock().unwrap_or_else(PoisonError::into_inner));
+        for replica in replicas.iter() {
+            replica.inbox.closed().await;
+        }
+        for thread in threads {
+            // The thread ends now. If it has panicked, it has reported that itself.
+            let _ = thread.join();
+        }
+        if let Some(network) = &self.shared.network
+            && has_runtime
+        {
+            network.endpoint().close().await;
+        }
+    }
+}

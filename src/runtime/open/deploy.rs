@@ -1,0 +1,179 @@
+//! Starts replicas whose program is another one than in their last run.
+//!
+//! One replica may have acknowledged what the others have not evaluated yet. So before a replica
+//! runs new code, it takes over the results in the journals of all others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use tokio::time::{sleep, timeout};
+
+use super::failure::OpenError;
+use super::machine;
+use super::neighbours::Neighbours;
+use super::storage::{Opened, unless_full};
+use crate::executor::{Journal, JournalCursor};
+use crate::id::{GroupId, NodeId};
+use crate::quorum::majority;
+use crate::replica::{Deployed, skipping, unjournalled};
+use crate::runtime::elsewhere::wire::{Request, Response};
+use crate::runtime::mail::inbox::{Event, ReplicaHandle};
+use crate::store::disk::Disk;
+use crate::thunk::Registry;
+use crate::time::Hlc;
+use crate::transaction::ThunkId;
+
+/// How long a node waits for the results of the last members, once a majority has given theirs.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The pause before a member is asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(100);
+
+/// Prepares all replicas of a database for the code of this program.
+///
+/// A transaction that none of them has evaluated is skipped if its thunk is gone.
+pub(super) fn to_all(stores: &[Opened], registry: &Registry) -> Result<(), OpenError> {
+    let code = Deployed::of(registry, machine::build());
+    let before = stores
+        .iter()
+        .map(|store| Deployed::load(&*store.disk))
+        .collect::<Result<Vec<_>, _>>()?;
+    if before.iter().all(|before| *before == code) {
+        return Ok(());
+    }
+    let mut flushed = stores[0].flushed();
+    for store in stores {
+        let own = store.flushed();
+        let lowest = own.values().copied().min().unwrap_or_default();
+        for other in stores.iter().filter(|other| other.identity != store.identity) {
+            store.notes.journal().adopt(Journal::read(&*other.disk, lowest)?);
+        }
+        flushed
+            .iter_mut()
+            .for_each(|(group, bound)| *bound = own[group].max(*bound));
+    }
+    let doubtful = stores
+        .iter()
+        .map(|store| store.notes.unjournalled_upto())
+        .max()
+        .unwrap_or_default();
+    let mut skipped = Vec::new();
+    for (store, before) in stores.iter().zip(&before) {
+        if let Some(thunk) = at_risk(store, &code.edited_since(before), (&flushed, doubtful)) {
+            return Err(OpenError::Edited {
+                folder: store.disk.path().into(),
+                thunk,
+            });
+        }
+        let open = unjournalled(&store.recovered, &flushed, store.notes.journal());
+        skipped.extend(skipping(open.filter(|(at, _)| at.hlc > doubtful), registry));
+    }
+    if !skipped.is_empty() {
+        tracing::warn!(
+            "skipping transactions that were never evaluated or acknowledged, because their thunk is no longer registered"
+        );
+    }
+    for store in stores {
+        store.notes.journal().adopt(skipped.iter().cloned());
+        unless_full(code.save(&*store.disk))?;
+    }
+    Ok(())
+}
+
+/// An edited thunk with a record that may have been evaluated, and whose result is lost.
+fn at_risk(
+    store: &Opened,
+    edited: &BTreeSet<ThunkId>,
+    (flushed, doubtful): (&BTreeMap<GroupId, Hlc>, Hlc),
+) -> Option<ThunkId> {
+    let open = unjournalled(&store.recovered, flushed, store.notes.journal());
+    let mut thunks = open
+        .filter(|(at, _)| at.hlc <= doubtful)
+        .map(|(_, transaction)| transaction.submitted_thunk());
+    thunks.find(|thunk| edited.contains(thunk))
+}
+
+/// A node with new code that has yet to get the results of the other members.
+pub(super) struct Heir {
+    code: Deployed,
+    journal: Journal,
+    disk: Arc<dyn Disk>,
+    flushed: Hlc,
+    members: Vec<NodeId>,
+}
+
+/// Prepares one of these members for the code of this program. If there is an heir, the replica
+/// must evaluate nothing before it is done.
+pub(super) fn to_one(store: &Opened, members: &[NodeId], registry: &Registry) -> Result<Option<Heir>, OpenError> {
+    if members == [store.identity.node] {
+        return to_all(std::slice::from_ref(store), registry).map(|()| None);
+    }
+    let (code, before) = (Deployed::of(registry, machine::build()), Deployed::load(&*store.disk)?);
+    if code == before {
+        return Ok(None);
+    }
+    if !before.has_thunks() {
+        unless_full(code.save(&*store.disk))?;
+        return Ok(None);
+    }
+    if let Some(thunk) = at_risk(
+        store,
+        &code.edited_since(&before),
+        (&store.flushed(), store.notes.unjournalled_upto()),
+    ) {
+        tracing::warn!(%thunk, "this thunk was edited, and the machine went down before all its results were on disk; results that no other member has are computed by the new code");
+    }
+    Ok(Some(Heir {
+        code,
+        journal: store.notes.journal().clone(),
+        disk: Arc::clone(&store.disk),
+        flushed: store.state.flushed(),
+        members: members.to_vec(),
+    }))
+}
+
+impl Heir {
+    /// Fetches the results, and then releases the replica. It ends early if the replica does.
+    pub(super) async fn inherit(self, neighbours: Arc<Neighbours>, replica: ReplicaHandle) {
+        tokio::select! {
+            () = self.fetch_all(&neighbours) => {}
+            () = replica.inbox.closed() => return,
+        }
+        let Self { code, disk, .. } = self;
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || code.save(&*disk)).await {
+            tracing::warn!(%error, "cannot note this program's thunks in the data directory");
+        }
+        let _ = replica.inbox.send(Event::Release).await;
+    }
+
+    async fn fetch_all(&self, neighbours: &Neighbours) {
+        let others = self.members.iter().filter(|member| **member != neighbours.own());
+        let mut fetching: FuturesUnordered<_> = others.map(|member| self.fetch(*member, neighbours)).collect();
+        // Without a majority nothing new can be evaluated anyway.
+        while self.members.len() - fetching.len() < majority(self.members.len()) {
+            fetching.next().await;
+        }
+        if timeout(PATIENCE, fetching.count()).await.is_err() {
+            tracing::warn!(
+                "starting with new code although a member is down; if only that member has evaluated a transaction, an edited thunk may give it another result"
+            );
+        }
+    }
+
+    async fn fetch(&self, member: NodeId, neighbours: &Neighbours) {
+        let mut from = Some(JournalCursor::default());
+        while let Some(cursor) = from {
+            match neighbours.ask(member, &Request::Results(self.flushed, cursor)).await {
+                Some(Response::Results(page)) => {
+                    self.journal.adopt(page.results);
+                    from = page.next;
+                }
+                // The release before has no journal.
+                Some(Response::Malformed(_)) => return,
+                _ => sleep(ASK_AGAIN).await,
+            }
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! What a node knows of the other nodes beside the protocol: where they are, and what code they
+//! run.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::sync::mpsc::Sender;
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep};
+
+use super::distance::Distances;
+use crate::driver::{Answer, Call};
+use crate::id::NodeId;
+use crate::net::{Address, Endpoint, Peers};
+use crate::runtime::elsewhere::directory::Directory;
+use crate::runtime::elsewhere::remote::Remote;
+use crate::runtime::elsewhere::wire::{Request, Response};
+use crate::runtime::handle::shared::Network;
+use crate::runtime::mail::calls::Calls;
+use crate::runtime::mail::code::Code;
+use crate::runtime::mail::inbox::{Event, ReplicaHandle};
+use crate::runtime::time::wall;
+
+/// How often a node tells each of the others where it is, and asks where others are.
+const TELL_EVERY: Duration = Duration::from_secs(4);
+
+/// A node warns from this many days before its certificate ends, and this often.
+const WARN_DAYS: u64 = 30;
+const WARN_EVERY: Duration = Duration::from_secs(86_400);
+
+/// What the handle of a node uses of the network. The endpoint and the tasks end with it.
+pub(super) struct Connected {
+    pub(super) endpoint: Arc<Endpoint>,
+    pub(super) neighbours: Arc<Neighbours>,
+    #[expect(dead_code, reason = "it ends the tasks when it is dropped")]
+    pub(super) tasks: Arc<Tasks>,
+}
+
+impl Network for Connected {
+    fn addresses(&self) -> BTreeMap<NodeId, Address> {
+        self.neighbours.directory().addresses()
+    }
+
+    fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        // These hold the endpoint, and the endpoint holds the neighbours while it serves.
+        *lock(&self.neighbours.remotes) = None;
+    }
+}
+
+/// Tasks that end when this is dropped.
+#[derive(Default)]
+pub(super) struct Tasks(Mutex<Vec<AbortHandle>>);
+
+impl Tasks {
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        lock(&self.0).push(tokio::spawn(task).abort_handle());
+    }
+}
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        lock(&self.0).iter().for_each(AbortHandle::abort);
+    }
+}
+
+/// Locks. Each change is one step, so the data is complete even if a thread has panicked.
+fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
+    lock.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Where nodes are, and the connections to them.
+pub(super) struct Neighbours {
+    own: NodeId,
+    folder: PathBuf,
+    peers: Arc<Peers>,
+    directory: Mutex<Directory>,
+    /// For requests; `None` once the node's handle is gone.
+    remotes: Mutex<Option<BTreeMap<NodeId, Arc<Remote>>>>,
+    /// A weak reference: the endpoint serves these neighbours, and must close when its owner drops
+    /// it.
+    endpoint: Weak<Endpoint>,
+}
+
+impl Neighbours {
+    /// The neighbours of `replica`. The pair has its own address, and those that are configured.
+    pub(super) fn new(
+        endpoint: &Arc<Endpoint>,
+        folder: &Path,
+        (advertise, configured): (Address, &BTreeMap<NodeId, Address>),
+        replica: &ReplicaHandle,
+    ) -> Arc<Self> {
+        let (own, mut directory) = (replica.node, Directory::load(folder));
+        for (node, address) in configured {
+            directory.configure(*node, address);
+        }
+        directory.announce(own, &advertise, wall().unix_millis());
+        // The replica holds these connections, so they must not keep the replica alive.
+        let inbox = replica.inbox.downgrade();
+        let peers = Peers::telling(endpoint, move |peer| {
+            if let Some(inbox) = inbox.upgrade() {
+                // If this event is lost, it is sent again later.
+                let _ = inbox.try_send(Event::Gone(peer));
+            }
+        });
+        Arc::new(Self {
+            own,
+            folder: folder.to_owned(),
+            peers: Arc::new(peers),
+            directory: Mutex::new(directory),
+            remotes: Mutex::new(Some(BTreeMap::new())),
+            endpoint: Arc::downgrade(endpoint),
+        })
+    }
+
+    pub(super) fn own(&self) -> NodeId {
+        self.own
+    }
+
+    /// Returns the connections for frames, and tells them where the nodes are.
+    pub(super) fn peers(&self) -> Arc<Peers> {
+        for (node, address) in self
+            .directory()
+            .addresses()
+            .into_iter()
+            .filter(|(node, _)| *node != self.own)
+        {
+            self.peers.set_address(node, address);
+        }
+        Arc::clone(&self.peers)
+    }
+
+    pub(super) fn endpoint(&self) -> Option<Arc<Endpoint>> {
+        self.endpoint.upgrade()
+    }
+
+    pub(super) fn directory(&self) -> MutexGuard<'_, Directory> {
+        lock(&self.directory)
+    }
+
+    /// Takes over newer addresses, and sends frames to them from then on.
+    pub(super) fn learn(&self, other: Directory) {
+        let mut directory = self.directory();
+        let changed = directory.merge(other);
+        if changed.is_empty() {
+            return;
+        }
+        for (node, address) in changed {
+            if node != self.own {
+                tracing::info!(%node, %address, "learned a node's address");
+                self.peers.set_address(node, address);
+            }
+        }
+        if let Err(error) = directory.save(&self.folder) {
+            let folder = self.folder.display();
+            tracing::warn!(%folder, %error, "cannot save the peer addresses, so they will be forgotten at a restart");
+        }
+    }
+
+    /// Asks another node. Returns `None` if it does not answer, or if its address is unknown.
+    pub(super) async fn ask(&self, node: NodeId, request: &Request) -> Option<Response> {
+        let (address, endpoint) = (self.directory().addresses().remove(&node)?, self.endpoint()?);
+        let new = || Remote::new(node, endpoint, address.clone(), Arc::default());
+        let remote = Arc::clone(lock(&self.remotes).as_mut()?.entry(node).or_insert_with(new));
+        remote.set_address(address);
+        remote.request(request).await.ok()
+    }
+
+    /// Exchanges addresses with each of the other nodes, for ever. Also tells the replica which
+    /// nodes answer, and the hashes of their thunks.
+    pub(super) async fn tell(self: Arc<Self>, replica: Sender<Event>, code: Arc<Code>) {
+        loop {
+            let (registry, addresses) = (code.current(), self.directory().addresses());
+            let has_hashes = registry.ids().any(|thunk| registry.body_hash(thunk).is_some());
+            for node in addresses.into_keys().filter(|node| *node != self.own) {
+                tokio::spawn(Arc::clone(&self).visit(node, replica.clone(), has_hashes));
+            }
+            sleep(TELL_EVERY).await;
+        }
+    }
+
+    /// If one of the events is lost, the next visit sends it again.
+    async fn visit(self: Arc<Self>, node: NodeId, replica: Sender<Event>, compares_code: bool) {
+        let known = self.directory().clone();
+        if let Some(Response::Directory(theirs)) = self.ask(node, &Request::Directory(known)).await {
+            self.learn(theirs);
+            let _ = replica.try_send(Event::Reachable(node));
+        }
+        if compares_code {
+            let hashes = match self.ask(node, &Request::Code).await {
+                Some(Response::Code(code)) => code.hashes,
+                _ => BTreeMap::new(),
+            };
+            let _ = replica.try_send(Event::PeerCode(node, hashes));
+        }
+    }
+
+    /// Looks after the certificates of the node, for ever: sets the time by which they are judged,
+    /// and warns before the node's own ends. Also warns if the node is far from all others.
+    pub(super) async fn tend(self: Arc<Self>, calls: Calls) {
+        let Some(endpoint) = self.endpoint() else { return };
+        let (own, mut last_warning, mut distances) = (self.own, None::<Instant>, Distances::default());
+        loop {
+            if let Ok(answer) = calls.send(Call::Inspect)
+                && let Ok(Answer::Inspected(status)) = answer.await
+            {
+                endpoint.set_clock_ahead(status.clock_ahead_ms);
+                let addresses = self.directory().addresses();
+                distances.look(*status, &endpoint, addresses).await;
+            }
+            let validity = endpoint.validity();
+            let is_due = last_warning.is_none_or(|last| last.elapsed() >= WARN_EVERY);
+            if is_due && validity.days_left() < WARN_DAYS {
+                last_warning = Some(Instant::now());
+                let (ends, days_left) = (validity.last_day(), validity.days_left());
+                tracing::warn!(node = %own, %ends, days_left, "this node's certificate expires soon, and peers will then reject it; renew it with `plimsoll certs \
+                    renew`");
+            }
+            sleep(TELL_EVERY).await;
+        }
+    }
+}

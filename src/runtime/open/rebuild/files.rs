@@ -1,0 +1,52 @@
+//! Copies the versions of a replica from folder to folder.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+use super::super::failure::OpenError;
+use super::super::storage::{folder_when_free, group_folder};
+use crate::store::StoreError;
+use crate::store::disk::Disk;
+
+/// Turns an error of the system into one that names the folder.
+pub(in super::super) fn failed(folder: &Path, action: &'static str) -> impl FnOnce(io::Error) -> OpenError {
+    let folder = folder.display().to_string();
+    move |source| {
+        StoreError::Folder {
+            folder,
+            action,
+            source: Arc::new(source),
+        }
+        .into()
+    }
+}
+
+/// Checks that a folder is missing, or holds nothing but its lock.
+pub(super) fn check_empty(folder: &Path) -> Result<(), OpenError> {
+    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    match entries.any(|entry| entry.file_name() != "lock") {
+        true => Err(OpenError::NotRebuilt {
+            folder: folder.to_owned(),
+            reason: "it is not empty; rebuild into a new directory".to_owned(),
+        }),
+        false => Ok(()),
+    }
+}
+
+/// Copies the versions of a replica with so many groups, durably. No process may write them.
+pub(super) fn copy_versions(from: &Path, to: &Path, groups: u32) -> Result<(), OpenError> {
+    let disk = folder_when_free(to)?;
+    for entry in fs::read_dir(from).map_err(failed(from, "list it"))? {
+        let name = entry.map_err(failed(from, "list it"))?.file_name();
+        if let Some(name) = name
+            .to_str()
+            .filter(|name| name.starts_with("versions-") || *name == "groups")
+        {
+            let copied = fs::copy(from.join(name), to.join(name)).and_then(|_| disk.open(name)?.sync());
+            copied.map_err(failed(to, "copy the data into it"))?;
+        }
+    }
+    disk.sync().map_err(failed(to, "sync it"))?;
+    (1..=groups).try_for_each(|group| copy_versions(&group_folder(from, group), &group_folder(to, group), 0))
+}

@@ -1,0 +1,189 @@
+//! Makes the folders of a new database from those of another one.
+//!
+//! The versions of the first source are copied, and the records above them in the logs of all
+//! sources are applied. Every new replica gets the result, and begins a log of its own. The sources
+//! are only read. See `docs/operate/recovery.md#rebuilding`. Tests: `tests/deploys/rebuild.rs`.
+
+pub(super) mod files;
+mod replay;
+mod source;
+
+use std::panic::resume_unwind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, thread};
+
+use super::failure::OpenError;
+use super::storage;
+use super::thunks::Thunks;
+use crate::id::{GroupId, NodeId};
+use crate::key::Key;
+use crate::replica::{Genesis, Seed};
+use crate::runtime::handle::database::Plimsoll;
+use crate::runtime::threads::replica::EVALUATION_STACK_BYTES;
+use crate::thunk::{Registry, Thunk, ThunkList};
+use crate::time::Hlc;
+use source::Sources;
+
+/// The folder within the first new one in which the data is put together.
+const SCRATCH: &str = "rebuilding";
+
+/// The options with which a database is rebuilt, see [`Plimsoll::rebuild`].
+#[derive(Debug)]
+#[must_use = "nothing is written before `into_embedded` or `into_nodes`"]
+pub struct Rebuild {
+    sources: Vec<PathBuf>,
+    thunks: Thunks,
+    typed: Option<Vec<Key>>,
+}
+
+/// The result of a rebuild.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rebuilt {
+    /// The new database holds everything up to this time.
+    pub at: Hlc,
+    /// How many transactions were taken from the logs.
+    pub replayed: u64,
+    /// The members whose folders were not among the sources. If they are a majority, transactions
+    /// that only they had acknowledged are missing.
+    pub missing: Vec<NodeId>,
+}
+
+impl Plimsoll {
+    /// Begins to build a new database from the folders of one that is not running. Use it to change
+    /// the number of replicas, to turn an embedded database into a cluster or back, and to go on
+    /// after the replicas have diverged.
+    ///
+    /// A source is the folder of a node, of an embedded database, or `replica-N` in that. The state
+    /// of the first one is kept. The others only add transactions that it has not evaluated. No
+    /// source is changed, and the new database shares no identity with them.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use plimsoll::{Plimsoll, thunk::Put};
+    /// # let folder = tempfile::tempdir()?;
+    /// # let (one, three) = (folder.path().join("one"), folder.path().join("three"));
+    /// let database = Plimsoll::builder().folder(&one).open().await?;
+    /// database.submit(&Put { entries: vec![("apples".into(), "7".into())] }).await?;
+    /// database.shutdown().await;
+    ///
+    /// Plimsoll::rebuild([&one]).into_embedded(&three, 3)?;
+    ///
+    /// let database = Plimsoll::builder().replicas(3).folder(&three).open().await?;
+    /// assert_eq!(database.get("apples").await?, Some("7".into()));
+    /// # database.shutdown().await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn rebuild<P: AsRef<Path>>(sources: impl IntoIterator<Item = P>) -> Rebuild {
+        Rebuild {
+            sources: sources.into_iter().map(|source| source.as_ref().to_owned()).collect(),
+            thunks: Thunks::of(Registry::with_builtins()),
+            typed: None,
+        }
+    }
+}
+
+impl Rebuild {
+    /// Registers a thunk beside the built-in ones. Thunks are needed only for transactions whose
+    /// results are not on disk, which a clean shutdown does not leave.
+    pub fn thunk<T: Thunk>(mut self) -> Self {
+        self.thunks.register::<T>();
+        self
+    }
+
+    /// Registers several thunks, as a tuple.
+    pub fn thunks<T: ThunkList>(mut self) -> Self {
+        self.thunks.register_all::<T>();
+        self
+    }
+
+    /// Replaces all thunks that were registered before.
+    pub fn registry(mut self, registry: Registry) -> Self {
+        self.thunks.replace(registry);
+        self
+    }
+
+    /// For sources of format 1: the prefixes of those keys outside of tables whose values were
+    /// written by `put_as`, `encode_value` or the union operator. There may be none.
+    pub fn typed_keys(mut self, prefixes: impl IntoIterator<Item = Key>) -> Self {
+        self.typed = Some(prefixes.into_iter().collect());
+        self
+    }
+
+    /// Writes an embedded database of so many replicas into `folder`, which must be empty or
+    /// missing. It blocks while it copies the data once for each replica.
+    ///
+    /// # Errors
+    ///
+    /// A source is in use, damaged, or of another database, a thunk is missing, or the folder
+    /// cannot be written. What was written by then cannot be opened: delete it.
+    pub fn into_embedded(self, folder: impl AsRef<Path>, replicas: u32) -> Result<Rebuilt, OpenError> {
+        let folder = folder.as_ref();
+        let genesis = storage::new_genesis((1..=replicas).map(NodeId::new))?;
+        let folders: Vec<_> = genesis
+            .first
+            .members
+            .iter()
+            .map(|node| storage::folder_of(folder, *node))
+            .collect();
+        self.write(&folders, &[folder.to_owned()], &genesis, true)
+    }
+
+    /// Writes the folders of the first nodes of a cluster, as [`Plimsoll::begin`] does for an empty
+    /// one. They may then be moved to other machines, and used with any certificates.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`into_embedded`](Rebuild::into_embedded), or the database has groups.
+    pub fn into_nodes<P: AsRef<Path>>(self, folders: impl IntoIterator<Item = (u32, P)>) -> Result<Rebuilt, OpenError> {
+        let own = |(node, folder): (u32, P)| (NodeId::new(node), folder.as_ref().to_owned());
+        let (nodes, folders): (Vec<_>, Vec<_>) = folders.into_iter().map(own).unzip();
+        self.write(&folders, &folders, &storage::new_genesis(nodes)?, false)
+    }
+
+    /// Fills the folders of the replicas. Then it writes the genesis into the `outer` ones.
+    fn write(
+        self,
+        folders: &[PathBuf],
+        outer: &[PathBuf],
+        genesis: &Genesis,
+        may_have_groups: bool,
+    ) -> Result<Rebuilt, OpenError> {
+        outer.iter().try_for_each(|folder| files::check_empty(folder))?;
+        let (registry, sources) = (Arc::new(self.thunks.into_registry()?), Sources::open(&self.sources)?);
+        if sources.kept().groups > 0 && !may_have_groups {
+            return Err(sources.kept().fault(
+                "it has groups, which only an embedded database supports; restore a backup into the cluster instead",
+            ));
+        }
+        let scratch = outer[0].join(SCRATCH);
+        let gather = || replay::gather(&sources, &scratch, &registry, self.typed.as_deref());
+        let gathered = thread::scope(|scope| {
+            let evaluating = thread::Builder::new()
+                .stack_size(EVALUATION_STACK_BYTES)
+                .spawn_scoped(scope, gather)?;
+            evaluating.join().unwrap_or_else(|panic| resume_unwind(panic))
+        });
+        let copied = gathered.and_then(|gathered| {
+            for folder in folders {
+                Seed(gathered.bounds.clone()).save(&storage::folder_when_free(folder)?)?;
+                files::copy_versions(&gathered.folder, folder, sources.kept().groups)?;
+            }
+            Ok(gathered)
+        });
+        let removed = fs::remove_dir_all(&scratch);
+        let gathered = copied?;
+        removed.map_err(files::failed(&scratch, "remove it"))?;
+        outer
+            .iter()
+            .try_for_each(|folder| storage::keep_genesis(folder, genesis))?;
+        Ok(Rebuilt {
+            at: gathered.bounds[&GroupId::ROOT],
+            replayed: gathered.replayed,
+            missing: sources.missing(),
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! The folders from which a database is rebuilt. They are locked and read, but not changed.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::super::failure::OpenError;
+use super::super::storage::{embedding, folder_when_free, has_replica, replicas_in};
+use super::super::{first_format, machine};
+use crate::id::{GroupId, NodeId};
+use crate::protocol::{LogEntry, Recovered};
+use crate::quorum::majority;
+use crate::replica::{Genesis, Identity, Notes, Partition};
+use crate::store::disk::FolderDisk;
+use crate::store::segments::SegmentLog;
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::Record;
+
+/// One replica of the old database.
+pub(super) struct Source {
+    pub(super) folder: PathBuf,
+    pub(super) disk: FolderDisk,
+    pub(super) recovered: Recovered,
+    /// How many groups own keys; 0 without groups.
+    pub(super) groups: u32,
+    pub(super) is_first_format: bool,
+    identity: Identity,
+    genesis: Option<Genesis>,
+    /// The members of its last epoch.
+    members: Vec<NodeId>,
+}
+
+impl Source {
+    fn open(folder: &Path) -> Result<Self, OpenError> {
+        let no_replica = || OpenError::NoReplica {
+            folder: folder.to_owned(),
+        };
+        if !has_replica(folder) {
+            return Err(no_replica());
+        }
+        let first = first_format::Log::read(folder)?;
+        let disk = folder_when_free(folder)?;
+        let identity = Identity::load(&disk)?.ok_or_else(no_replica)?;
+        let genesis = match (Genesis::load(&disk)?, embedding(folder)) {
+            (None, Some(above)) => Genesis::load(&folder_when_free(above)?)?,
+            (genesis, _) => genesis,
+        };
+        let is_first_format = first.is_some();
+        let (recovered, first_members) = match first {
+            Some(log) => (log.recovered, log.members),
+            None => {
+                let mut recovered = Recovered::default();
+                SegmentLog::<LogEntry>::read_all(&disk, identity.storage, &mut |entry| recovered.add(entry))?;
+                (
+                    recovered,
+                    genesis
+                        .iter()
+                        .flat_map(|genesis| genesis.first.members.clone())
+                        .collect(),
+                )
+            }
+        };
+        Ok(Self {
+            folder: folder.to_owned(),
+            groups: Partition::load(&disk)?.map_or(0, |partition| partition.groups),
+            members: recovered.members().map_or(first_members, <[NodeId]>::to_vec),
+            disk,
+            recovered,
+            is_first_format,
+            identity,
+            genesis,
+        })
+    }
+
+    /// The error that names this source.
+    pub(super) fn fault(&self, reason: impl Into<String>) -> OpenError {
+        let (folder, reason) = (self.folder.clone(), reason.into());
+        match self.is_first_format {
+            true => OpenError::FirstFormat { folder, reason },
+            false => OpenError::NotRebuilt { folder, reason },
+        }
+    }
+}
+
+/// Replicas of one database. The state of the first one is kept.
+pub(super) struct Sources(Vec<Source>);
+
+impl Sources {
+    pub(super) fn open(folders: &[PathBuf]) -> Result<Self, OpenError> {
+        let mut sources = Vec::<Source>::new();
+        for folder in folders {
+            let mut named = replicas_in(folder);
+            if named.is_empty() {
+                named.push(folder.clone());
+            }
+            let is_same = |one: &Path, other: &Path| one.canonicalize().ok() == other.canonicalize().ok();
+            named.retain(|folder| !sources.iter().any(|source| is_same(&source.folder, folder)));
+            let mut opened = named
+                .iter()
+                .map(|folder| Source::open(folder))
+                .collect::<Result<Vec<_>, _>>()?;
+            // The logs of the others reach back to the versions of the first.
+            opened.sort_by_key(|source| Reverse(source.recovered.highest_covered()));
+            sources.extend(opened);
+        }
+        let kept = sources.first().ok_or(OpenError::NoFolder)?;
+        let database = |source: &Source| (source.identity.cluster, source.genesis.clone(), source.is_first_format);
+        if let Some(other) = sources.iter().find(|source| database(source) != database(kept)) {
+            return Err(other.fault(format!("it belongs to another database than {}", kept.folder.display())));
+        }
+        let sources = Self(sources);
+        let (kept, missing) = (sources.kept(), sources.missing());
+        if kept.is_first_format && kept.members.len() - missing.len() < majority(kept.members.len()) {
+            return Err(kept.fault(format!(
+                "it is one node of a cluster, and the others may hold acknowledged transactions; stop all nodes, and \
+                 give the data directories of {missing:?} too"
+            )));
+        }
+        Ok(sources)
+    }
+
+    pub(super) fn kept(&self) -> &Source {
+        &self.0[0]
+    }
+
+    pub(super) fn all(&self) -> &[Source] {
+        &self.0
+    }
+
+    /// The members that are not among the sources.
+    pub(super) fn missing(&self) -> Vec<NodeId> {
+        let is_missing = |member: &NodeId| self.0.iter().all(|source| source.identity.node != *member);
+        self.kept().members.iter().copied().filter(is_missing).collect()
+    }
+
+    /// Records up to this bound may have been acknowledged although no journal here has their
+    /// result.
+    pub(super) fn unjournalled_upto(&self) -> Hlc {
+        let of = |source: &Source| Notes::unjournalled_on(&source.disk, machine::boot());
+        let highest = self.0.iter().map(of).max().filter(|_| self.missing().is_empty());
+        highest.unwrap_or(Hlc::MAX)
+    }
+
+    /// The records of a group above a bound that any source holds, and that no decree has made
+    /// void.
+    pub(super) fn records(&self, group: GroupId, above: Hlc) -> BTreeMap<Timestamp, Arc<Record>> {
+        let logs = self.0.iter().map(|source| &source.recovered);
+        let all = Recovered::merged(logs, group);
+        all.records(GroupId::ROOT)
+            .filter(|(at, _)| at.hlc > above)
+            .map(|(at, record)| (at, Arc::clone(record)))
+            .collect()
+    }
+
+    /// Whether a decree skips the record at `at`.
+    pub(super) fn is_skipped(&self, at: Timestamp) -> bool {
+        self.0.iter().any(|source| source.recovered.is_skipped(at))
+    }
+}

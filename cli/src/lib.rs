@@ -40,6 +40,7 @@ use command::init::InitArguments;
 use command::man::ManArguments;
 use command::members::{MemberArguments, SkipArguments, StatusArguments};
 use command::read::{GetArguments, ScanArguments};
+use command::rebuild::RebuildArguments;
 use command::repair::RepairArguments;
 use command::serve::ServeArguments;
 use command::trace::TraceArguments;
@@ -57,7 +58,7 @@ Exit status:
 
 /// Run and operate Plimsoll, a replicated, strictly serializable database.
 #[derive(Parser)]
-#[command(name = "plimsoll", version, after_help = EXIT_STATUS)]
+#[command(name = "plimsoll", version = command::code::version(), after_help = EXIT_STATUS)]
 struct Arguments {
     /// Print the result as one JSON object instead of text. Messages still go to standard error.
     #[arg(long, global = true)]
@@ -73,6 +74,7 @@ enum Command {
     Init(InitArguments),
     Serve(ServeArguments),
     Repair(RepairArguments),
+    Rebuild(RebuildArguments),
     Compact(CompactArguments),
     Get(GetArguments),
     Put(PutArguments),
@@ -124,6 +126,7 @@ pub fn main_with(registry: Registry) -> ExitCode {
         Command::Init(init) => tell(command::init::run(init)),
         Command::Serve(serve) => command::serve::run(serve, registry),
         Command::Repair(repair) => tell(command::repair::run(repair)),
+        Command::Rebuild(rebuild) => tell(command::rebuild::run(rebuild, registry)),
         Command::Compact(compact) => tell(command::compact::run(compact)),
         Command::Get(get) => tell(ask::run(get, &registry)),
         Command::Put(put) => tell(ask::run(put, &registry)),

@@ -9,6 +9,7 @@ mod bench;
 mod certs;
 mod cluster;
 mod data;
+mod deploys;
 mod full;
 mod history;
 mod http;

@@ -1,14 +1,21 @@
 //! `call`: a transaction of any thunk that this program has.
 
+use std::time::Duration;
+
 use clap::Args;
 use plimsoll::Plimsoll;
+use plimsoll::protocol::ReadMode;
 use plimsoll_http::CallError;
 use plimsoll_http::shown;
+use tokio::time::timeout;
 
 use super::{Answer, Failure};
 use crate::ask::Ask;
 use crate::ask::access::Access;
 use crate::ask::submit::Identity;
+
+/// How long to wait for the cluster's time, before an id is made from this machine's.
+const TIME_PATIENCE: Duration = Duration::from_secs(1);
 
 const ABOUT: &str = "\
 This program knows the built-in thunks and those of `plimsoll bench`. To call your own thunks, build
@@ -40,6 +47,10 @@ impl Ask for CallArguments {
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
+        if self.identity.id.is_none() {
+            // This tells the handle the cluster's time. If it fails, the call will say why.
+            let _ = timeout(TIME_PATIENCE, database.snapshot(ReadMode::Strict)).await;
+        }
         let id = self.identity.id.unwrap_or_else(|| database.next_id());
         match plimsoll_http::call(database, id, &self.thunk, &self.arguments).await {
             Ok(json) => Ok(Answer::new(format!("{}\n", json["output"]), json)),

@@ -9,13 +9,13 @@ use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 use plimsoll::protocol::node::Rest;
 use plimsoll::protocol::{Change, Placement};
-use plimsoll::runtime::{ChangeMembersError, Distant, ReplicaStatus};
+use plimsoll::runtime::{ChangeMembersError, CodeStatus, Distant, ReplicaStatus};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_http::shown::{self, Standing, silent, word};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Answer, Failure};
+use super::{Answer, Failure, code};
 use crate::ask::Ask;
 use crate::ask::access::{Access, node_number};
 
@@ -28,6 +28,9 @@ Columns:
   watermark    the watermark's lag behind cluster time; newer transactions are not final yet
   evaluated    the lag of evaluation behind cluster time
   state        `sound` if healthy, or the problem and what to do; rejected peers; clock offset
+
+Below the table, standard error shows the release and commit of each node, the level of the
+cluster, thunks whose code differs among the nodes, and old versions that may be removed.
 
 Exit status:
   0  every listed node and every member answers and is healthy
@@ -175,7 +178,8 @@ impl Ask for StatusArguments {
             .chain(members)
             .chain(found.answered.iter().map(|status| status.node.number()))
             .collect();
-        Ok(report(&asked, &found))
+        let code = database.code_of(found.answered.iter().map(|status| status.node)).await;
+        Ok(with_code(report(&asked, &found), &found.answered, &code))
     }
 }
 
@@ -297,6 +301,18 @@ fn report(asked: &BTreeSet<u32>, found: &Found) -> Answer {
         true => answer,
         false => answer.failed(unsound.join("; ")),
     }
+}
+
+/// Adds what the nodes say of their code to their status.
+fn with_code(mut answer: Answer, nodes: &[ReplicaStatus], code: &BTreeMap<NodeId, CodeStatus>) -> Answer {
+    for node in answer.json["nodes"].as_array_mut().into_iter().flatten() {
+        if let Some(code) = code.values().find(|code| node["node"] == code.node.number()) {
+            node["code"] = code::json(code);
+        }
+    }
+    // Scripts read the table line by line.
+    code::lines(nodes, code).iter().for_each(|line| eprintln!("{line}"));
+    answer
 }
 
 /// Formats lines in columns that are as wide as necessary.

@@ -16,107 +16,11 @@ use plimsoll_http::{Access, InvalidTokens};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
+use super::keys::KEYS;
 use super::log::{LogFilter, LogForm};
 use super::span::Span;
 use crate::ask::access::{Place, node_number, socket};
 use crate::command::Failure;
-
-/// The name, the default and the description of each key.
-const KEYS: [(&str, &str, &str); 18] = [
-    (
-        "folder",
-        "none, required",
-        "The node's data directory: created by `plimsoll init`, or empty for a joining node.",
-    ),
-    (
-        "credentials",
-        "none, required",
-        "The directory of certificate.pem, key.pem and authority.pem. The certificate sets the node's id.",
-    ),
-    (
-        "listen",
-        "0.0.0.0:7400",
-        "The UDP address and port to listen on for nodes and clients; port 0 picks a free one.",
-    ),
-    (
-        "advertise",
-        "the value of listen",
-        "The address at which others reach this node. Required when listening on all addresses.",
-    ),
-    (
-        "peers",
-        "none",
-        "The addresses of other nodes, by id. Further nodes are discovered through them.",
-    ),
-    (
-        "profile",
-        "lan",
-        "The timing profile, lan or wan, which the keys below override. Must be the same on all nodes.",
-    ),
-    (
-        "tick",
-        "1ms in lan, 2ms in wan",
-        "The interval between a busy node's messages to each peer. A commit waits for a tick or two.",
-    ),
-    (
-        "idle_tick",
-        "100ms",
-        "The interval between an idle node's messages to each peer.",
-    ),
-    (
-        "suspect_after",
-        "500ms in lan, 2s in wan",
-        "The failure detection timeout: how long a node may be silent before the others continue without it.",
-    ),
-    (
-        "clock_offset_max",
-        "500ms",
-        "The maximum clock offset between healthy machines. Must be the same on all nodes.",
-    ),
-    (
-        "deadline_ms",
-        "10000",
-        "The timeout for calls within this process, in milliseconds.",
-    ),
-    (
-        "cache_mb",
-        "an eighth of the machine's memory",
-        "The size of the read cache, in MiB.",
-    ),
-    (
-        "evaluation_threads",
-        "the number of processors, from 2 to 8",
-        "The maximum number of evaluation threads. More than one is used only for slow transactions.",
-    ),
-    (
-        "http",
-        "none",
-        "The address and port (TCP) for HTTP: health, metrics, and data in JSON. See docs/reference/http.md.",
-    ),
-    (
-        "https",
-        "none",
-        "The address and port for HTTPS, with this node's certificate, which must list the host names that clients \
-         use: `plimsoll certs renew --host`.",
-    ),
-    (
-        "http_tokens",
-        "none",
-        "The file of tokens for the HTTP data API: on each line a role, a token, and optionally a name and a scope. \
-         Without it, data is served only on loopback addresses.",
-    ),
-    (
-        "log",
-        "human",
-        "The format of the log on standard error: human or json.",
-    ),
-    (
-        "log_level",
-        "info",
-        "The log level: off, error, warn, info, debug or trace, optionally followed by levels per target: \
-         info,plimsoll::transaction=trace.",
-    ),
-];
 
 /// A node's settings. Each is also a key of the configuration file, with `_` for `-`.
 #[derive(Args, Clone, Debug, Default)]
@@ -143,6 +47,11 @@ pub(crate) struct Flags {
     )]
     #[arg(value_delimiter = ',')]
     peers: Option<Vec<Place>>,
+    /// Ids of a new cluster's first members, separated by commas. If all of them have empty data
+    /// directories, they found the cluster. Default: none
+    #[arg(long, value_name = "N,N,..", env = "PLIMSOLL_MEMBERS", hide_env_values = true)]
+    #[arg(value_delimiter = ',', value_parser = node_number)]
+    members: Option<Vec<u32>>,
     /// Timing profile. Default: lan
     #[arg(long, value_enum, env = "PLIMSOLL_PROFILE", hide_env_values = true)]
     profile: Option<ProfileName>,
@@ -197,6 +106,7 @@ struct File {
     listen: Option<SocketAddr>,
     advertise: Option<Parsed<Address>>,
     peers: Option<BTreeMap<Number, Parsed<Address>>>,
+    members: Option<Vec<Number>>,
     profile: Option<ProfileName>,
     tick: Option<Parsed<Span>>,
     idle_tick: Option<Parsed<Span>>,
@@ -270,6 +180,7 @@ pub(crate) struct Settings {
     listen: SocketAddr,
     advertise: Option<Address>,
     peers: BTreeMap<u32, Address>,
+    members: Vec<u32>,
     profile: ProfileName,
     tick: Option<Span>,
     idle_tick: Option<Span>,
@@ -302,6 +213,7 @@ pub(crate) struct Config {
     pub(crate) listen: SocketAddr,
     pub(crate) advertise: Option<Address>,
     pub(crate) peers: BTreeMap<u32, Address>,
+    pub(crate) members: Vec<u32>,
     pub(crate) profile: Profile,
     pub(crate) deadline: Duration,
     pub(crate) cache_bytes: Option<usize>,
@@ -334,6 +246,7 @@ impl Settings {
         let file = path.map(read).transpose()?.unwrap_or_default();
         let of_file = |peers: BTreeMap<Number, Parsed<Address>>| peers.into_iter().map(|(n, at)| (n.0, at.0)).collect();
         let span = |flag: Option<Span>, key: Option<Parsed<Span>>| flag.or(key.map(|span| span.0));
+        let numbers = |members: Vec<Number>| members.into_iter().map(|member| member.0).collect();
         let of_flags = |peers: Vec<Place>| peers.into_iter().map(|peer| (peer.number, peer.address)).collect();
         Ok(Self {
             folder: flags.folder.or(file.folder),
@@ -345,6 +258,7 @@ impl Settings {
                 .map(of_flags)
                 .or(file.peers.map(of_file))
                 .unwrap_or_default(),
+            members: flags.members.or(file.members.map(numbers)).unwrap_or_default(),
             profile: flags.profile.or(file.profile).unwrap_or_default(),
             tick: span(flags.tick, file.tick),
             idle_tick: span(flags.idle_tick, file.idle_tick),
@@ -406,6 +320,7 @@ impl Settings {
                     .collect();
                 (!peers.is_empty()).then(|| format!("{{ {} }}", peers.join(", ")))
             }
+            "members" => (!self.members.is_empty()).then(|| format!("{:?}", self.members)),
             "profile" => Some(string(word(&self.profile))),
             "tick" => span(self.tick),
             "idle_tick" => span(self.idle_tick),
@@ -499,6 +414,7 @@ impl Settings {
             listen: self.listen,
             advertise: self.advertise,
             peers: self.peers,
+            members: self.members,
             profile,
             deadline: Duration::from_millis(self.deadline_ms),
             cache_bytes: self.cache_mb.map(|mb| (mb as usize) << 20),
@@ -541,7 +457,7 @@ mod tests {
         for (text, line, what) in [
             ("\nfoldr = \"x\"", "line 2", "unknown field `foldr`"),
             ("log = 'json'\nlog = 'human'", "line 2", "duplicate key"),
-            ("members = [1]", "line 1", "unknown field `members`"),
+            ("members = [0]", "line 1", "nodes are numbered from 1"),
             ("peers = { 0 = \"db2:7400\" }", "line 1", "nodes are numbered from 1"),
             ("listen = \"here\"", "line 1", "invalid socket address"),
             (
@@ -564,7 +480,7 @@ mod tests {
     #[test]
     fn what_is_printed_is_a_file_that_says_the_same() {
         let text = "folder = '/var/lib/\"p\"'\ncredentials = '/etc/p'\nlisten = '[::1]:7401'\nadvertise = 'db1:7401'\n\
-                    peers = { 2 = 'db2:7400', 3 = '10.0.0.3:7400' }\nprofile = 'wan'\ntick = '2ms'\nidle_tick = '50ms'\n\
+                    peers = { 2 = 'db2:7400', 3 = '10.0.0.3:7400' }\nmembers = [1, 2, 3]\nprofile = 'wan'\ntick = '2ms'\nidle_tick = '50ms'\n\
                     suspect_after = '1500ms'\nclock_offset_max = '1s'\ndeadline_ms = 5\ncache_mb = 64\nevaluation_threads = 3\nhttp = '127.0.0.1:7480'\nhttps = '127.0.0.1:7443'\nhttp_tokens = '/etc/t'\nlog = 'json'\nlog_level = 'off'\n";
         let printed = settings(text, Flags::default()).unwrap().file();
         let again = settings(&printed, Flags::default()).unwrap();

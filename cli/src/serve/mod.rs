@@ -2,6 +2,7 @@
 
 pub(crate) mod config;
 mod http;
+mod keys;
 pub(crate) mod log;
 mod span;
 mod tended;
@@ -9,12 +10,14 @@ mod tended;
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 use plimsoll::net::Caller;
+use plimsoll::runtime::Members;
 use plimsoll::thunk::Registry;
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind};
 
 use crate::ask::access::credentials;
 use crate::command::Failure;
+use crate::command::code::COMMIT;
 use crate::signals::{End, awaited};
 use config::Config;
 use log::LogForm;
@@ -56,12 +59,23 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
         let what = format!("{folder}: these are a client's credentials; a node needs its own (`plimsoll certs node`)");
         return Err(Failure::Failed(what));
     };
+    let is_unknown = |member: &&u32| **member != own.number() && !config.peers.contains_key(member);
+    let is_founding = config.members.contains(&own.number())
+        && !config.folder.join("identity").exists()
+        && !config.folder.join("genesis").exists();
+    if let Some(member) = config.members.iter().find(is_unknown).filter(|_| is_founding) {
+        return Err(Failure::Usage(format!(
+            "n{member} is among the members, but has no address; add `--peer {member}=HOST:PORT`"
+        )));
+    }
     let ends = http::listen(&config, credentials.certificate()).await?;
     let mut node = Plimsoll::node(credentials)
         .folder(&config.folder)
         .listen(config.listen)
         .profile(config.profile.clone())
         .deadline(config.deadline)
+        .members(config.members.iter().copied())
+        .commit(COMMIT)
         .registry(thunks);
     if let Some(advertise) = &config.advertise {
         node = node.advertise(advertise.clone());
@@ -80,7 +94,15 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
         () = signals.end.next() => return Ok(()),
     };
     let urls: Vec<String> = ends.iter().map(ToString::to_string).collect();
-    say_that_it_serves(&database, own, &config, &urls).await?;
+    // Such a node has no status before all first members run.
+    let members = match is_founding && config.members.len() > 1 {
+        true => None,
+        false => Some(database.members().await),
+    };
+    let members = members
+        .transpose()
+        .map_err(|error| Failure::Failed(format!("{own} stopped without a clean shutdown: {error}")))?;
+    say_that_it_serves(members.as_ref(), own, &config, &urls);
     tokio::select! {
         ended = http::answer(ends, &database) => {
             let why = ended.err().map_or_else(String::new, |error| format!(": {error}"));
@@ -100,11 +122,11 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
 }
 
 /// Prints one line at every log level, because scripts that start nodes wait for it.
-async fn say_that_it_serves(database: &Plimsoll, own: NodeId, config: &Config, http: &[String]) -> Result<(), Failure> {
-    let members = database.members().await;
-    let members =
-        members.map_err(|error| Failure::Failed(format!("{own} stopped without a clean shutdown: {error}")))?;
-    let address = members.addresses.get(&own).map(ToString::to_string);
+fn say_that_it_serves(members: Option<&Members>, own: NodeId, config: &Config, http: &[String]) {
+    let address = members
+        .and_then(|members| members.addresses.get(&own))
+        .or(config.advertise.as_ref())
+        .map(ToString::to_string);
     let address = address.unwrap_or_else(|| config.listen.to_string());
     let folder = config.folder.display().to_string();
     match config.log {
@@ -125,6 +147,7 @@ async fn say_that_it_serves(database: &Plimsoll, own: NodeId, config: &Config, h
             eprintln!("{line}");
         }
     }
+    let Some(members) = members else { return };
     let outside = config.peers.keys().map(|number| NodeId::new(*number));
     let outside: Vec<NodeId> = outside.filter(|peer| !members.members.contains(peer)).collect();
     if !outside.is_empty() {
@@ -136,5 +159,4 @@ async fn say_that_it_serves(database: &Plimsoll, own: NodeId, config: &Config, h
              `plimsoll member add N`"
         );
     }
-    Ok(())
 }

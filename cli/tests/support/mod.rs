@@ -73,8 +73,8 @@ pub(crate) struct Cluster {
     /// Of the nodes that run, and of those that will.
     ports: BTreeMap<u32, u16>,
     running: BTreeMap<u32, Child>,
-    /// The folders of the first members are made.
-    has_begun: bool,
+    /// Whether the folders of the first members need not be made any more.
+    pub(crate) has_begun: bool,
     /// Variables of the nodes that are started from now on.
     pub(crate) environment: Vec<(&'static str, PathBuf)>,
 }

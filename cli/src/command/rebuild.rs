@@ -1,0 +1,87 @@
+//! `rebuild`: the data directories of a new database, from those of a stopped one.
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+use plimsoll::Plimsoll;
+use plimsoll::key::Key;
+use plimsoll::runtime::OpenError;
+use plimsoll::thunk::Registry;
+use serde_json::json;
+
+use super::{Answer, Failure};
+use crate::ask::access::node_number;
+
+const ABOUT: &str = "\
+Use it to keep one replica after all have diverged, to turn an embedded database into a cluster,
+to change its number of replicas, or to migrate a cluster of format 1. Stop the database first.
+
+The state of the first source is kept. Further sources add the transactions that it has not
+evaluated, so give the directories of all members if you can. No source is changed. With --nodes
+or --members, move each DIR/node-N to its machine and pass it to `plimsoll serve --folder`.
+
+Exit status:
+  0  the new data directories were written
+  1  they were not, and the message says why
+  2  invalid arguments; nothing was done";
+
+/// Create a new database from the data directories of a stopped one.
+#[derive(Args)]
+#[command(after_help = ABOUT, group(ArgGroup::new("shape").required(true)))]
+pub(crate) struct RebuildArguments {
+    /// The data directory of a node or of an embedded database, or `replica-N` in the latter.
+    #[arg(value_name = "SOURCE", required = true)]
+    sources: Vec<PathBuf>,
+    /// Write DIR/node-1 to DIR/node-N for a cluster.
+    #[arg(long, value_name = "N", group = "shape", value_parser = clap::value_parser!(u32).range(1..=31))]
+    nodes: Option<u32>,
+    /// The same for nodes with these ids, separated by commas.
+    #[arg(long, value_name = "N,N,..", group = "shape", value_delimiter = ',', value_parser = node_number)]
+    members: Vec<u32>,
+    /// Write an embedded database with this many replicas into DIR.
+    #[arg(long, value_name = "N", group = "shape", value_parser = clap::value_parser!(u32).range(1..=31))]
+    replicas: Option<u32>,
+    /// Directory to write into, created if missing.
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// For format 1: a prefix of keys outside of tables that hold typed values. May be repeated.
+    #[arg(long, value_name = "PREFIX")]
+    typed: Vec<String>,
+}
+
+pub(crate) fn run(arguments: &RebuildArguments, thunks: Registry) -> Result<Answer, Failure> {
+    let mut rebuild = Plimsoll::rebuild(&arguments.sources).registry(thunks);
+    if !arguments.typed.is_empty() {
+        rebuild = rebuild.typed_keys(arguments.typed.iter().map(|prefix| Key::from(prefix.as_str())));
+    }
+    let numbers = (1..=arguments.nodes.unwrap_or_default()).chain(arguments.members.iter().copied());
+    let nodes: Vec<_> = numbers
+        .map(|node| (node, arguments.out.join(format!("node-{node}"))))
+        .collect();
+    let (rebuilt, folders) = match arguments.replicas {
+        Some(replicas) => (
+            rebuild.into_embedded(&arguments.out, replicas),
+            vec![arguments.out.clone()],
+        ),
+        None => (
+            rebuild.into_nodes(nodes.clone()),
+            nodes.into_iter().map(|(_, folder)| folder).collect(),
+        ),
+    };
+    let rebuilt = rebuilt.map_err(|error| match error {
+        OpenError::Twice(_) | OpenError::Replicas { .. } => Failure::Usage(error.to_string()),
+        error => Failure::Failed(error.to_string()),
+    })?;
+    if !rebuilt.missing.is_empty() {
+        eprintln!(
+            "warning: the directories of {:?} were not given; unless the database was idle when it stopped, its last \
+             transactions may be missing",
+            rebuilt.missing
+        );
+    }
+    let folders: Vec<String> = folders.iter().map(|folder| folder.display().to_string()).collect();
+    let missing: Vec<u32> = rebuilt.missing.iter().map(|node| node.number()).collect();
+    let json =
+        json!({ "folders": folders, "at": rebuilt.at.to_string(), "replayed": rebuilt.replayed, "missing": missing });
+    Ok(Answer::new(folders.join("\n") + "\n", json))
+}

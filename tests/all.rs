@@ -46,6 +46,8 @@ mod traces;
 mod upgrade;
 mod watch;
 
+#[path = "deploys/main.rs"]
+mod deploys;
 #[path = "groups/main.rs"]
 mod groups;
 #[path = "invariants/main.rs"]

@@ -5,6 +5,7 @@ mod crashes;
 mod full;
 mod golden;
 mod install;
+mod journal;
 mod life;
 mod model;
 mod replica;

@@ -1,0 +1,132 @@
+//! Nodes over QUIC with different builds of a program, and the ways in which a cluster begins.
+
+use std::fs;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use plimsoll::id::NodeId;
+use plimsoll::prelude::*;
+use plimsoll::protocol::Change;
+use plimsoll::runtime::{NodeBuilder, OpenError};
+use plimsoll::thunk::Put;
+use plimsoll::transaction::ThunkId;
+
+use super::ledger::{Limited, Pay, balance, embedded, limited, pay, pay_thousand, soon};
+use crate::loopback::{Cluster, PATIENCE};
+
+pub(super) fn node(cluster: &Cluster, number: u32) -> NodeBuilder {
+    cluster
+        .node(number, cluster.credentials(Some(number)))
+        .deadline(PATIENCE)
+}
+
+/// Opens nodes 1 to 3 at once.
+pub(super) async fn three(cluster: &Cluster, build: impl Fn(NodeBuilder) -> NodeBuilder) -> Vec<Plimsoll> {
+    join_all([1, 2, 3].map(async |number| build(node(cluster, number)).open().await.expect("it opens"))).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_is_killed_and_edited_keeps_what_any_node_has_acknowledged() {
+    let cluster = Cluster::new("killed-and-edited", 3);
+    let mut nodes = three(&cluster, NodeBuilder::thunk::<Pay>).await;
+    nodes[2].submit(&pay(0)).await.unwrap();
+    // The third node evaluates none of the payments.
+    nodes.pop().unwrap().shutdown().await;
+    pay_thousand(&nodes[0]).await;
+    drop(nodes);
+
+    let nodes = three(&cluster, NodeBuilder::thunk::<Limited>).await;
+    for db in &nodes {
+        assert_eq!(balance(db).await, Some(1000));
+    }
+    let refused = nodes[2].submit(&limited(1)).await;
+    assert!(matches!(refused, Err(SubmitError::Aborted { .. })), "{refused:?}");
+    join_all(nodes.into_iter().map(Plimsoll::shutdown)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_name_a_thunk_whose_body_differs_and_go_on_serving() {
+    let cluster = Cluster::new("edited-warning", 3);
+    let mut nodes = three(&cluster, NodeBuilder::thunk::<Pay>).await;
+    nodes.pop().unwrap().shutdown().await;
+    let edited = node(&cluster, 3).thunk::<Limited>().open().await.unwrap();
+    let named = async |db: &Plimsoll| {
+        db.code()
+            .await
+            .pop_first()
+            .unwrap()
+            .1
+            .edited
+            .remove(&ThunkId::of::<Pay>())
+    };
+    assert_eq!(soon(async || named(&nodes[0]).await).await, [NodeId::new(3)]);
+    soon(async || named(&edited).await.filter(|others| others.len() == 2)).await;
+    assert_eq!(edited.submit(&pay(5)).await.unwrap().output, 5);
+
+    edited.shutdown().await;
+    let _restored = node(&cluster, 3).thunk::<Pay>().open().await.unwrap();
+    soon(async || named(&nodes[0]).await.is_none().then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adding_a_node_that_lacks_a_thunk_names_the_thunk() {
+    let cluster = Cluster::new("joiner-lacks-code", 4);
+    let nodes = three(&cluster, NodeBuilder::thunk::<Pay>).await;
+    pay_thousand(&nodes[0]).await;
+    let join = async || nodes[0].change_members(1, Change::Join(NodeId::new(4))).await;
+    let lacking = node(&cluster, 4).open().await.unwrap();
+    soon(async || {
+        join()
+            .await
+            .expect_err("it lacks code")
+            .to_string()
+            .contains("pay v1")
+            .then_some(())
+    })
+    .await;
+
+    lacking.shutdown().await;
+    let complete = node(&cluster, 4).thunk::<Pay>().open().await.unwrap();
+    soon(async || join().await.ok()).await;
+    assert_eq!(balance(&complete).await, Some(1000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn named_members_found_one_cluster_and_a_node_that_lost_its_disk_founds_no_second() {
+    let cluster = Cluster::new("founding", 3);
+    fs::remove_dir_all(&cluster.folder).unwrap();
+    let nodes = three(&cluster, |node| node.members([1, 2, 3])).await;
+    nodes[2]
+        .submit(&Put {
+            entries: vec![("k".into(), "v".into())],
+        })
+        .await
+        .unwrap();
+    join_all(nodes.into_iter().map(Plimsoll::shutdown)).await;
+
+    // A majority has lost its disks, while the last node is down.
+    let genesis = |number: u32| fs::read(cluster.folder.join(format!("node-{number}/genesis"))).ok();
+    for number in [1, 2] {
+        fs::remove_dir_all(cluster.folder.join(format!("node-{number}"))).unwrap();
+    }
+    let open = async |number| {
+        node(&cluster, number)
+            .members([1, 2, 3])
+            .deadline(Duration::from_secs(1))
+            .open()
+            .await
+    };
+    let empty = [open(1).await.unwrap(), open(2).await.unwrap()];
+    empty[0].get("k").await.expect_err("there is no cluster");
+    assert_eq!((genesis(1), genesis(2)), (None, None));
+    let _last = open(3).await.unwrap();
+    soon(async || (genesis(1) == genesis(3)).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_in_the_folder_of_an_embedded_database_is_told_how_to_go_on() {
+    let (cluster, folder) = (Cluster::new("serve-embedded", 3), tempfile::tempdir().unwrap());
+    embedded(folder.path(), 1).open().await.unwrap().shutdown().await;
+    let error = node(&cluster, 1).folder(folder.path()).open().await.unwrap_err();
+    assert!(matches!(error, OpenError::Embedded { .. }), "{error}");
+}

@@ -1,0 +1,9 @@
+//! Deploys and upgrades: editing code, restarting or upgrading never changes stored data.
+
+mod clusters;
+mod edits;
+mod ledger;
+mod levels;
+mod rebuild;
+mod restarts;
+mod values;

@@ -4,12 +4,17 @@
 //! transactions on lists by the first version of a thunk and by the second; what they saw is judged
 //! as ever.
 
+use std::panic::catch_unwind;
 use std::sync::Arc;
+
+use plimsoll::client::admit_wrapped;
+use plimsoll::id::TransactionId;
+use plimsoll::thunk::Registry;
 
 use plimsoll_workload::check::{Checks, Observed, Verdict, Workload as Judged};
 use plimsoll_workload::history::{Entry, Phase};
 use plimsoll_workload::random::{Seed, Stream};
-use plimsoll_workload::{Call, ListCode, Workload, build, in_second_version};
+use plimsoll_workload::{Call, ListCode, Work, Workload, build, in_second_version};
 
 use plimsoll_sim::client::{Doubts, Fleet, FleetSettings, Mix, Pace};
 use plimsoll_sim::clock::START_UNIX_MS;
@@ -59,21 +64,19 @@ fn restart(node: usize, at_s: f64, resign: bool) -> String {
     format!("[[faults.crash]]\nplace = {number}\nat_s = {at_s:?}\nrestart_after_s = 0.8\nresign = {resign}\n")
 }
 
-/// Transactions of both versions, by the number of the call.
+/// Transactions on lists, in several forms.
 struct Mixed {
     lists: Box<dyn Workload>,
     calls: u64,
-    is_second: fn(u64) -> bool,
+    /// Changes the call with this number.
+    vary: Box<dyn Fn(u64, Call) -> Call + Send>,
 }
 
 impl Workload for Mixed {
     fn transaction(&mut self, random: &mut Stream) -> Call {
         self.calls += 1;
         let call = self.lists.transaction(random);
-        match (self.is_second)(self.calls) {
-            true => in_second_version(call),
-            false => call,
-        }
+        (self.vary)(self.calls, call)
     }
 
     fn read(&mut self, random: &mut Stream) -> Call {
@@ -93,9 +96,31 @@ struct Outcome {
 
 /// Runs the cluster, which starts with the first version everywhere. *Given* which code lies on
 /// which node from when on, and which calls are of the second version.
-///
-/// *Panics* where a checker finds fault with it.
 fn upgrade(seed: u64, scenario: &Scenario, installs: &[(f64, usize, ListCode)], is_second: fn(u64) -> bool) -> Outcome {
+    let vary = move |number, call| {
+        if is_second(number) {
+            in_second_version(call)
+        } else {
+            call
+        }
+    };
+    judged(seed, scenario, ListCode::First.registry(), vary, |world| {
+        // New versions must be safe even if every restart is a power cut.
+        world.lose_journals();
+        for (at_s, node, code) in installs {
+            world.install(*at_s, *node, Arc::new(code.registry()));
+        }
+    })
+}
+
+/// Runs a cluster whose nodes start with the code `first`. Panics if a checker finds a fault.
+fn judged(
+    seed: u64,
+    scenario: &Scenario,
+    first: Registry,
+    vary: impl Fn(u64, Call) -> Call + Send + 'static,
+    prepare: impl FnOnce(&mut World<Fleet>),
+) -> Outcome {
     let settings = FleetSettings {
         seed: Seed(seed),
         nodes: vec![vec![0, 1, 2]],
@@ -124,14 +149,12 @@ fn upgrade(seed: u64, scenario: &Scenario, installs: &[(f64, usize, ListCode)], 
     let workload: Box<dyn Workload> = Box::new(Mixed {
         lists: build(&scenario.workload).expect("uniform"),
         calls: 0,
-        is_second,
+        vary: Box::new(vary),
     });
     let fleet = Fleet::new(settings, workload);
-    let first = Arc::new(ListCode::First.registry());
+    let first = Arc::new(first);
     let mut world = World::new(scenario, Seed(seed), fleet, &first).unwrap_or_else(|problems| panic!("{problems:?}"));
-    for (at_s, node, code) in installs {
-        world.install(*at_s, *node, Arc::new(code.registry()));
-    }
+    prepare(&mut world);
     let (run, fleet) = world.run(&mut |_| {}, &mut |_, _| {});
     assert_eq!(fleet.final_reads_unanswered(), Some(0), "seed {seed}");
     let history = fleet.into_recorder().history;
@@ -298,4 +321,126 @@ fn a_node_that_loses_the_old_version_too_early_blocks_alone_and_goes_on_when_it_
         assert_eq!(refusals, Vec::<&str>::new(), "seed {seed}");
         assert_eq!(outcome.refusals("txn", 13.5, LOAD_S), Vec::<&str>::new(), "seed {seed}");
     }
+}
+
+/// Kills all nodes within 30 ms, twice. In between they run with the first version edited or
+/// missing, while its records are still in their logs.
+fn restart_with_other_code(seed: u64, is_edited: bool, loses_journals: bool) {
+    let mut random = Seed(seed).stream("kills");
+    let at_s = 2.0 + 4.0 * random.unit();
+    let kills: Vec<_> = (0..6)
+        .map(|kill| (kill % 3, at_s + (kill / 3) as f64 * 4.0 + 0.03 * random.unit()))
+        .collect();
+    let crashes: String = kills.iter().map(|(node, at_s)| restart(*node, *at_s, false)).collect();
+    let other = Arc::new(if is_edited {
+        ListCode::edited_registry()
+    } else {
+        ListCode::Second.registry()
+    });
+    let vary = |number: u64, call| {
+        if number.is_multiple_of(2) {
+            in_second_version(call)
+        } else {
+            call
+        }
+    };
+    let outcome = judged(seed, &scenario(&crashes), ListCode::Both.registry(), vary, |world| {
+        for node in 0..3 {
+            world.install(at_s, node, Arc::clone(&other));
+            world.install(at_s + 4.0, node, Arc::new(ListCode::Both.registry()));
+        }
+        if loses_journals {
+            world.lose_journals();
+        }
+    });
+    let meanwhile = outcome.refusals("txn", at_s + 1.0, at_s + 4.0);
+    assert!(
+        !is_edited || meanwhile.iter().any(|why| why.contains("was edited")),
+        "seed {seed}"
+    );
+    assert!(outcome.answered("txn", at_s + 6.0, LOAD_S) > 50, "seed {seed}");
+}
+
+/// Upgrades a cluster of the release before in a random order, while half of the calls need the new
+/// level. The first node goes back once.
+fn mix_levels(seed: u64) {
+    let mut random = Seed(seed).stream("upgrades");
+    let (old, new) = (
+        || ListCode::First.registry().without_wrapper(),
+        Arc::new(ListCode::First.registry()),
+    );
+    let first = (random.unit() * 3.0) as usize;
+    // Each step is a node, and whether it gets the new release. The last one is only a crash.
+    let steps = [(0, true), (1, true), (0, false), (0, true), (2, true), (1, true)];
+    let step = |(step, (node, is_new))| {
+        (
+            1.0 + step as f64 * 2.0 + random.unit() * 0.5,
+            (first + node) % 3,
+            is_new,
+            random.chance(0.5),
+        )
+    };
+    let steps: Vec<_> = steps.into_iter().enumerate().map(step).collect();
+    let crashes: String = steps
+        .iter()
+        .map(|(at_s, node, _, resign)| restart(*node, *at_s, *resign))
+        .collect();
+    let registry = Arc::clone(&new);
+    let vary = move |number: u64, call: Call| match &call.work {
+        Work::Transaction { thunk, arguments } if number.is_multiple_of(2) => {
+            let wrapped = admit_wrapped(&registry, TransactionId::from_u128(0), thunk, arguments);
+            let wrapped = wrapped.ok().flatten().expect("it fits into the wrapper");
+            let work = Work::Transaction {
+                thunk: wrapped.thunk,
+                arguments: wrapped.arguments,
+            };
+            Call {
+                function: "txn-2",
+                work,
+                ..call
+            }
+        }
+        _ => call,
+    };
+    let outcome = judged(seed, &scenario(&crashes), old(), vary, |world| {
+        world.begin_at_oldest_level();
+        for (at_s, node, is_new, _) in &steps {
+            world.install(*at_s, *node, if *is_new { Arc::clone(&new) } else { Arc::new(old()) });
+        }
+    });
+    assert_eq!(outcome.blocked(), [0, 0, 0], "seed {seed}");
+    assert_eq!(
+        outcome.answered("txn-2", 0.0, steps[4].0),
+        0,
+        "seed {seed}: a member has the old release"
+    );
+    assert!(outcome.answered("txn", 0.0, steps[4].0) > 50, "seed {seed}");
+    assert!(outcome.answered("txn-2", 13.0, LOAD_S) > 50, "seed {seed}");
+}
+
+#[test]
+fn a_restart_with_edited_or_missing_code_changes_no_outcome() {
+    (1..=4).for_each(|seed| restart_with_other_code(seed, seed % 2 == 0, false));
+}
+
+#[test]
+fn edited_code_without_the_journals_is_found_out() {
+    assert!(catch_unwind(|| restart_with_other_code(2, true, true)).is_err());
+}
+
+#[test]
+fn nodes_of_two_levels_serve_together_and_use_the_new_one_only_when_all_have_it() {
+    (1..=2).for_each(mix_levels);
+}
+
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn a_thousand_seeds_of_edited_or_missing_code() {
+    (1..=1_000).for_each(|seed| restart_with_other_code(seed, seed % 2 == 0, false));
+}
+
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn a_thousand_seeds_of_mixed_levels() {
+    (1..=1_000).for_each(mix_levels);
 }

@@ -27,6 +27,25 @@ impl Thunk for SecondListTransaction {
     }
 }
 
+/// The first version after an edit that kept its number: it refuses everything.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+struct EditedListTransaction(ListTransaction);
+
+impl Thunk for EditedListTransaction {
+    const NAME: &'static str = ListTransaction::NAME;
+    const VERSION: u32 = ListTransaction::VERSION;
+    type Output = Vec<Seen>;
+
+    fn footprint(&self) -> Footprint {
+        self.0.footprint()
+    }
+
+    fn evaluate(&self, _: &mut Evaluation<'_>) -> Result<Vec<Seen>, Abort> {
+        Err(Abort::Refused("the code was edited".to_owned()))
+    }
+}
+
 /// The code for transactions on lists that is installed on a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListCode {
@@ -51,6 +70,15 @@ impl ListCode {
                 .map(drop),
         };
         registered.expect("the name is short, and the versions are distinct");
+        registry
+    }
+
+    /// The registry of a node with both versions, of which the first was edited to refuse everything.
+    pub fn edited_registry() -> Registry {
+        let mut registry = Self::Second.registry();
+        registry
+            .register::<EditedListTransaction>()
+            .expect("the versions are distinct");
         registry
     }
 }

@@ -5,31 +5,14 @@
 #[rustfmt::skip]
 #[allow(unused_imports, unused_parens, dead_code)]
 mod paths;
+mod support;
 
-use std::path::Path;
 use std::process::Command;
 
-use tempfile::TempDir;
+use support::{run, unpacked};
 
 const API: &str = env!("CARGO_BIN_EXE_compat-api");
 const KILLED: &str = env!("CARGO_BIN_EXE_compat-killed");
-
-fn run(command: &mut Command) {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {}\n{errors}", output.status);
-}
-
-fn unpacked(archive: &str) -> TempDir {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("data").join(archive);
-    let directory = tempfile::tempdir().unwrap();
-    let mut tar = Command::new("tar");
-    run(tar
-        .args(["--no-same-owner", "-xf"])
-        .arg(archive)
-        .current_dir(&directory));
-    directory
-}
 
 #[test]
 fn a_program_written_for_the_release_gives_the_same_results() {

@@ -1,0 +1,226 @@
+//! Three processes of the last release are upgraded one by one, under the load of an old and a new
+//! client. `.ci/long upgrade` builds `programs/rolling.rs` against that release, and runs this.
+
+#[path = "../programs/rolling.rs"]
+#[allow(dead_code)]
+mod program;
+
+use std::fs::{self, File};
+use std::net::UdpSocket;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use plimsoll::id::{ClusterId, NodeId};
+use plimsoll::net::{Authority, Caller};
+use plimsoll::prelude::*;
+use plimsoll::thunk::Level;
+use plimsoll::time::Hlc;
+use plimsoll_workload::check::{Checks, Observed, Verdict, Workload};
+use plimsoll_workload::history::{Entry, History, MicroOperation, Phase};
+use tempfile::TempDir;
+use tokio::time::{sleep, timeout};
+
+const NEW: &str = env!("CARGO_BIN_EXE_compat-rolling");
+
+/// How long the clients work after each step. It is longer than the time between two flushes.
+const STEP: Duration = Duration::from_secs(7);
+
+/// A process that is killed when it is dropped.
+struct Process(Child);
+
+impl Process {
+    fn end(&mut self) {
+        drop(self.0.stdin.take());
+        assert!(self.0.wait().unwrap().success());
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+struct Site {
+    directory: TempDir,
+    addresses: Vec<String>,
+}
+
+impl Site {
+    fn new() -> Self {
+        let (directory, authority) = (
+            tempfile::tempdir().unwrap(),
+            Authority::new(ClusterId::new(7), None).unwrap(),
+        );
+        let nodes = (1..=3).map(|node| (format!("node-{node}"), Caller::Node(NodeId::new(node))));
+        for (name, caller) in nodes.chain([("client".to_owned(), Caller::Admin("ann".parse().unwrap()))]) {
+            let (folder, issued) = (directory.path().join(name), authority.issue(&caller, None).unwrap());
+            fs::create_dir(&folder).unwrap();
+            fs::write(folder.join("certificate.pem"), issued.certificate).unwrap();
+            fs::write(folder.join("key.pem"), issued.key).unwrap();
+            fs::set_permissions(folder.join("key.pem"), fs::Permissions::from_mode(0o600)).unwrap();
+            fs::write(folder.join("authority.pem"), authority.certificate()).unwrap();
+        }
+        let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+        let addresses = sockets
+            .iter()
+            .map(|socket| socket.local_addr().unwrap().to_string())
+            .collect();
+        Self { directory, addresses }
+    }
+
+    fn output(&self, task: &str, number: u32) -> PathBuf {
+        self.directory.path().join(format!("{task}-{number}.txt"))
+    }
+
+    fn start(&self, program: &str, task: &str, number: u32) -> Process {
+        let mut command = Command::new(program);
+        command
+            .arg(task)
+            .arg(self.directory.path())
+            .arg(number.to_string())
+            .args(&self.addresses);
+        let output = File::create(self.output(task, number)).unwrap();
+        Process(command.stdin(Stdio::piped()).stdout(output).spawn().unwrap())
+    }
+
+    async fn handle(&self) -> Plimsoll {
+        let mut builder = Plimsoll::remote(program::credentials(&self.directory.path().join("client")));
+        for (node, address) in (1..).zip(&self.addresses) {
+            builder = builder.node(node, address.parse().unwrap());
+        }
+        builder.open().await.unwrap()
+    }
+}
+
+/// What a client has printed. Panics if a call has failed.
+fn entries(output: &Path) -> Vec<Entry> {
+    let entry = |line: &str| {
+        assert!(!line.contains("failed"), "{line}");
+        let numbers: Vec<u64> = line.split(' ').filter_map(|word| word.parse().ok()).collect();
+        let (&[time_us, process, read, key, element], end) = numbers.split_first_chunk().unwrap();
+        let end = end.split_first_chunk();
+        let elements = end.map(|(_, seen)| seen.to_vec());
+        Entry {
+            process,
+            time_us,
+            phase: if end.is_some() { Phase::Ok } else { Phase::Invoke },
+            function: "txn",
+            value: vec![
+                MicroOperation::ReadList { key: read, elements },
+                MicroOperation::Append { key, element },
+            ],
+            id: Some(TransactionId::from_u128(element.into())),
+            timestamp: end.map(|(&[hlc, node], _)| Timestamp {
+                hlc: Hlc::from_bits(hlc),
+                node: NodeId::new(node as u32),
+            }),
+            error: None,
+            region: 0,
+        }
+    };
+    fs::read_to_string(output).unwrap().lines().map(entry).collect()
+}
+
+/// Checks that all three nodes serve, and returns the level of the cluster.
+async fn level(db: &Plimsoll) -> Option<Level> {
+    let replicas = db.replicas().await;
+    assert!(
+        replicas.len() == 3 && replicas.iter().all(|replica| replica.divergence.is_none()),
+        "{replicas:#?}"
+    );
+    db.code().await.into_values().map(|code| code.level).max()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a build of the last release: `.ci/long upgrade`"]
+async fn a_cluster_of_the_last_release_is_upgraded_under_load_without_a_failed_call() {
+    let old = std::env::var("PLIMSOLL_RELEASED_ROLLING").expect("the path of the program of the last release");
+    let site = Site::new();
+    site.start(&old, "begin", 3).end();
+    let mut nodes = [1, 2, 3].map(|node| site.start(&old, "node", node));
+    let db = site.handle().await;
+    db.get("ready").await.unwrap();
+    let mut clients = [site.start(&old, "client", 1), site.start(NEW, "client", 2)];
+    sleep(STEP).await;
+    assert_eq!(level(&db).await, None);
+
+    // Node 1 is killed with the new release, and goes back once.
+    let steps = [
+        (1, NEW, false),
+        (2, NEW, true),
+        (1, &old, true),
+        (1, NEW, false),
+        (3, NEW, false),
+        (2, NEW, true),
+    ];
+    for (step, (node, program, is_killed)) in steps.into_iter().enumerate() {
+        let process = &mut nodes[node as usize - 1];
+        if is_killed {
+            process.0.kill().and_then(|()| process.0.wait()).unwrap();
+        } else {
+            process.end();
+        }
+        *process = site.start(program, "node", node);
+        sleep(STEP).await;
+        assert_eq!(
+            level(&db).await,
+            Some(if step < 4 { Level::OLDEST } else { Level::CURRENT }),
+            "step {step}"
+        );
+    }
+    clients.iter_mut().for_each(Process::end);
+
+    let [of_old, of_new] = [1, 2].map(|client| entries(&site.output("client", client)));
+    println!(
+        "{} calls of the old client, {} of the new one",
+        of_old.len() / 2,
+        of_new.len() / 2
+    );
+    assert!(of_old.len() > 1_000 && of_new.len() > 1_000);
+    let mut history = History {
+        entries: [of_old, of_new].concat(),
+    };
+    history.entries.sort_by_key(|entry| entry.time_us);
+    let verdicts = Checks::new(Workload::ListAppend).run(&Observed::history(&history));
+    println!("{verdicts:?}");
+    assert!(verdicts.iter().all(|(_, verdict)| matches!(verdict, Verdict::Pass)));
+
+    let lists = db
+        .rows(
+            ReadMode::Strict,
+            program::LISTS,
+            Scan::forward(program::LISTS.all(), 10_000),
+        )
+        .await
+        .unwrap();
+    let index = db
+        .rows(
+            ReadMode::Strict,
+            program::BY_LENGTH,
+            Scan::forward(program::BY_LENGTH.all(), 10_000),
+        )
+        .await;
+    let mut expected: Vec<_> = lists
+        .iter()
+        .map(|(key, list)| ((list.len() as u64, *key), ()))
+        .collect();
+    expected.sort();
+    assert_eq!(index.unwrap(), expected);
+    let is_indexed = |entry: &&Entry| matches!(entry.value[1], MicroOperation::Append { key, .. } if key % 2 == 0);
+    let appended = history.entries.iter().filter(is_indexed).count() / 2;
+    assert_eq!(lists.iter().map(|(_, list)| list.len()).sum::<usize>(), appended);
+
+    // After the switch the last release refuses the data directory, and the new one still opens it.
+    nodes[0].end();
+    assert!(!site.start(&old, "node", 1).0.wait().unwrap().success());
+    nodes[0] = site.start(NEW, "node", 1);
+    let is_back = async {
+        while db.replicas().await.len() < 3 {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(STEP * 4, is_back).await.unwrap();
+}

@@ -32,7 +32,10 @@ fn names<T: ToString>(all: impl IntoIterator<Item = T>) -> Vec<String> {
 
 /// The code of one node in JSON.
 pub(super) fn json(code: &CodeStatus) -> Value {
-    let edited = |(thunk, nodes): (&ThunkId, &Vec<NodeId>)| json!({ "thunk": thunk.to_string(), "nodes": nodes.iter().map(|node| node.number()).collect::<Vec<_>>() });
+    let edited = |(thunk, nodes): (&ThunkId, &Vec<NodeId>)| {
+        let nodes: Vec<u32> = nodes.iter().map(|node| node.number()).collect();
+        json!({ "thunk": thunk.to_string(), "nodes": nodes })
+    };
     let removable = |(thunk, seconds): (&ThunkId, &u64)| json!({ "thunk": thunk.to_string(), "unused_s": seconds });
     json!({
         "release": code.release,

@@ -547,7 +547,7 @@ impl<C: Caller> Driver<C> {
             protocol::Effect::Evaluate(batch) => {
                 let (batch, behind) = (Arc::new(batch), self.mark);
                 self.code.on_batch(&batch, now.monotonic);
-self.watchdog.on_batch(Arc::clone(&batch), now.monotonic);
+                self.watchdog.on_batch(Arc::clone(&batch), now.monotonic);
                 Effect::Work(Work::Evaluate { batch, behind })
             }
             protocol::Effect::Read { request, at, query } => match self.waiting.remove(&request) {
@@ -576,10 +576,10 @@ self.watchdog.on_batch(Arc::clone(&batch), now.monotonic);
                     Effect::Answer(caller, Answer::Reply(reply))
                 }
                 Some(Waiting::Raise) => {
-self.raise_at = now.monotonic.plus(levels::RAISE_AGAIN);
-return;
-}
-None => self.halt(format!(
+                    self.raise_at = now.monotonic.plus(levels::RAISE_AGAIN);
+                    return;
+                }
+                None => self.halt(format!(
                     "the node answers {request:?}, which is not open, with {reply:?}"
                 )),
             },

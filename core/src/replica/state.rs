@@ -125,8 +125,8 @@ pub trait ReplicaState: Send + Sync {
     /// the disk count as one byte.
     fn begin_flush(&mut self, bytes_min: u64) -> Option<Flush>;
 
-    /// Makes further flushes write the versions that newer ones cover too. The last flush of a process
-    /// does, so that watches can resume after a restart as they could from the log.
+    /// Makes further flushes write the versions that newer ones cover too. The last flush of a
+    /// process does, so that watches can resume after a restart as they could from the log.
     fn flush_history(&mut self) {}
 
     /// Ends a flush, whether it was written or has failed. Returns a report of what was written.

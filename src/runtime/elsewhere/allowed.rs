@@ -34,8 +34,8 @@ fn needed(request: &Request) -> Role {
 }
 
 /// Whether a role may ask this. The role of a node is not above those of clients: a node may ask
-/// what nodes tell each other, and gets data only through the protocol and from
-/// the journals of its peers.
+/// what nodes tell each other, and gets data only through the protocol and from the journals of its
+/// peers.
 pub(crate) fn is_allowed(role: Role, request: &Request) -> bool {
     match role {
         _ if matches!(request, Request::Results(..)) => role == Role::Node,

@@ -95,7 +95,7 @@ pub enum OpenError {
     #[error(
         "{}: belongs to an embedded database; make data directories for nodes from it with `plimsoll rebuild`",
         folder.display()
-)]
+    )]
     Embedded {
         /// The folder.
         folder: PathBuf,
@@ -106,7 +106,7 @@ pub enum OpenError {
          could change acknowledged transactions; open and shut down the database once with the earlier code. To \
          accept the risk instead, delete the file `code` from each replica's directory",
         folder.display()
-)]
+    )]
     Edited {
         /// The folder of a replica.
         folder: PathBuf,

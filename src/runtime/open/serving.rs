@@ -78,12 +78,13 @@ impl Served {
         self.serving.call_once(|| endpoint.serve(service(Arc::clone(self))));
     }
 
-    /// The results in the journal. Those of a replica that has diverged are not passed on.
-    async fn results(&self, above: Hlc, from: JournalCursor) -> Option<JournalPage> {
+    /// The results in the journal. Only members get them, and none of a replica that has diverged.
+    async fn results(&self, caller: &Caller, above: Hlc, from: JournalCursor) -> Option<JournalPage> {
         let Ok(Answer::Inspected(status)) = self.replica.calls.send(Call::Inspect).ok()?.await else {
             return None;
         };
-        if status.divergence.is_some() {
+        let is_member = matches!(caller, Caller::Node(node) if status.members.contains(node));
+        if !is_member || status.divergence.is_some() {
             return Some(JournalPage::default());
         }
         let journal = self.started.get()?.1.upgrade();
@@ -207,7 +208,7 @@ async fn answer((caller, client): (&Caller, &Client), request: Request, calls: &
         }
         Request::Genesis => Response::Genesis(genesis.id, genesis.first.members.clone()).into(),
         Request::Code => answered(calls.send(Call::Code)).await,
-        Request::Results(above, from) => Box::pin(served.results(above, from))
+        Request::Results(above, from) => Box::pin(served.results(caller, above, from))
             .await
             .map_or(Response::Stopped, Response::Results)
             .into(),

@@ -12,6 +12,7 @@ pub(crate) mod medium;
 mod repair;
 mod segments;
 mod simulated;
+mod thin;
 mod verified;
 mod versions;
 

@@ -238,7 +238,8 @@ impl Segment {
     /// Writes frames and makes them durable. `frames` holds frames of entries, one behind the
     /// other, and `sizes` has the size of each. They must fit.
     ///
-    /// After an error the frames may or may not be durable, and can be written again.
+    /// After an error the frames may or may not be durable. After a lack of space they can be
+    /// written again.
     pub(super) fn write(&mut self, frames: &mut [u8], sizes: impl Iterator<Item = usize>) -> Result<(), StoreError> {
         assert!(self.has_room(frames.len()), "frames are written that do not fit");
         let (end, indexed) = (self.end, self.index.len());
@@ -315,10 +316,14 @@ impl Segment {
         self.file.sync()
     }
 
+    /// A failure is final even if its cause is a lack of space. The system may have dropped what
+    /// was not durable, such as the last mark, and a later sync would succeed behind that hole.
     pub(super) fn sync(&self) -> Result<(), StoreError> {
-        self.file
-            .sync()
-            .map_err(|error| StoreError::of_file(self.path(), "sync", error))
+        self.file.sync().map_err(|error| StoreError::Medium {
+            file: self.path(),
+            action: "sync",
+            source: Arc::new(error),
+        })
     }
 
     /// Finds the valid frames, up to entry `end` if that is known. Returns the highest mark.

@@ -107,6 +107,8 @@ pub(crate) struct Coverage {
     bases: BTreeMap<Hlc, Index>,
     /// Ascending.
     changes: Vec<Span>,
+    /// Where the newest base began, whole or not.
+    last_begun: Hlc,
 }
 
 impl Coverage {
@@ -115,12 +117,13 @@ impl Coverage {
         let mut changes: Vec<Span> = names.iter().filter_map(|name| span_of(name)).collect();
         changes.sort_unstable();
         let mut parts = BTreeMap::<Hlc, u64>::new();
-        let mut bases = BTreeMap::new();
+        let (mut bases, mut last_begun) = (BTreeMap::new(), Hlc::ZERO);
         for name in &names {
             let Some((begun, object)) = name.strip_prefix("base-").and_then(|name| name.split_once('/')) else {
                 continue;
             };
             let Ok(begun) = begun.parse() else { continue };
+            last_begun = last_begun.max(begun);
             match object {
                 "index" => {
                     let (at, parts, previous) = match archive.read(name).await {
@@ -136,7 +139,19 @@ impl Coverage {
             }
         }
         bases.retain(|begun, index| parts.get(begun).copied().unwrap_or_default() == index.parts);
-        Ok(Self { bases, changes })
+        Ok(Self {
+            bases,
+            changes,
+            last_begun,
+        })
+    }
+
+    /// The latest moment of which the archive has any object, usable or not.
+    pub(crate) fn latest(&self) -> Hlc {
+        self.changes
+            .iter()
+            .map(|span| last_whole(span.upto))
+            .fold(self.last_begun, Hlc::max)
     }
 
     /// The base, and the earlier ones that have its unchanged values; `None` if one is missing.
@@ -217,6 +232,7 @@ mod tests {
         let coverage = Coverage {
             bases: [base(10, 20, None), base(31, 50, None)].into(),
             changes: vec![changes(5, 15), changes(15, 30), changes(31, 40)],
+            last_begun: hlc(31),
         };
         let covered = coverage.covered();
         let [found] = &covered[..] else { panic!("{covered:?}") };
@@ -229,6 +245,7 @@ mod tests {
         let coverage = Coverage {
             bases: bases.into(),
             changes: vec![changes(1, 40)],
+            last_begun: hlc(30),
         };
         let found: Vec<_> = coverage.covered().into_iter().map(|covered| covered.bases).collect();
         let base = |millis| Base {

@@ -66,6 +66,17 @@ pub enum BackupError {
         /// What can be restored: the first and the last moment of each backup.
         covered: Vec<(Hlc, Hlc)>,
     },
+    /// The latest moment was asked for, but the archive's newest objects cannot be used.
+    #[error(
+        "{place} is whole only up to {last}; later objects are damaged, lie behind a missing one, or belong to a backup \
+         that has not finished. Nothing was written. To restore that moment, name it: `--at {last}`"
+    )]
+    Incomplete {
+        /// The place of the archive.
+        place: String,
+        /// The last moment that can be restored.
+        last: Hlc,
+    },
     /// An entry could not be written into the database. The restore can be run again.
     #[error("the restore is incomplete: {0}. Run the restore again")]
     Write(SubmitError),

@@ -55,10 +55,11 @@ impl Archive {
     ///
     /// # Errors
     ///
-    /// See [`BackupError`]. After [`BackupError::NotEmpty`] and [`BackupError::NotCovered`] nothing
-    /// was written.
+    /// See [`BackupError`]. After [`BackupError::NotEmpty`], [`BackupError::NotCovered`] and
+    /// [`BackupError::Incomplete`] nothing was written.
     pub async fn restore(&self, database: &Plimsoll, at: Option<Hlc>) -> Result<Restored, BackupError> {
-        let covered = Coverage::read(self).await?.covered();
+        let coverage = Coverage::read(self).await?;
+        let covered = coverage.covered();
         let (plan, at) = match database.get(RESTORING).await? {
             Some(begun) => continued(&covered, &begun, at)?,
             None => {
@@ -67,6 +68,10 @@ impl Archive {
                     at,
                     covered: covered.iter().map(|one| (one.from, one.upto())).collect(),
                 })?;
+                if at.is_none() && chosen.1 < coverage.latest() {
+                    let (place, last) = (self.place(), chosen.1);
+                    return Err(BackupError::Incomplete { place, last });
+                }
                 if !database.scan(KeyRange::from(Key::default()), 1).await?.is_empty() {
                     let why = "the database is not empty; restore into a new one";
                     return Err(BackupError::NotEmpty(why.to_owned()));

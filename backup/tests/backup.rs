@@ -234,7 +234,11 @@ async fn a_backup_that_fails_at_any_write_leaves_the_earlier_ones_whole() {
         }
         failures += usize::from(taken.is_err());
         let again = database().await;
-        let restored = archive.restore(&again, None).await.unwrap();
+        let restored = match archive.restore(&again, None).await {
+            Err(BackupError::Incomplete { last, .. }) if taken.is_err() => archive.restore(&again, Some(last)).await,
+            restored => restored,
+        };
+        let restored = restored.unwrap();
         assert!(restored.at >= last, "a whole backup was lost");
         assert!(
             state(&again).await == witness.at(restored.at).await,
@@ -287,6 +291,34 @@ async fn an_interrupted_restore_goes_on_and_takes_no_other_moment() {
         refused(archive.restore(&again, None).await.unwrap_err()),
         "it has data now"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_of_the_latest_moment_fails_at_a_hole_and_names_the_last_whole_one() {
+    for lost in ["changes/", "/index"] {
+        let (shop, (store, archive), mut random) = (database().await, memory(), 1);
+        let (mut witness, mut lists) = (Witness::of(&shop).await, Vec::new());
+        for _ in 0..3 {
+            write(&shop, &mut random, 20).await;
+            match lost {
+                "changes/" => archive.backup_until(&shop, async {}).await.unwrap(),
+                _ => archive.backup(&shop).await.unwrap(),
+            };
+            lists.push(store.list(None).try_collect::<Vec<_>>().await.unwrap());
+        }
+        // It is an object of the second backup, on which the third builds.
+        let mut second = lists[1].iter().filter(|object| !lists[0].contains(object));
+        let object = second.find(|object| object.location.as_ref().contains(lost)).unwrap();
+        store.delete(&object.location).await.unwrap();
+
+        let again = database().await;
+        let refused = archive.restore(&again, None).await;
+        let Err(BackupError::Incomplete { last, .. }) = refused else {
+            panic!("{lost}: {refused:?}")
+        };
+        archive.restore(&again, Some(last)).await.unwrap();
+        assert!(state(&again).await == witness.at(last).await, "{lost}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -275,19 +275,13 @@ impl Reconfiguration {
         Ok(())
     }
 
-    /// The learner that the pending change waits for, if it was heard lately.
-    pub(crate) fn heard_learner(&self, now: Monotonic, profile: &Profile) -> Option<NodeId> {
-        let pending = self.pending.as_ref()?;
-        let is_heard = |node: &NodeId| {
-            self.learners
-                .get(node)
-                .is_some_and(|learner| now.since(learner.heard_at) < profile.suspect_after)
-        };
-        pending.change.joins().filter(is_heard)
-    }
-
-    pub(crate) fn has_proposed(&self) -> bool {
-        self.pending.as_ref().is_some_and(|pending| pending.is_proposed)
+    /// The learner of a change that is not proposed yet, if it was heard lately, and the moment of
+    /// the request.
+    pub(crate) fn heard_learner(&self, now: Monotonic, profile: &Profile) -> Option<(NodeId, Monotonic)> {
+        let pending = self.pending.as_ref().filter(|pending| !pending.is_proposed)?;
+        let joins = pending.change.joins()?;
+        let is_heard = now.since(self.learners.get(&joins)?.heard_at) < profile.suspect_after;
+        is_heard.then_some((joins, pending.since))
     }
 
     /// Ends the pending change without making it. Returns its request.

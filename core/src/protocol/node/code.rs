@@ -172,13 +172,15 @@ impl GroupState {
         })
     }
 
-    /// Ends a change whose learner lacks code, unless it has been proposed already.
-    pub(super) fn refuse_learner_without_code(&mut self, process: &Process, now: Monotonic, effects: &mut Vec<Effect>) {
-        let membership = self.period.membership();
-        if let Some(learner) = self.reconfiguration.heard_learner(now, &self.config.profile)
-            && !membership.is_member(learner)
-            && !self.reconfiguration.has_proposed()
-            && let Some(thunk) = process.declarations.missed_by(learner, &membership.members)
+    /// Ends a change whose learner lacks code, unless it has been proposed already. Returns whether
+    /// the change must wait, because the learner's declaration may still be on its way.
+    pub(super) fn check_learners_code(&mut self, process: &Process, now: Monotonic, effects: &mut Vec<Effect>) -> bool {
+        let (membership, profile) = (self.period.membership(), &self.config.profile);
+        let heard = self.reconfiguration.heard_learner(now, profile);
+        let Some((learner, since)) = heard.filter(|(learner, _)| !membership.is_member(*learner)) else {
+            return false;
+        };
+        if let Some(thunk) = process.declarations.missed_by(learner, &membership.members)
             && let Some(request) = self.reconfiguration.give_up()
         {
             let reply = Reply::Refused(Refusal::Lacking {
@@ -187,6 +189,7 @@ impl GroupState {
             });
             effects.push(Effect::Reply { request, reply });
         }
+        process.declarations.awaits([learner].into_iter()) && now.since(since) < profile.suspect_after * 4
     }
 
     /// If the change is a skip, this checks that evaluation has stopped before the record.

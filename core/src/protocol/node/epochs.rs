@@ -301,7 +301,9 @@ impl GroupState {
 
     /// Carries on the change that was requested here.
     pub(super) fn reconfigure(&mut self, process: &Process, now: Now, effects: &mut Vec<Effect>) {
-        self.refuse_learner_without_code(process, now.monotonic, effects);
+        if self.check_learners_code(process, now.monotonic, effects) {
+            return;
+        }
         // A member that acknowledges in an epoch holds everything before it. If the watermark is
         // above the start, a majority has acknowledged.
         let is_complete = self.period.watermark().watermark() > self.epoch_start();

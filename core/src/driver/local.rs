@@ -57,6 +57,11 @@ impl LocalReader {
         Self { published, state }
     }
 
+    /// How far the replica has evaluated; `None` while the node does not serve.
+    pub fn evaluated(&self) -> Option<Hlc> {
+        self.published.bound()
+    }
+
     /// Reads the first page of a query, which ends after 256 KiB. Returns `None` if the caller must
     /// ask the node instead. That is so in these cases:
     ///

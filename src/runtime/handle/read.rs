@@ -113,6 +113,9 @@ impl Pages {
         {
             self.mode = ReadMode::At(at);
         }
+        if self.mode == ReadMode::Snapshot {
+            self.mode = shared.snapshot_mode();
+        }
         let found = match self.mode {
             // Only a node can say which snapshot that is.
             ReadMode::Strict => None,

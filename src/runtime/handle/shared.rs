@@ -257,19 +257,23 @@ impl Shared {
     /// can: then ask one.
     ///
     /// Each thread prefers one replica. So it has less to keep in its processor's caches, and two
-    /// threads do not pass a lock back and forth. It passes over a replica that lags, which is one
-    /// without the newest transaction that was answered here.
+    /// threads do not pass a lock back and forth.
     pub(super) fn read_here(&self, mode: ReadMode, query: &Query) -> Option<Page> {
         let (before, from) = self.own.split_at(number_of_thread().checked_rem(self.own.len())?);
-        let replicas = from.iter().chain(before);
-        let read = |mode| {
-            replicas
-                .clone()
-                .find_map(|replica| replica.calls.read_here(mode, query))
-        };
-        match mode {
-            ReadMode::Snapshot => read(ReadMode::After(Timestamp::last_at(self.answered()))).or_else(|| read(mode)),
-            _ => read(mode),
+        from.iter()
+            .chain(before)
+            .find_map(|replica| replica.calls.read_here(mode, query))
+    }
+
+    /// The mode of a snapshot read that passes over lagging replicas of this process: those without
+    /// the newest transaction that was answered here. It holds even while the replica that has it
+    /// is busy.
+    pub(super) fn snapshot_mode(&self) -> ReadMode {
+        let answered = self.answered();
+        let may_lag = self.own.len() > 1 && answered > Hlc::ZERO;
+        match may_lag && self.own.iter().any(|replica| replica.calls.has_evaluated(answered)) {
+            true => ReadMode::After(Timestamp::last_at(answered)),
+            false => ReadMode::Snapshot,
         }
     }
 

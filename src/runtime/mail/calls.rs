@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use crate::driver::{self, Answer, Call, ClientShare, Gate, Intent, LocalReader, NotLetIn, Page, Ticket};
 use crate::id::NodeId;
 use crate::protocol::{Query, ReadMode, Refusal, Reply};
+use crate::time::Hlc;
 use crate::time::Now;
 use crate::transaction::Transaction;
 
@@ -108,6 +109,11 @@ impl Calls {
     /// see [`LocalReader::read`].
     pub(crate) fn read_here(&self, mode: ReadMode, query: &Query) -> Option<Page> {
         self.reader.get()?.read(mode, query)
+    }
+
+    /// Whether this is a replica of this process that serves, and has evaluated up to `bound`.
+    pub(crate) fn has_evaluated(&self, bound: Hlc) -> bool {
+        self.reader.get().and_then(LocalReader::evaluated) >= Some(bound)
     }
 
     /// Whether another transaction would be taken now. A stopped replica rejects the call itself.

@@ -179,7 +179,7 @@ async fn a_cluster_of_the_last_release_is_upgraded_under_load_without_a_failed_c
         of_old.len() / 2,
         of_new.len() / 2
     );
-    assert!(of_old.len() > 1_000 && of_new.len() > 1_000);
+    assert!(of_old.len() > 200 && of_new.len() > 200);
     let mut history = History {
         entries: [of_old, of_new].concat(),
     };

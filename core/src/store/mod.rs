@@ -14,6 +14,7 @@ mod outcomes;
 mod runs;
 pub mod segments;
 mod sizes;
+mod space;
 mod touch;
 pub mod versions;
 
@@ -25,6 +26,7 @@ pub use outcomes::OutcomeTable;
 #[doc(hidden)]
 pub use runs::fuzzing;
 pub use sizes::TableSizes;
+pub use space::Space;
 pub use versions::DiskVersions;
 
 use std::ops::ControlFlow;
@@ -128,6 +130,11 @@ pub trait Versions: History {
     /// Panics if the key has a version at or above `at`.
     fn put(&mut self, key: Key, at: Timestamp, value: Option<Value>);
 
+    /// Deletes at `at` every key of `range` that has a value. No version may lie at or above `at`.
+    fn delete_range(&mut self, range: &KeyRange, at: Timestamp) {
+        delete_each(self, range, at);
+    }
+
     /// Raises the evaluated bound.
     ///
     /// # Panics
@@ -154,6 +161,23 @@ pub trait Versions: History {
     /// Drops the versions that no snapshot at or above `oldest` can see. A bound below
     /// [`History::oldest`] changes nothing.
     fn collect(&mut self, oldest: Hlc);
+}
+
+/// Deletes a range key by key.
+fn delete_each<V: Versions + ?Sized>(versions: &mut V, range: &KeyRange, at: Timestamp) {
+    let (mut rest, portion) = (
+        range.clone(),
+        Portion {
+            entries: 1_024,
+            bytes: 1 << 20,
+        },
+    );
+    while !rest.is_empty() {
+        let found = versions.portion(&rest, at, portion, Direction::Forward);
+        let Some((last, _)) = found.last() else { return };
+        rest = rest.beyond(last, Direction::Forward);
+        found.into_iter().for_each(|(key, _)| versions.put(key, at, None));
+    }
 }
 
 /// The second, of 1,024 ms, in which a time lies. Versions to collect are noted by it.

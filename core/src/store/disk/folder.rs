@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, Weak};
 
-use super::platform::{create_private, is_exposed, make_private, read_at, sync_folder, write_at};
+use super::platform::{create_private, free_bytes, is_exposed, make_private, read_at, sync_folder, write_at};
 use super::{Disk, File, LOCK, check_name};
 use crate::names::tracing;
 use crate::store::StoreError;
@@ -169,6 +169,10 @@ fn create(path: &Path) -> io::Result<()> {
 }
 
 impl Disk for FolderDisk {
+    fn free_bytes(&self) -> Option<u64> {
+        free_bytes(&self.path)
+    }
+
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
         let path = self.file(name)?;
         let file = Some(options().create(true).open(&path)?);

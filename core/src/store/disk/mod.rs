@@ -50,6 +50,11 @@ pub trait Disk: Send + Sync + Debug {
 
     /// The name of the folder in errors.
     fn path(&self) -> String;
+
+    /// How many more bytes fit on the medium; `None` if it does not tell.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// The bytes of one file. Several threads may use one handle.

@@ -1,6 +1,6 @@
 //! What differs among operating systems for a [`FolderDisk`](super::FolderDisk).
 
-pub(super) use imp::{create_private, is_exposed, make_private, read_at, sync_folder, write_at};
+pub(super) use imp::{create_private, free_bytes, is_exposed, make_private, read_at, sync_folder, write_at};
 
 #[cfg(unix)]
 mod imp {
@@ -33,6 +33,12 @@ mod imp {
 
     pub(in super::super) fn sync_folder(path: &Path) -> io::Result<()> {
         fs::File::open(path)?.sync_all()
+    }
+
+    pub(in super::super) fn free_bytes(path: &Path) -> Option<u64> {
+        let found = rustix::fs::statvfs(path).ok()?;
+        // Some file systems report no size at all.
+        (found.f_blocks > 0).then(|| found.f_bavail.saturating_mul(found.f_frsize))
     }
 }
 
@@ -74,6 +80,10 @@ mod imp {
 
     pub(in super::super) fn create_private(path: &Path) -> io::Result<()> {
         fs::create_dir(path)
+    }
+
+    pub(in super::super) fn free_bytes(_: &Path) -> Option<u64> {
+        None
     }
 
     pub(in super::super) fn is_exposed(_: &Path) -> io::Result<bool> {

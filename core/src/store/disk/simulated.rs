@@ -190,6 +190,12 @@ impl SimulatedDisk {
         self.handle.medium().capacity = bytes;
     }
 
+    /// Makes the disk [report](Disk::free_bytes) the space that is left of its capacity. Otherwise
+    /// it fills up without a warning, as under a quota.
+    pub fn tell_space(&self) {
+        self.handle.medium().tells_space = true;
+    }
+
     /// How many bytes of space the files take. Whole written sectors count, and holes do not. A
     /// removed file takes space until the names are synced.
     pub fn used(&self) -> u64 {
@@ -204,6 +210,12 @@ impl SimulatedDisk {
 }
 
 impl Disk for SimulatedDisk {
+    fn free_bytes(&self) -> Option<u64> {
+        let medium = self.handle.medium();
+        let capacity = medium.capacity.filter(|_| medium.tells_space)?;
+        Some(capacity.saturating_sub(medium.used()))
+    }
+
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
         check_name(name)?;
         let mut medium = self.handle.live()?;

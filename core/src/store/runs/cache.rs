@@ -26,6 +26,7 @@ type Place = (u64, usize);
 pub(in crate::store) struct BlockCache {
     blocks: Cache<Place, Block, ByBytes, BuildHasherDefault<PlaceHasher>>,
     spares: Mutex<Spares>,
+    bytes: u64,
     /// How many reads have asked for a block since the last flush began.
     reads: AtomicU64,
 }
@@ -83,8 +84,16 @@ impl BlockCache {
                 DefaultLifecycle::default(),
             ),
             spares: Mutex::default(),
+            bytes: bytes as u64,
             reads: AtomicU64::new(0),
         }
+    }
+
+    /// Leaves so many of its bytes to the indexes of the runs, which are always in memory. It keeps
+    /// an eighth in any case.
+    pub(in crate::store) fn share_with(&self, index_bytes: u64) {
+        self.blocks
+            .set_capacity(self.bytes.saturating_sub(index_bytes).max(self.bytes / 8));
     }
 
     /// Whether a read has asked for a block since the last flush began. While transactions only

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::vec;
 
 use super::block::{Block, RowSpan};
-use super::name::compare;
+use super::name::{FRONT, compare, row_name};
 use super::row::Row;
 use super::run::Run;
-use crate::key::Direction;
+use crate::key::{Direction, KeyRange};
 use crate::store::StoreError;
 use crate::time::Hlc;
 
@@ -21,6 +21,13 @@ pub(in crate::store) type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
 /// All names.
 pub(in crate::store) const ALL: Bounds = (Bound::Unbounded, Bound::Unbounded);
+
+/// The names of all rows of these keys.
+pub(in crate::store) fn bounds_of(range: &KeyRange) -> Bounds {
+    let start = row_name(range.start().as_bytes(), FRONT);
+    let end = range.end().map(|end| row_name(end.as_bytes(), FRONT));
+    (Bound::Included(start), end.map_or(Bound::Unbounded, Bound::Excluded))
+}
 
 /// How blocks are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

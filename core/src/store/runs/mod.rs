@@ -16,6 +16,7 @@ mod filter;
 #[doc(hidden)]
 pub mod fuzzing;
 mod name;
+mod probe;
 mod row;
 mod run;
 mod spares;
@@ -23,9 +24,10 @@ mod tree;
 mod writer;
 
 pub(super) use cache::BlockCache;
-pub(super) use cursor::{ALL, Reading, Rows};
+pub(super) use cursor::{ALL, Reading, Rows, bounds_of};
 pub(super) use fetch::fetch;
 pub(super) use name::{FRONT, RowName, compare as order_of_names, compare_keys, row_name, split_timestamp};
+pub(super) use probe::{Probe, sample};
 pub(super) use row::{Row, RowCopy};
 pub(super) use run::{Run, RunEntry};
 pub(super) use writer::RunWriter;

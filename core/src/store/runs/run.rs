@@ -15,6 +15,7 @@ use super::row::Row;
 use super::tree::BlockTree;
 use crate::codec;
 use crate::encoding::{Decode, Encode};
+use crate::key::{Key, KeyRange};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, File};
 use crate::store::sizes::TableSizes;
@@ -324,6 +325,22 @@ impl Run {
 
     pub(super) fn blocks(&self) -> usize {
         self.starts.len()
+    }
+
+    /// The block with the byte at `offset`, and the place of that byte in it.
+    pub(super) fn block_at(&self, offset: u64) -> (usize, u64) {
+        let block = self.starts.partition_point(|start| *start <= offset) - 1;
+        (block, offset - self.starts[block])
+    }
+
+    /// About how many bytes the rows of these keys take. It reads nothing.
+    pub(in crate::store) fn bytes_within(&self, range: &KeyRange) -> u64 {
+        let start_of = |key: &Key| {
+            self.starts
+                .get(self.index.count_while(|name| cut(name).0 < key.as_bytes()))
+        };
+        let offset_of = |key: Option<&Key>| key.and_then(start_of).copied().unwrap_or(self.entry.data_bytes);
+        offset_of(range.end()).saturating_sub(offset_of(Some(range.start())))
     }
 
     pub(super) fn index(&self) -> &Index {

@@ -370,10 +370,28 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
         }
     }
 
+    /// How many spares to keep. Where space is short, the versions need it more.
+    fn spares_max(&self) -> usize {
+        const SHORT_SEGMENTS: u64 = 16;
+        let is_short = |free| free < SHORT_SEGMENTS * self.options.segment_bytes;
+        match self.disk.free_bytes().is_some_and(is_short) {
+            true => self.options.spares_max.min(1),
+            false => self.options.spares_max,
+        }
+    }
+
+    fn drop_surplus_spares(&mut self) -> Result<(), StoreError> {
+        let surplus = self.spares.split_off(self.spares.len().min(self.spares_max().max(1)));
+        surplus.iter().try_for_each(|spare| {
+            let removed = self.disk.remove(spare).and_then(|()| self.disk.sync());
+            removed.map_err(|error| StoreError::of_medium(&*self.disk, spare, "remove", error))
+        })
+    }
+
     fn drop_first_segment(&mut self) -> Result<(), StoreError> {
         let segment = self.segments.pop_front().expect("the caller has seen it");
         let name = segment.name();
-        let is_wanted = self.spares.len() < self.options.spares_max && segment.bytes() == self.options.segment_bytes;
+        let is_wanted = self.spares.len() < self.spares_max() && segment.bytes() == self.options.segment_bytes;
         if is_wanted {
             self.spares_made += 1;
             let spare = segment::spare_name(self.spares_made);
@@ -484,6 +502,6 @@ impl<E: Encode + Decode<()> + Clone> Log for SegmentLog<E> {
                 return self.failed(error);
             }
         }
-        Ok(())
+        self.drop_surplus_spares().or_else(|error| self.failed(error))
     }
 }

@@ -6,11 +6,13 @@ use std::time::Duration;
 use super::super::runs::RowName;
 use super::super::{OutcomeTable, StoreError};
 use super::arena::Borrowed;
+use super::erasure::Erasure;
 use super::layer::Layer;
 use super::packed::Packed;
 use super::retained::Discarded;
 use super::state::{Settled, State, outcome_key};
-use super::store::{Store, Writing};
+use super::store::Store;
+use super::writing::Writing;
 use crate::id::TransactionId;
 use crate::limits::OUTCOME_WINDOW;
 use crate::time::Hlc;
@@ -29,6 +31,8 @@ pub(super) struct Frozen {
     pub(super) state: State,
     /// The new outcomes since the last flush.
     pub(super) outcomes: OutcomeTable,
+    /// The ranges that were deleted since the last flush.
+    pub(super) erasures: Vec<Erasure>,
     /// The oldest snapshot that may still be read, also from memory.
     pub(super) oldest: Hlc,
     pub(super) covered: Covered,
@@ -61,6 +65,12 @@ pub struct Flushed {
     pub(super) result: Result<FlushReport, StoreError>,
     /// The versions to be retained, if covered ones were not written.
     pub(super) retained: Option<Packed>,
+}
+
+impl Flushed {
+    pub(crate) fn has_failed(&self) -> bool {
+        self.result.is_err()
+    }
 }
 
 /// What a flush has done.
@@ -109,6 +119,12 @@ impl Flush {
         };
         let result = store.write((frozen.oldest, &frozen.layer), |writing| {
             writing.next.state = frozen.state.clone();
+            let flushed = frozen.state.evaluated;
+            let erasures = frozen.erasures.iter().cloned();
+            writing
+                .next
+                .erasures
+                .extend(erasures.map(|erasure| Erasure { flushed, ..erasure }));
             let written = write_versions(writing, &frozen, retained.as_mut())?;
             Ok(FlushReport {
                 written,

@@ -5,6 +5,7 @@
 //! | `meta` | `format` | 4 bytes, big-endian |
 //! | | `state` | [`State`], encoded |
 //! | | `versions`, `outcomes` | the [entries](RunEntry) of the runs, newest first, encoded |
+//! | | `erasures` | the [deleted ranges](Erasure), ascending by time, encoded; absent without any |
 
 use std::io;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransactio
 use super::super::StoreError;
 use super::super::disk::{Disk, VerifiedBackend};
 use super::super::runs::RunEntry;
+use super::erasure::Erasure;
 use super::fault::Place;
 use super::state::State;
 use crate::codec;
@@ -30,6 +32,7 @@ const FORMAT_ROW: &str = "format";
 const STATE_ROW: &str = "state";
 const VERSIONS_ROW: &str = "versions";
 const OUTCOMES_ROW: &str = "outcomes";
+const ERASURES_ROW: &str = "erasures";
 
 /// How many bytes of the manifest the database may keep in memory: all of it.
 const CACHE_BYTES: usize = 1 << 20;
@@ -42,6 +45,7 @@ pub(super) struct Contents {
     pub(super) versions: Vec<RunEntry>,
     /// The runs of outcomes, newest first.
     pub(super) outcomes: Vec<RunEntry>,
+    pub(super) erasures: Vec<Erasure>,
 }
 
 /// What was found in a database.
@@ -160,6 +164,13 @@ impl Manifest {
                 .insert(name, bytes.as_slice())
                 .map_err(|error| place.storage(&name, error))?;
         }
+        let erasures = match contents.erasures.is_empty() {
+            true => table.remove(ERASURES_ROW),
+            false => table.insert(ERASURES_ROW, encoded(&contents.erasures).as_slice()),
+        };
+        erasures
+            .map(drop)
+            .map_err(|error| place.storage(&ERASURES_ROW, error))?;
         drop(table);
         transaction.commit().map_err(|error| place.commit(error))
     }
@@ -220,7 +231,12 @@ impl Manifest {
             }
             found => return Err(place.damaged(&FORMAT_ROW, format!("unknown format {found}"))),
         }
+        let erasures = meta
+            .get(ERASURES_ROW)
+            .map_err(|error| place.storage(&ERASURES_ROW, error))?;
+        let erasures = erasures.map(|row| decoded(row.value(), place, ERASURES_ROW));
         Ok(Found::Contents(Contents {
+            erasures: erasures.transpose()?.unwrap_or_default(),
             state: decoded(&row(STATE_ROW)?, place, STATE_ROW)?,
             versions: runs(VERSIONS_ROW)?,
             outcomes: runs(OUTCOMES_ROW)?,

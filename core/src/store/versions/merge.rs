@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::super::StoreError;
-use super::super::runs::{ALL, Reading, Row, RowCopy, Rows, Run, RunWriter, compare_keys};
+use super::super::runs::{ALL, Probe, Reading, Row, RowCopy, Rows, Run, RunWriter, compare_keys};
+use super::erasure::Erasure;
 use crate::key::Direction;
-use crate::time::Hlc;
+use crate::time::{Hlc, Timestamp};
 
 /// A merge of runs that follow each other into one run.
 #[derive(Debug)]
@@ -25,10 +26,20 @@ struct Output {
     /// The newest row so far of its key at or below the oldest snapshot. It is written unless a
     /// newer row covers it.
     base: RowCopy,
+    /// The erasures whose rows no snapshot needs.
+    erasures: Vec<Erasure>,
+    /// The newer and the older runs, if rows are looked up there to find more garbage.
+    others: Option<(Probe, Probe)>,
 }
 
 impl Merge {
-    pub(super) fn new(runs: &[Arc<Run>], is_oldest: bool, writer: RunWriter) -> Result<Self, StoreError> {
+    pub(super) fn new(
+        runs: &[Arc<Run>],
+        is_oldest: bool,
+        erasures: &[Erasure],
+        writer: RunWriter,
+    ) -> Result<Self, StoreError> {
+        let due = erasures.iter().filter(|erasure| erasure.clean_from.is_some());
         Ok(Self {
             inputs: runs.iter().map(|run| run.entry().number).collect(),
             rows: Rows::new(runs, &ALL, Direction::Forward, Reading::Streamed)?,
@@ -36,8 +47,17 @@ impl Merge {
                 writer,
                 is_oldest,
                 base: RowCopy::default(),
+                erasures: due.cloned().collect(),
+                others: None,
             },
         })
+    }
+
+    /// Also leaves out rows that one of the `newer` runs covers, and deletions of keys that none of
+    /// the `older` ones has. That costs a look-up for each key.
+    pub(super) fn sweeping(mut self, newer: &[Arc<Run>], older: &[Arc<Run>]) -> Self {
+        self.output.others = Some((Probe::new(newer), Probe::new(older)));
+        self
     }
 
     /// Whether it merges the run of this number.
@@ -57,7 +77,7 @@ impl Merge {
         let mut bytes = 0;
         while bytes < bytes_max {
             let Some(row) = self.rows.peek() else {
-                self.output.write_base()?;
+                self.output.write_base(oldest)?;
                 return Ok(true);
             };
             bytes += row.bytes();
@@ -75,8 +95,11 @@ impl Merge {
 
 impl Output {
     fn add(&mut self, row: Row<'_>, oldest: Hlc) -> Result<(), StoreError> {
+        if self.erasures.iter().any(|erasure| erasure.hides(row.key(), row.at())) {
+            return Ok(());
+        }
         if row.at().hlc > oldest {
-            self.write_base()?;
+            self.write_base(oldest)?;
             return self.writer.add_row(row);
         }
         if self
@@ -84,16 +107,21 @@ impl Output {
             .row()
             .is_some_and(|base| compare_keys(base.key(), row.key()).is_ne())
         {
-            self.write_base()?;
+            self.write_base(oldest)?;
         }
         self.base.set(row);
         Ok(())
     }
 
-    fn write_base(&mut self) -> Result<(), StoreError> {
-        match self.base.row() {
-            Some(row) if row.value().is_some() || !self.is_oldest => self.writer.add_row(row)?,
-            _ => {}
+    fn write_base(&mut self, oldest: Hlc) -> Result<(), StoreError> {
+        let Some(row) = self.base.row() else { return Ok(()) };
+        let (key, at, is_value) = (row.key(), Timestamp::last_at(oldest), row.value().is_some());
+        let is_needed = match &mut self.others {
+            None => is_value || !self.is_oldest,
+            Some((newer, older)) => newer.find(key, at)?.is_none() && (is_value || older.find(key, at)?.is_some()),
+        };
+        if is_needed {
+            self.writer.add_row(row)?;
         }
         self.base.clear();
         Ok(())

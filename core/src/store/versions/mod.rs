@@ -9,8 +9,10 @@
 //! `tests/store/`.
 
 mod arena;
+mod erasure;
 mod fault;
 mod flush;
+mod garbage;
 mod layer;
 mod manifest;
 mod merge;
@@ -18,37 +20,45 @@ mod order;
 mod packed;
 mod plan;
 mod read;
+mod reader;
 mod retained;
 mod snapshot;
 mod state;
 mod store;
 mod upgrade;
+mod writing;
 
 use std::sync::Arc;
 
 use super::disk::Disk;
-use super::gaps::Gaps;
+use super::gaps::{Gaps, Slot};
 use super::runs::{self, Reading, Run};
-use super::{History, OutcomeTable, OutcomeVisitor, Portion, StoreError, TableSizes, VersionVisitor, Versions};
+use super::{History, OutcomeTable, OutcomeVisitor, Portion, Space, StoreError, TableSizes, VersionVisitor, Versions};
 use crate::id::{NodeId, TransactionId};
 use crate::key::Direction;
 use crate::key::{Key, KeyRange, Value};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Ended, Versioned};
 
+use erasure::Erasure;
 use flush::{Covered, Frozen};
 pub use flush::{Flush, FlushReport, Flushed};
 use layer::Layer;
 use read::InMemory;
+use reader::Reader;
 use retained::RetainedLayers;
 pub use snapshot::FlushedVersions;
 use state::State;
 pub use state::{Settled, Standing};
-use store::{Reader, Store};
+use store::Store;
 
 /// How many keys are fetched at once. What is loaded for more would not stay in the processor's
 /// caches.
 const FETCHED_MAX: usize = 256;
+
+/// A range is deleted key by key if its rows on disk take less than a thousandth of all, within
+/// these bounds. So there are few erasures, each of which frees much.
+const ERASED_FROM_BYTES: (u64, u64) = (256 << 10, 16 << 20);
 
 /// Versions of which the older ones are on disk.
 ///
@@ -65,6 +75,8 @@ pub struct DiskVersions {
     /// The layer that is being flushed.
     frozen: Option<Arc<Frozen>>,
     active: Layer,
+    /// The ranges that were deleted since the last flush that has ended, ascending by time.
+    erasures: Vec<Erasure>,
     /// The covered versions that flushes have left out.
     retained: RetainedLayers,
     gaps: Gaps,
@@ -100,6 +112,7 @@ impl DiskVersions {
             store,
             frozen: None,
             active: Layer::default(),
+            erasures: Vec::new(),
             retained: RetainedLayers::default(),
             gaps: Gaps::above(reader.state.highest),
             evaluated: reader.state.evaluated,
@@ -167,7 +180,23 @@ impl DiskVersions {
     /// Bytes of the keys and values that were put since the last flush began. A flush would write
     /// them, and they are in memory.
     pub fn unflushed_bytes(&self) -> u64 {
-        self.active.bytes()
+        self.active.bytes() + self.erasures.len() as u64
+    }
+
+    /// About how much memory the versions take that were put since the last flush began.
+    pub fn unflushed_memory_bytes(&self) -> u64 {
+        self.active.memory_bytes()
+    }
+
+    /// The space on the disk, if it tells.
+    pub fn space(&self) -> Option<Space> {
+        self.reader
+            .space(self.store.disk(), self.unflushed().map(Layer::bytes).sum())
+    }
+
+    /// The bytes of the versions on disk.
+    pub fn stored_bytes(&self) -> u64 {
+        self.reader.sizes().sum()
     }
 
     /// Whether a flush would merge runs on disk, or remove files that are no longer needed. A flush
@@ -229,6 +258,7 @@ impl DiskVersions {
             layer,
             state,
             outcomes: outcomes.into(),
+            erasures: self.erasures.clone(),
             oldest,
             covered,
         });
@@ -265,6 +295,7 @@ impl DiskVersions {
                     self.reader.state, frozen.state,
                     "the flush that ends is the last commit"
                 );
+                self.erasures.drain(..frozen.erasures.len());
                 match flushed.retained {
                     Some(versions) => self.retained.keep(versions, frozen.layer, frozen.state.evaluated),
                     None => self.retained.discard(frozen.layer),
@@ -288,6 +319,48 @@ impl DiskVersions {
             self.store.fail(error);
             T::default()
         })
+    }
+
+    /// All deleted ranges whose rows may still be there, ascending by time.
+    fn erasures(&self) -> impl Iterator<Item = &Erasure> {
+        self.reader.erasures.iter().chain(&self.erasures)
+    }
+
+    /// The keys of a range in memory and in these runs, with what a snapshot sees of each.
+    fn slots(
+        &self,
+        runs: &[Arc<Run>],
+        (range, at, direction): (&KeyRange, Timestamp, Direction),
+    ) -> Result<read::Slots<'_>, StoreError> {
+        let (unflushed, retained) = (self.unflushed(), self.retained.seen_at(at));
+        let unflushed = unflushed.map(|layer| read::directed(layer.scan(range, at), direction));
+        let retained = retained.map(|packed| read::directed(packed.scan(range, at), direction));
+        read::Slots::new(runs, unflushed.chain(retained), (range, at, direction))
+    }
+
+    /// The same for a range that was last deleted at `erased`. Runs from before then are not read.
+    fn slots_above(
+        &self,
+        erased: Option<Timestamp>,
+        scan: (&KeyRange, Timestamp, Direction),
+    ) -> impl Iterator<Item = Result<Slot, StoreError>> + use<'_> {
+        let is_later = |run: &&Arc<Run>| {
+            run.entry()
+                .newest
+                .zip(erased)
+                .is_none_or(|(newest, erased)| newest >= erased.hlc)
+        };
+        let runs: Vec<_> = self.reader.versions.iter().filter(is_later).cloned().collect();
+        let (slots, failure) = match self.slots(&runs, scan) {
+            Ok(slots) => (Some(slots), None),
+            Err(error) => (None, Some(Err(error))),
+        };
+        let hide = move |(key, seen): Slot| (key, seen.filter(|seen| Some(seen.timestamp) > erased));
+        slots
+            .into_iter()
+            .flatten()
+            .map(move |slot| slot.map(hide))
+            .chain(failure)
     }
 
     /// The layers that are not on disk yet, newest first.
@@ -348,12 +421,19 @@ impl History for DiskVersions {
 
     fn history(&self, oldest: Hlc, after: Option<(&Key, Timestamp)>, visit: &mut VersionVisitor<'_>) {
         let layers = self.in_memory_from(after.map(|(key, _)| key), oldest);
-        self.read(|reader| read::history((reader, Reading::Streamed), layers, oldest, after, visit));
+        let erasures: Vec<_> = self.erasures().collect();
+        self.read(|reader| read::history((reader, Reading::Streamed), (layers, &erasures), oldest, after, visit));
     }
 
     fn history_above(&self, since: Hlc, after: Option<(&Key, Timestamp)>, visit: &mut VersionVisitor<'_>) {
         let layers = self.in_memory_from(after.map(|(key, _)| key), since);
-        self.read(|reader| read::history((reader, Reading::StreamedAbove(since)), layers, since, after, visit));
+        let erasures: Vec<_> = self.erasures().collect();
+        // The keys that a later erasure has deleted are in old rows.
+        let reading = match erasures.last().is_some_and(|last| last.at.hlc > since) {
+            true => Reading::Streamed,
+            false => Reading::StreamedAbove(since),
+        };
+        self.read(|reader| read::history((reader, reading), (layers, &erasures), since, after, visit));
     }
 
     fn settled(&self, after: Option<TransactionId>, visit: &mut OutcomeVisitor<'_>) {
@@ -370,7 +450,10 @@ impl Versions for DiskVersions {
             Some(version) => arena::owned(version),
             None => self.read(|reader| read::reached_on_disk(reader, key, at))?,
         };
-        value.map(|value| Versioned { timestamp, value })
+        let is_erased = self
+            .erasures()
+            .any(|erasure| erasure.at <= at && erasure.hides(key.as_bytes(), timestamp));
+        value.filter(|_| !is_erased).map(|value| Versioned { timestamp, value })
     }
 
     fn portion(
@@ -380,11 +463,14 @@ impl Versions for DiskVersions {
         portion: Portion,
         direction: Direction,
     ) -> Vec<(Key, Versioned)> {
+        let erasures: Vec<_> = self.erasures().filter(|erasure| erasure.at <= at).collect();
+        if erasures.is_empty() {
+            let seek = |range: &KeyRange| self.slots(&self.reader.versions, (range, at, direction));
+            return self.read(|_| self.gaps.scan((range, at, portion, direction), seek));
+        }
         let seek = |range: &KeyRange| {
-            let (unflushed, retained) = (self.unflushed(), self.retained.seen_at(at));
-            let unflushed = unflushed.map(|layer| read::directed(layer.scan(range, at), direction));
-            let retained = retained.map(|packed| read::directed(packed.scan(range, at), direction));
-            read::Slots::new(&self.reader, unflushed.chain(retained), (range, at, direction))
+            let pieces = erasure::pieces(&erasures, range, direction).into_iter();
+            Ok(pieces.flat_map(move |(piece, erased)| self.slots_above(erased, (&piece, at, direction))))
         };
         self.read(|_| self.gaps.scan((range, at, portion, direction), seek))
     }
@@ -410,6 +496,15 @@ impl Versions for DiskVersions {
         }
         self.gaps.written(&key, at, value.is_none());
         self.active.put(key, at, value.as_ref().map(Value::as_bytes));
+    }
+
+    fn delete_range(&mut self, range: &KeyRange, at: Timestamp) {
+        let bytes: u64 = self.reader.versions.iter().map(|run| run.bytes_within(range)).sum();
+        if bytes < (self.stored_bytes() / 1_000).clamp(ERASED_FROM_BYTES.0, ERASED_FROM_BYTES.1) {
+            return super::delete_each(self, range, at);
+        }
+        self.gaps.written(range.start(), at, true);
+        self.erasures.push(Erasure::new(range.clone(), at));
     }
 
     fn set_evaluated(&mut self, evaluated: Hlc) {

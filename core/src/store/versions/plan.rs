@@ -8,7 +8,8 @@
 //!
 //! If very much is deleted and nothing is written afterwards, this rule alone would merge nothing.
 //! So useless rows count as well. If half of all rows are useless, that is worth a merge at any
-//! time. A sixteenth is enough when there is little other work.
+//! time. A sixteenth is enough when there is little other work. Large rows, and runs that do not
+//! fit on the disk a second time, are left to [`garbage`](super::garbage).
 
 use std::ops::Range;
 
@@ -41,14 +42,14 @@ impl Load {
 /// Returns the runs for the next merge, if there are any.
 ///
 /// `runs` are all runs, newest first. `is_busy` says whether a run is being merged. `oldest` is the
-/// oldest snapshot that may be read.
+/// oldest snapshot that may be read. The runs have at most `bytes_max` bytes together.
 pub(super) fn next_merge(
     runs: &[RunEntry],
     is_busy: impl Fn(&RunEntry) -> bool,
-    oldest: Hlc,
+    (oldest, bytes_max): (Hlc, u64),
     load: Load,
 ) -> Option<Range<usize>> {
-    if garbage_due_from(runs, load).is_some_and(|from| from <= oldest) {
+    if garbage_due_from(runs, bytes_max, load).is_some_and(|from| from <= oldest) {
         let first = runs.iter().position(|run| has_garbage(run, oldest))?;
         // A row that a deletion hides may lie in any older run.
         if !runs[first..].iter().any(&is_busy) {
@@ -56,7 +57,7 @@ pub(super) fn next_merge(
         }
     }
     (0..runs.len())
-        .map(|first| first..end_of(runs, first, &is_busy))
+        .map(|first| first..end_of(runs, first, bytes_max, &is_busy))
         .find(|runs| runs.len() >= RUNS_MIN)
 }
 
@@ -67,27 +68,31 @@ pub(super) fn has_garbage(run: &RunEntry, oldest: Hlc) -> bool {
 
 /// The oldest snapshot from which on there is something to merge, if nothing else is written.
 /// `None` if there is nothing.
-pub(super) fn due_from(runs: &[RunEntry]) -> Option<Hlc> {
-    match next_merge(runs, |_| false, Hlc::ZERO, Load::Quiet) {
+pub(super) fn due_from(runs: &[RunEntry], bytes_max: u64) -> Option<Hlc> {
+    match next_merge(runs, |_| false, (Hlc::ZERO, bytes_max), Load::Quiet) {
         Some(_) => Some(Hlc::ZERO),
-        None => garbage_due_from(runs, Load::Quiet),
+        None => garbage_due_from(runs, bytes_max, Load::Quiet),
     }
 }
 
 /// The end of the runs from `first` on of which none is much larger than all newer ones among them.
-fn end_of(runs: &[RunEntry], first: usize, is_busy: &impl Fn(&RunEntry) -> bool) -> usize {
-    let mut bytes = 0;
+fn end_of(runs: &[RunEntry], first: usize, bytes_max: u64, is_busy: &impl Fn(&RunEntry) -> bool) -> usize {
+    let (mut bytes, mut written) = (0, 0);
     let fits = |run: &&RunEntry| {
         let own = run.data_bytes.max(BYTES_MIN);
         let is_of_a_size = bytes == 0 || own <= bytes + bytes / 4;
         bytes += own;
-        is_of_a_size && !is_busy(run)
+        written += run.data_bytes;
+        is_of_a_size && written <= bytes_max && !is_busy(run)
     };
     first + runs[first..].iter().take_while(fits).count()
 }
 
 /// The oldest snapshot from which on enough rows are useless.
-fn garbage_due_from(runs: &[RunEntry], load: Load) -> Option<Hlc> {
+fn garbage_due_from(runs: &[RunEntry], bytes_max: u64, load: Load) -> Option<Hlc> {
+    if runs.iter().map(|run| run.data_bytes).sum::<u64>() > bytes_max {
+        return None;
+    }
     let rows: u64 = runs.iter().map(|run| run.rows).sum();
     let mut garbage: Vec<(Hlc, u64)> = runs.iter().map(|run| (run.garbage_until, run.garbage)).collect();
     garbage.sort_unstable();
@@ -120,7 +125,7 @@ mod tests {
         for number in 0..flushes {
             runs.insert(0, run(number, FLUSH_BYTES));
             written += FLUSH_BYTES;
-            while let Some(merged) = next_merge(&runs, |_| false, Hlc::ZERO, Load::Busy) {
+            while let Some(merged) = next_merge(&runs, |_| false, (Hlc::ZERO, u64::MAX), Load::Busy) {
                 let bytes = runs[merged.clone()]
                     .iter()
                     .map(|run| run.data_bytes)
@@ -155,17 +160,20 @@ mod tests {
             ..run(2, 100_000)
         };
         let runs = [run(3, 10_000), deletions, run(1, 400_000)];
-        assert_eq!(due_from(&runs), Some(until));
-        assert_eq!(next_merge(&runs, |_| false, Hlc::from_bits(99), Load::Quiet), None);
-        assert_eq!(next_merge(&runs, |_| false, until, Load::Quiet), Some(1..3));
+        assert_eq!(due_from(&runs, u64::MAX), Some(until));
+        assert_eq!(
+            next_merge(&runs, |_| false, (Hlc::from_bits(99), u64::MAX), Load::Quiet),
+            None
+        );
+        assert_eq!(next_merge(&runs, |_| false, (until, u64::MAX), Load::Quiet), Some(1..3));
         let few = [deletions, run(1, 4_000_000)];
         assert_eq!(
-            next_merge(&few, |_| false, until, Load::Busy),
+            next_merge(&few, |_| false, (until, u64::MAX), Load::Busy),
             None,
             "it is not worth it"
         );
         assert_eq!(
-            next_merge(&runs, |run| run.number == 1, until, Load::Quiet),
+            next_merge(&runs, |run| run.number == 1, (until, u64::MAX), Load::Quiet),
             None,
             "it is being merged"
         );
@@ -173,7 +181,7 @@ mod tests {
             garbage: 3,
             ..deletions
         };
-        assert_eq!(due_from(&[few, run(1, 40_000_000)]), None);
-        assert_eq!(due_from(&[]), None);
+        assert_eq!(due_from(&[few, run(1, 40_000_000)], u64::MAX), None);
+        assert_eq!(due_from(&[], u64::MAX), None);
     }
 }

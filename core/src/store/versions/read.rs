@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use super::super::chain::Version;
 use super::super::gaps::Slot;
-use super::super::runs::{FRONT, Reading, Row, Rows, Run, compare_keys, row_name};
+use super::super::runs::{FRONT, Reading, Row, Rows, Run, bounds_of, compare_keys, row_name};
 use super::super::{OutcomeVisitor, StoreError, VersionVisitor};
 use super::arena::{Borrowed, owned};
+use super::erasure::{Erasure, add_deletions};
+use super::reader::Reader;
 use super::state::{Settled, outcome_key};
-use super::store::Reader;
 use crate::id::TransactionId;
 use crate::key::Direction;
 use crate::key::{Key, KeyRange, Value};
@@ -53,12 +54,9 @@ struct SeenRows {
 }
 
 impl SeenRows {
-    fn new(reader: &Reader, range: &KeyRange, at: Timestamp, direction: Direction) -> Result<Self, StoreError> {
-        let start = row_name(range.start().as_bytes(), FRONT);
-        let end = range.end().map(|end| row_name(end.as_bytes(), FRONT));
-        let bounds = (Bound::Included(start), end.map_or(Bound::Unbounded, Bound::Excluded));
+    fn new(runs: &[Arc<Run>], range: &KeyRange, at: Timestamp, direction: Direction) -> Result<Self, StoreError> {
         Ok(Self {
-            rows: Rows::new(&reader.versions, &bounds, direction, Reading::Kept)?,
+            rows: Rows::new(runs, &bounds_of(range), direction, Reading::Kept)?,
             at,
         })
     }
@@ -88,7 +86,7 @@ pub(super) struct Slots<'a> {
 
 impl<'a> Slots<'a> {
     pub(super) fn new(
-        reader: &Reader,
+        runs: &[Arc<Run>],
         layers: impl Iterator<Item = InMemory<'a>>,
         (range, at, direction): (&KeyRange, Timestamp, Direction),
     ) -> Result<Self, StoreError> {
@@ -96,7 +94,7 @@ impl<'a> Slots<'a> {
         layers.retain_mut(|layer| layer.peek().is_some());
         Ok(Self {
             layers,
-            on_disk: SeenRows::new(reader, range, at, direction)?,
+            on_disk: SeenRows::new(runs, range, at, direction)?,
             direction,
         })
     }
@@ -134,12 +132,13 @@ impl Iterator for Slots<'_> {
 /// left out. `layers` begin with the key of `after`.
 pub(super) fn history(
     (reader, reading): (&Reader, Reading),
-    layers: Vec<InMemory<'_>>,
+    (layers, erasures): (Vec<InMemory<'_>>, &[&Erasure]),
     oldest: Hlc,
     after: Option<(&Key, Timestamp)>,
     visit: &mut VersionVisitor<'_>,
 ) -> Result<(), StoreError> {
-    let start = after.map(|(key, at)| row_name(key.as_bytes(), at));
+    // Whether an erasure deletes a key depends on its earlier versions.
+    let start = after.map(|(key, at)| row_name(key.as_bytes(), if erasures.is_empty() { at } else { FRONT }));
     let mut rows = rows_behind(&reader.versions, start, reading)?;
     let mut layers: Vec<_> = layers.into_iter().map(Iterator::peekable).collect();
     let mut versions: Vec<Version> = Vec::new();
@@ -162,13 +161,15 @@ pub(super) fn history(
         }
         for layer in &mut layers {
             while let Some((_, version)) = layer.next_if(|(name, _)| *name == key.as_bytes()) {
-                versions.extend((Some(version.0) > passed).then(|| owned(version)));
+                versions.extend((Some(version.0) > passed || !erasures.is_empty()).then(|| owned(version)));
             }
         }
         // The newest version in a layer may also be on disk, above versions that only the layer
         // has.
         versions.sort_by_key(|(at, _)| *at);
         versions.dedup_by_key(|(at, _)| *at);
+        add_deletions(erasures, &key, &mut versions);
+        versions.retain(|(at, _)| Some(*at) > passed);
         let flow = versions.drain(..).try_for_each(|(at, value)| kept.add(at, value));
         if flow.is_break() || kept.end().is_break() {
             return Ok(());

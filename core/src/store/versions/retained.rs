@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::layer::Layer;
 use super::packed::Packed;
-use super::store::Reader;
+use super::reader::Reader;
 use crate::store::runs::Run;
 use crate::time::{Hlc, Timestamp};
 

@@ -5,8 +5,9 @@ use std::sync::{Arc, OnceLock};
 use super::super::runs::Reading;
 use super::super::{History, OutcomeVisitor, StoreError, VersionVisitor};
 use super::read;
+use super::reader::Reader;
 use super::state::Standing;
-use super::store::{Reader, Store};
+use super::store::Store;
 use crate::id::TransactionId;
 use crate::key::Key;
 use crate::time::{Hlc, Timestamp};
@@ -63,7 +64,16 @@ impl History for FlushedVersions {
     }
 
     fn history(&self, oldest: Hlc, after: Option<(&Key, Timestamp)>, visit: &mut VersionVisitor<'_>) {
-        self.read(|reader| read::history((reader, Reading::Streamed), Vec::new(), oldest, after, visit));
+        let erasures: Vec<_> = self.reader.erasures.iter().collect();
+        self.read(|reader| {
+            read::history(
+                (reader, Reading::Streamed),
+                (Vec::new(), &erasures),
+                oldest,
+                after,
+                visit,
+            )
+        });
     }
 
     fn settled(&self, after: Option<TransactionId>, visit: &mut OutcomeVisitor<'_>) {

@@ -1,38 +1,20 @@
 //! The files of versions as the last flush left them: the manifest and the runs that it names.
 
-use std::collections::BTreeSet;
 use std::fmt::{self, Debug};
 use std::io;
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use super::super::StoreError;
 use super::super::disk::Disk;
-use super::super::runs::{BlockCache, Run, RunEntry, RunWriter};
+use super::super::runs::{BlockCache, Run, RunEntry};
+use super::garbage::SAMPLED_FROM_BYTES;
 use super::layer::Layer;
 use super::manifest::{Contents, Found, Manifest};
-use super::merge::Merge;
-use super::plan::{self, Load};
-use super::state::State;
-use super::upgrade;
-use crate::key::Key;
+use super::reader::Reader;
+use super::writing::{Merges, Writing};
+use super::{plan, upgrade};
 use crate::time::Hlc;
-
-/// How many bytes of rows each merge processes with a flush at least. They take a few tenths of a
-/// second.
-const MERGE_BYTES_MIN: u64 = 64 << 20;
-
-/// The additional bytes for each byte that the flush writes. So a merge ends long before as many
-/// new bytes have come as it merges.
-const MERGE_BYTES_PER_BYTE: u64 = 4;
-
-/// After merges have found no space, so many flushes pass without merges. That is a minute on an
-/// idle replica.
-const FLUSHES_WITHOUT_MERGES: u64 = 12;
-
-/// A flush of fewer bytes leaves time for merges that only free space.
-const QUIET_BYTES: u64 = 1 << 20;
 
 /// The versions of one file, and their first failure.
 pub(super) struct Store {
@@ -44,66 +26,12 @@ pub(super) struct Store {
     failure: OnceLock<StoreError>,
 }
 
-/// What one flush left: runs that never change, newest first, and the state.
-#[derive(Debug, Default)]
-pub(super) struct Reader {
-    /// The name of the versions in an error.
-    pub(super) file: String,
-    pub(super) versions: Vec<Arc<Run>>,
-    /// There are hundreds, which are seldom read. So their files are set aside.
-    pub(super) outcomes: Vec<Arc<Run>>,
-    pub(super) state: State,
-    /// The oldest snapshot from which on there is something to merge, if nothing more is written.
-    pub(super) merge_from: Option<Hlc>,
-    /// For each run of outcomes the highest key in it and in all older ones.
-    outcomes_upto: OnceLock<Vec<Key>>,
-}
-
 /// The state that only flushes change.
 struct Files {
     manifest: Manifest,
     reader: Arc<Reader>,
-    merges: Vec<Merge>,
-    /// After merges have found no space: the flush from which on they are tried again.
-    merge_again_from: u64,
+    merges: Merges,
     next_number: u64,
-}
-
-impl Reader {
-    pub(super) fn contents(&self) -> Contents {
-        let entries = |runs: &[Arc<Run>]| runs.iter().map(|run| *run.entry()).collect();
-        Contents {
-            state: self.state.clone(),
-            versions: entries(&self.versions),
-            outcomes: entries(&self.outcomes),
-        }
-    }
-
-    fn runs(&self) -> impl Iterator<Item = &Arc<Run>> {
-        self.versions.iter().chain(&self.outcomes)
-    }
-
-    /// The runs in which the outcome with this key may be. Ids begin with their time, so there is
-    /// none for nearly every id that is evaluated.
-    pub(super) fn outcomes_from(&self, key: &[u8]) -> &[Arc<Run>] {
-        let upto = self.outcomes_upto.get_or_init(|| {
-            let mut upto: Vec<Key> = self.outcomes.iter().map(|run| Key::new(run.keys().1)).collect();
-            for older in (1..upto.len()).rev() {
-                upto[older - 1] = Ord::max(&upto[older - 1], &upto[older]).clone();
-            }
-            upto
-        });
-        &self.outcomes[..upto.iter().take_while(|upto| upto.as_bytes() >= key).count()]
-    }
-
-    fn numbers(&self) -> BTreeSet<u64> {
-        self.runs().map(|run| run.entry().number).collect()
-    }
-
-    /// Whether it has a run that the next reader does not have.
-    pub(super) fn is_outdated_by(&self, next: &Self) -> bool {
-        !self.numbers().is_subset(&next.numbers())
-    }
 }
 
 impl Store {
@@ -127,20 +55,25 @@ impl Store {
         };
         let open = |entry: &RunEntry| Run::open(&*disk, name, *entry, &cache).map(Arc::new);
         let open_aside = |entry| open(entry).inspect(|run| run.set_aside());
+        // Only a flush finds out how much of a large run is garbage.
+        let is_sampled = contents.versions.iter().any(|run| run.data_bytes >= SAMPLED_FROM_BYTES);
         let reader = Reader {
             file: format!("{}/{name}", disk.path()),
             versions: contents.versions.iter().map(open).collect::<Result<_, _>>()?,
             outcomes: contents.outcomes.iter().map(open_aside).collect::<Result<_, _>>()?,
-            merge_from: plan::due_from(&contents.versions),
+            merge_from: is_sampled
+                .then_some(Hlc::ZERO)
+                .or(plan::due_from(&contents.versions, u64::MAX)),
+            erasures: contents.erasures,
             state: contents.state,
             outcomes_upto: OnceLock::new(),
         };
+        cache.share_with(reader.index_bytes());
         let files = Files {
             manifest,
             next_number: reader.numbers().last().map_or(0, |last| last + 1),
             reader: Arc::new(reader),
-            merges: Vec::new(),
-            merge_again_from: 0,
+            merges: Merges::default(),
         };
         files.remove_strays(&*disk, name)?;
         Ok(Arc::new(Self {
@@ -151,6 +84,10 @@ impl Store {
             failure: OnceLock::new(),
             disk,
         }))
+    }
+
+    pub(super) fn disk(&self) -> &dyn Disk {
+        &*self.disk
     }
 
     pub(super) fn failure(&self) -> Option<&StoreError> {
@@ -206,7 +143,6 @@ impl Store {
             manifest,
             reader,
             merges,
-            merge_again_from,
             next_number,
         } = &mut *files;
         let mut writing = Writing {
@@ -219,12 +155,13 @@ impl Store {
                 file: reader.file.clone(),
                 versions: reader.versions.clone(),
                 outcomes: reader.outcomes.clone(),
+                erasures: reader.erasures.clone(),
                 ..Reader::default()
             },
             next_number,
         };
         let result = write(&mut writing).and_then(|written| {
-            let left_out = writing.merge_if_there_is_room(merges, merge_again_from, (oldest, layer.bytes()))?;
+            let left_out = writing.merge_if_there_is_room(merges, (oldest, layer.bytes()))?;
             self.disk
                 .sync()
                 .map_err(|error| StoreError::of_medium(&*self.disk, &self.name, "sync the directory of", error))?;
@@ -235,6 +172,7 @@ impl Store {
         match &result {
             Ok(_) => {
                 let before = std::mem::replace(&mut files.reader, Arc::new(next));
+                self.cache.share_with(files.reader.index_bytes());
                 let kept = files.reader.numbers();
                 let is_obsolete = |run: &&Arc<Run>| !kept.contains(&run.entry().number);
                 before.runs().filter(is_obsolete).for_each(|run| run.set_obsolete());
@@ -242,7 +180,7 @@ impl Store {
             Err(StoreError::Full { .. }) => {
                 drop(next);
                 // The files of merges take space that other writes may need more.
-                files.merges.clear();
+                files.merges.begun.clear();
             }
             Err(error) => {
                 // It is not known which manifest is durable, so the files of both stay.
@@ -262,6 +200,7 @@ impl Store {
         let oldest = state.oldest;
         self.write((oldest, &Layer::default()), |writing| {
             writing.next.state = state;
+            writing.settle_erasures(oldest)?;
             let all = 0..writing.next.versions.len();
             if !all.is_empty() {
                 let mut merge = writing.begin_merge(all.clone())?;
@@ -280,124 +219,11 @@ impl Store {
     }
 }
 
-/// The content that a flush is about to leave.
-pub(super) struct Writing<'a> {
-    disk: &'a dyn Disk,
-    name: &'a str,
-    cache: &'a Arc<BlockCache>,
-    /// Whether runs were read often since the flush before.
-    is_read_often: bool,
-    before: &'a Reader,
-    pub(super) next: Reader,
-    next_number: &'a mut u64,
-}
-
-impl Writing<'_> {
-    /// Begins a run whose filter has room for `keys_max` keys.
-    pub(super) fn begin_run(&mut self, keys_max: u64) -> Result<RunWriter, StoreError> {
-        let number = *self.next_number;
-        *self.next_number += 1;
-        RunWriter::create(self.disk, self.name, number, keys_max)
-    }
-
-    /// The same for versions. While runs are read often, its blocks go into the cache.
-    pub(super) fn begin_versions(&mut self, keys_max: u64) -> Result<RunWriter, StoreError> {
-        let writer = self.begin_run(keys_max)?;
-        Ok(if self.is_read_often {
-            writer.keep_in(self.cache)
-        } else {
-            writer
-        })
-    }
-
-    /// Ends a run. Returns `None` if it has no rows.
-    pub(super) fn end_run(&self, writer: RunWriter) -> Result<Option<Arc<Run>>, StoreError> {
-        Ok(writer.finish(self.cache)?.map(Arc::new))
-    }
-
-    fn begin_merge(&mut self, runs: Range<usize>) -> Result<Merge, StoreError> {
-        let is_oldest = runs.end == self.next.versions.len();
-        let runs = self.next.versions[runs].to_vec();
-        let writer = self.begin_versions(runs.iter().map(|run| run.entry().rows).sum())?;
-        Merge::new(&runs, is_oldest, writer)
-    }
-
-    /// Replaces these runs with the merged one. Returns how many rows were left out.
-    fn end_merge(&mut self, runs: Range<usize>, merge: Merge) -> Result<u64, StoreError> {
-        let merged = self.end_run(merge.finish())?;
-        let rows = merged.as_ref().map_or(0, |run| run.entry().rows);
-        let before = self.next.versions.splice(runs, merged);
-        Ok(before.map(|run| run.entry().rows).sum::<u64>() - rows)
-    }
-
-    /// Continues all merges, see [`merge`](Writing::merge). If there is no space for them, all
-    /// merges are given up, and the flush continues without them.
-    fn merge_if_there_is_room(
-        &mut self,
-        merges: &mut Vec<Merge>,
-        again_from: &mut u64,
-        (oldest, written): (Hlc, u64),
-    ) -> Result<u64, StoreError> {
-        let flush = self.next.state.flushes;
-        let mut merged = Ok(0);
-        if flush >= *again_from {
-            merged = self.merge(merges, oldest, written);
-            if let Err(StoreError::Full { .. }) = merged {
-                merges.clear();
-                *again_from = flush + FLUSHES_WITHOUT_MERGES;
-                let kept = &self.before.numbers() | &self.next.numbers();
-                Run::remove_others(self.disk, self.name, |number| kept.contains(&number))?;
-                merged = Ok(0);
-            }
-        }
-        self.next.merge_from = match merges.is_empty() {
-            true => plan::due_from(&self.next.contents().versions),
-            false => Some(Hlc::ZERO),
-        };
-        merged
-    }
-
-    /// Continues all merges, and begins those that are due now. Returns how many rows the finished
-    /// merges left out. `written` is how many bytes the flush itself writes.
-    fn merge(&mut self, merges: &mut Vec<Merge>, oldest: Hlc, written: u64) -> Result<u64, StoreError> {
-        let bytes = MERGE_BYTES_MIN + MERGE_BYTES_PER_BYTE * written;
-        let load = if written < QUIET_BYTES { Load::Quiet } else { Load::Busy };
-        let mut left_out = 0;
-        let mut begun = std::mem::take(merges).into_iter();
-        loop {
-            let entries = self.next.contents().versions;
-            let is_busy = |run: &RunEntry| merges.iter().any(|merge| merge.has(run.number));
-            let (mut merge, is_new) = match begun.next() {
-                Some(merge) => (merge, false),
-                None => match plan::next_merge(&entries, is_busy, oldest, load) {
-                    Some(runs) => (self.begin_merge(runs)?, true),
-                    None => break,
-                },
-            };
-            if merge.advance(oldest, bytes)? {
-                let is_merged = |run: &RunEntry| merge.has(run.number);
-                let first = entries.iter().position(is_merged).expect("a run is merged once");
-                let end = first + entries[first..].iter().copied().take_while(is_merged).count();
-                left_out += self.end_merge(first..end, merge)?;
-                // Otherwise the merged run would be merged again, without end.
-                let oldest_run = self.next.versions.get(first).filter(|_| is_new && end == entries.len());
-                assert!(
-                    oldest_run.is_none_or(|run| !plan::has_garbage(run.entry(), oldest)),
-                    "a merge into the oldest run has kept rows that no snapshot from {oldest} on sees"
-                );
-            } else {
-                merges.push(merge);
-            }
-        }
-        Ok(left_out)
-    }
-}
-
 impl Files {
     /// Removes the files of runs that no later flush needs. A file that is still being read is gone
     /// once its readers are dropped.
     fn remove_strays(&self, disk: &dyn Disk, name: &str) -> Result<(), StoreError> {
-        let is_merging = |number| self.merges.iter().any(|merge| merge.writes(number));
+        let is_merging = |number| self.merges.begun.iter().any(|merge| merge.writes(number));
         let kept = self.reader.numbers();
         Run::remove_others(disk, name, |number| kept.contains(&number) || is_merging(number))
     }

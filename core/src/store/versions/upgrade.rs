@@ -105,6 +105,7 @@ pub(super) fn from_tables(
         state: manifest.state_of_tables()?,
         versions: entry(versions.finish(cache)?),
         outcomes: entry(outcomes.finish(cache)?),
+        erasures: Vec::new(),
     };
     disk.sync()
         .map_err(|error| StoreError::of_medium(disk, name, "sync the directory of", error))?;

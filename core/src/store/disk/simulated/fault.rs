@@ -22,6 +22,9 @@ pub enum Fault {
     /// from the cache at its own place until the machine stops. If the file has no other place for
     /// it, the write is sound.
     MisdirectedWrite,
+    /// As [`Fault::SyncError`], but a file reports a lack of space, as on a thinly provisioned
+    /// volume.
+    SyncFull,
 }
 
 impl Fault {
@@ -31,6 +34,7 @@ impl Fault {
             Self::SnapshotError => "read error",
             Self::WriteError => "write error",
             Self::SyncError => "sync error",
+            Self::SyncFull => "sync without space",
             Self::Full => "full",
             Self::LostWrite => "lost write",
             Self::StaleRead => "stale read",
@@ -43,7 +47,7 @@ impl Fault {
         match self {
             Self::SnapshotError => Target::Read,
             Self::WriteError | Self::Full | Self::LostWrite | Self::StaleRead | Self::MisdirectedWrite => Target::Write,
-            Self::SyncError => Target::Sync,
+            Self::SyncError | Self::SyncFull => Target::Sync,
         }
     }
 }

@@ -73,6 +73,7 @@ pub(super) struct Medium {
     pub(super) operations: u64,
     pub(super) stop_at: Option<u64>,
     pub(super) capacity: Option<u64>,
+    pub(super) tells_space: bool,
     pub(super) rates: FaultRates,
     /// Faults for the next operation of their kind, in this order.
     pub(super) next_faults: Vec<Fault>,
@@ -97,6 +98,7 @@ impl Medium {
             operations: 0,
             stop_at: None,
             capacity: None,
+            tells_space: false,
             rates: FaultRates::default(),
             next_faults: Vec::new(),
             planned_faults: BTreeMap::new(),
@@ -196,13 +198,17 @@ impl Medium {
     pub(super) fn sync(&mut self, id: FileId) -> io::Result<()> {
         self.operations += 1;
         self.end_operation()?;
-        if self.meets(Target::Sync).is_some() {
-            self.happens(Fault::SyncError.name(), 1);
+        if let Some(fault) = self.meets(Target::Sync) {
+            self.happens(fault.name(), 1);
             let seed = self.random.next_u64();
             let file = self.file(id);
             file.settle(&mut Chance::new(Crash::Random(seed)));
             file.forget();
-            return Err(io::Error::other("simulated: the file cannot be synced"));
+            let kind = match fault {
+                Fault::SyncFull => io::ErrorKind::StorageFull,
+                _ => io::ErrorKind::Other,
+            };
+            return Err(io::Error::new(kind, "simulated: the file cannot be synced"));
         }
         self.file(id).settle(&mut Chance::new(Crash::KeepAll));
         Ok(())
@@ -254,7 +260,9 @@ impl Medium {
                 }
                 None => self.file(id).write(offset, bytes),
             },
-            Some(Fault::SnapshotError | Fault::SyncError | Fault::Full) | None => self.file(id).write(offset, bytes),
+            Some(Fault::SnapshotError | Fault::SyncError | Fault::SyncFull | Fault::Full) | None => {
+                self.file(id).write(offset, bytes)
+            }
         }
         Ok(())
     }

@@ -1,0 +1,85 @@
+//! What one flush left: runs that never change, and the state.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+use super::super::Space;
+use super::super::disk::Disk;
+use super::super::runs::Run;
+use super::erasure::Erasure;
+use super::manifest::Contents;
+use super::state::State;
+use crate::key::Key;
+use crate::time::Hlc;
+
+/// The content of one manifest, with its runs open.
+#[derive(Debug, Default)]
+pub(super) struct Reader {
+    /// The name of the versions in an error.
+    pub(super) file: String,
+    /// Newest first.
+    pub(super) versions: Vec<Arc<Run>>,
+    /// There are hundreds, which are seldom read. So their files are set aside.
+    pub(super) outcomes: Vec<Arc<Run>>,
+    pub(super) erasures: Vec<Erasure>,
+    pub(super) state: State,
+    /// The oldest snapshot from which on there is something to merge, if nothing more is written.
+    pub(super) merge_from: Option<Hlc>,
+    /// For each run of outcomes the highest key in it and in all older ones.
+    pub(super) outcomes_upto: OnceLock<Vec<Key>>,
+}
+
+impl Reader {
+    pub(super) fn contents(&self) -> Contents {
+        let entries = |runs: &[Arc<Run>]| runs.iter().map(|run| *run.entry()).collect();
+        Contents {
+            state: self.state.clone(),
+            versions: entries(&self.versions),
+            outcomes: entries(&self.outcomes),
+            erasures: self.erasures.clone(),
+        }
+    }
+
+    pub(super) fn runs(&self) -> impl Iterator<Item = &Arc<Run>> {
+        self.versions.iter().chain(&self.outcomes)
+    }
+
+    /// The runs in which the outcome with this key may be. Ids begin with their time, so there is
+    /// none for nearly every id that is evaluated.
+    pub(super) fn outcomes_from(&self, key: &[u8]) -> &[Arc<Run>] {
+        let upto = self.outcomes_upto.get_or_init(|| {
+            let mut upto: Vec<Key> = self.outcomes.iter().map(|run| Key::new(run.keys().1)).collect();
+            for older in (1..upto.len()).rev() {
+                upto[older - 1] = Ord::max(&upto[older - 1], &upto[older]).clone();
+            }
+            upto
+        });
+        &self.outcomes[..upto.iter().take_while(|upto| upto.as_bytes() >= key).count()]
+    }
+
+    pub(super) fn numbers(&self) -> BTreeSet<u64> {
+        self.runs().map(|run| run.entry().number).collect()
+    }
+
+    /// Whether it has a run that the next reader does not have.
+    pub(super) fn is_outdated_by(&self, next: &Self) -> bool {
+        !self.numbers().is_subset(&next.numbers())
+    }
+
+    /// The bytes of each run of versions.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = u64> + Clone {
+        self.versions
+            .iter()
+            .map(|run| run.entry().data_bytes + run.entry().index_bytes)
+    }
+
+    /// The space on `disk`, if it tells. `unflushed` is what the next flush adds.
+    pub(super) fn space(&self, disk: &dyn Disk, unflushed: u64) -> Option<Space> {
+        Some(Space::new(disk.free_bytes()?, self.sizes(), unflushed))
+    }
+
+    /// About how much memory the indexes of the runs take.
+    pub(super) fn index_bytes(&self) -> u64 {
+        self.runs().map(|run| run.entry().index_bytes / 2 * 3).sum()
+    }
+}

@@ -58,6 +58,8 @@ mod net;
 mod once;
 #[path = "open/main.rs"]
 mod open;
+#[path = "recovery/main.rs"]
+mod recovery;
 #[path = "staged/main.rs"]
 mod staged;
 #[path = "storage/main.rs"]

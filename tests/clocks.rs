@@ -1,5 +1,5 @@
 //! Wrong clocks: a minority of them is corrected by the others, moves nobody, and leaves nothing
-//! behind.
+//! behind. A step of all of them stops nothing.
 
 use crate::cluster;
 
@@ -103,6 +103,34 @@ fn a_machine_that_stood_still_and_comes_back_with_a_clock_that_lags_costs_no_mor
         assert!(slowest < 20.0, "{slowest} ms beside a machine that is {off_ms} ms off");
         let last = slowest_ms(&mut cluster, 3, 12_000, 1_000);
         assert!(last < 20.0, "{last} ms, and n3 is {off_ms} ms off");
+    }
+}
+
+#[test]
+fn all_clocks_step_and_commits_go_on_at_a_time_that_correct_ids_fit() {
+    for nodes in [1, 3] {
+        for (step_ms, restarts) in [
+            (-2_000, false),
+            (-HOUR_MS, false),
+            (-HOUR_MS, true),
+            (HOUR_MS, false),
+            (60_000, false),
+        ] {
+            let mut cluster = Cluster::asking(nodes, 1, Profile::lan());
+            cluster.run_until_ms(1_000);
+            cluster.offset_ms.extend((1..=nodes).map(|id| (node(id), step_ms)));
+            let what = format!("{nodes} nodes, a step of {step_ms} ms");
+            assert!(slowest_ms(&mut cluster, nodes, 1_000, 8_000) < 20.0, "{what}");
+            if restarts {
+                (1..=nodes).for_each(|id| cluster.crash(node(id)));
+                (1..=nodes).for_each(|id| cluster.restart(node(id)));
+            } else if step_ms > 0 {
+                cluster.offset_ms.clear();
+            }
+            assert!(slowest_ms(&mut cluster, nodes, 12_000, 8_000) < 20.0, "{what}");
+            let now = cluster.node(node(1)).watermark().unix_millis();
+            assert!(now.abs_diff(START_MS + 20_000) < 61_000, "{what}: the time is {now}");
+        }
     }
 }
 

@@ -111,6 +111,40 @@ fn who_comes_back_with_an_older_copy_of_its_disk_is_refused_also_by_those_that_h
 }
 
 #[test]
+fn an_older_copy_is_refused_however_often_it_is_started() {
+    // It hears its refusals, or runs alone at first.
+    for is_alone in [false, true] {
+        let mut cluster = warm();
+        let copy: Vec<LogEntry> = cluster.log(node(3)).to_vec();
+        cluster.submit(node(1), 2);
+        cluster.run_until_ms(3_000);
+        cluster.crash(node(1));
+        cluster.crash(node(3));
+        cluster.replace_disk(node(3), copy);
+        if is_alone {
+            cluster.cuts.extend([(node(2), node(3)), (node(3), node(2))]);
+        }
+        for round in 1..=40 {
+            if round > 30 {
+                cluster.cuts.clear();
+            }
+            cluster.restart(node(3));
+            cluster.run_until_ms(3_000 + round * 500);
+            let standing = standing(&cluster, 3);
+            let is_refused = matches!(
+                standing,
+                Standing::Outcast {
+                    why: Unwelcome::Restored { .. },
+                    ..
+                }
+            );
+            assert!(is_refused || !cluster.cuts.is_empty(), "start {round}: {standing:?}");
+            cluster.crash(node(3));
+        }
+    }
+}
+
+#[test]
 fn a_copy_that_misses_a_single_write_is_refused_and_one_that_misses_none_is_taken() {
     for misses in [true, false] {
         let mut cluster = warm();

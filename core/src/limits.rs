@@ -123,6 +123,10 @@ pub const DECLARED_BYTES_MAX: usize = 512 << 10;
 /// Bytes of records in one `Append`. The rest travels in the next one.
 pub const APPEND_BYTES_MAX: usize = 2 << 20;
 
+/// Bytes of one stream's records that are sent to a member before it has acknowledged them. The
+/// rest waits, so that a member that catches up is not flooded.
+pub const UNACKNOWLEDGED_BYTES_MAX: usize = 8 << 20;
+
 /// Bytes of one encoded frame, its header included. Beyond: it is refused before anything is
 /// allocated.
 pub const FRAME_BYTES_MAX: usize = 8 << 20;
@@ -200,6 +204,10 @@ pub const CLOCK_HELD_MAX: Duration = Duration::from_secs(3_600);
 /// further off than clocks may be apart.
 pub const CLOCK_STEP_AFTER: Duration = Duration::from_secs(5);
 
+/// How long a running cluster keeps to its time after all clocks were set far ahead or back.
+/// Beyond: it steps ahead to the clocks, or runs a tenth slower until they have caught up.
+pub const CLOCK_DOUBTED_FOR: Duration = Duration::from_secs(3_600);
+
 /// Timestamp time for which a running replica keeps old versions at least. After a restart it has
 /// those since its last flush. Beyond: a read of an older snapshot is refused, and so is a watch
 /// that begins before it.
@@ -221,6 +229,9 @@ pub const ENTRY_BYTES: usize = 64;
 /// are free, the smaller are its pages. Beyond: a read is refused, and the caller asks again a
 /// moment later. A client's transactions wait at the door until the client has taken answers.
 pub const ANSWERS_BYTES_MAX: usize = 256 << 20;
+
+/// The least memory budget of a replica, in bytes. A lower one is refused when the database opens.
+pub const MEMORY_BYTES_MIN: usize = 128 << 20;
 
 /// Changes in one answer to a watch. The rest comes with the next one.
 pub const CHANGES_MAX: usize = 10_000;

@@ -78,9 +78,26 @@ pub fn run(
     seed: u64,
     on_progress: &mut dyn FnMut(Progress),
 ) -> Result<Finished, Vec<Problem>> {
+    run_prepared(name, scenario, seed, |_| {}, on_progress)
+}
+
+/// The same, with a world that `prepare` has changed.
+///
+/// # Errors
+///
+/// The same as for [`run`].
+#[doc(hidden)]
+pub fn run_prepared(
+    name: &str,
+    scenario: &Scenario,
+    seed: u64,
+    prepare: impl FnOnce(&mut World<Fleet>),
+    on_progress: &mut dyn FnMut(Progress),
+) -> Result<Finished, Vec<Problem>> {
     let scenario = &swarm::draw(scenario, seed);
     let topology = scenario.check()?;
-    let world = world(scenario, &topology, Seed(seed))?;
+    let mut world = world(scenario, &topology, Seed(seed))?;
+    prepare(&mut world);
 
     #[allow(
         clippy::disallowed_methods,

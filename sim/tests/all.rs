@@ -14,6 +14,7 @@ mod kit;
 mod kit_seats;
 mod kit_staged;
 mod open;
+mod outages;
 mod pages;
 mod planted;
 mod tpcc;

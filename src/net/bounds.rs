@@ -112,6 +112,17 @@ impl Default for Bounds {
 pub struct InvalidBounds(pub(super) &'static str);
 
 impl Bounds {
+    /// The same bounds, lowered so that about `bytes` are on their way to or from one node.
+    pub(crate) fn within(self, bytes: usize) -> Self {
+        let window = u32::try_from(bytes).unwrap_or(u32::MAX);
+        Self {
+            node_window_bytes: self.node_window_bytes.min(window),
+            client_window_bytes: self.client_window_bytes.min(window / 16),
+            bytes_waiting_max: self.bytes_waiting_max.min(bytes.max(2 * FRAME_BYTES_MAX)),
+            ..self
+        }
+    }
+
     /// Checks that the bounds fit together.
     ///
     /// # Errors

@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use quinn::{AckFrequencyConfig, Connecting, Connection, ConnectionError, Incoming, TransportConfig, VarInt};
 use rustls_pki_types::CertificateDer;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::address::{nothing_listens, plain};
@@ -166,6 +167,8 @@ pub(super) struct Shared {
     /// The signs of life of other nodes, for the tasks that send to them.
     presences: Mutex<BTreeMap<NodeId, Arc<Presence>>>,
     is_serving: AtomicBool,
+    /// The kibibytes of large requests that all connections together may have at work.
+    pub(super) requests_kib: OnceLock<Arc<Semaphore>>,
 }
 
 impl Endpoint {
@@ -209,9 +212,16 @@ impl Endpoint {
             handshakes: AtomicUsize::new(0),
             presences: Mutex::default(),
             is_serving: AtomicBool::new(false),
+            requests_kib: OnceLock::new(),
         };
         let shared = Arc::new(shared);
         Ok(Self { shared })
+    }
+
+    /// Reads no further large request while those at work have so many bytes together.
+    pub(crate) fn limit_requests(&self, bytes: usize) {
+        let kib = bytes.max(self.shared.bounds.request_bytes_max) >> 10;
+        self.shared.requests_kib.get_or_init(|| Arc::new(Semaphore::new(kib)));
     }
 
     /// Begins to accept connections, and to hand to the service what comes on them.

@@ -16,6 +16,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
+use super::credentials::Credentials;
 use super::distrust::Distrust;
 use super::name::Caller;
 use super::refused::Cause;
@@ -53,6 +54,15 @@ pub(super) fn answering(tended: &Arc<Tended>) -> rustls::ServerConfig {
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     config
+}
+
+impl Credentials {
+    /// The configuration of [`Plimsoll::tls`](crate::Plimsoll::tls), for a node that is not open
+    /// yet. `None` if the credentials are unusable.
+    #[doc(hidden)]
+    pub fn tls(&self) -> Option<rustls::ServerConfig> {
+        Tended::new(self, &Arc::default()).ok().as_ref().map(answering)
+    }
 }
 
 /// Why the certificate of a node that was called is not believed, once that is known.

@@ -48,5 +48,7 @@ pub use open::repair::{Compacted, Repaired};
 #[allow(deprecated, reason = "programs of the first release name them")]
 pub use renamed::{ChangeFailed, DryRunFailed, ReadFailed, ResolveFailed};
 
+#[doc(hidden)]
+pub use crate::driver::Health;
 pub use crate::driver::{CodeStatus, Distant, GroupStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages};
 pub use crate::protocol::Trace;

@@ -11,32 +11,58 @@ use crate::time::{Monotonic, Now, WallTime};
 /// Clocks, counted from the start of the process' replica.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clocks {
-    start: Instant,
+    /// The [`uptime`] at the start.
+    start: Duration,
 }
 
 #[allow(clippy::disallowed_methods, reason = "the roof reads the clocks and hands them down")]
 impl Clocks {
     pub(crate) fn start() -> Self {
-        Self { start: Instant::now() }
+        Self { start: uptime() }
     }
 
     /// The same clocks, counted from an earlier start.
     pub(crate) fn earlier(self, by: Duration) -> Self {
-        let start = self.start.checked_sub(by).unwrap_or(self.start);
+        let start = self.start.saturating_sub(by);
         Self { start }
     }
 
     pub(crate) fn now(&self) -> Now {
         Now {
             wall: wall(),
-            monotonic: Monotonic(self.start.elapsed().as_micros() as u64),
+            monotonic: Monotonic(self.passed().as_micros() as u64),
         }
     }
 
-    /// Converts a monotonic reading to an `Instant`.
-    pub(crate) fn moment(&self, at: Monotonic) -> Instant {
-        self.start + Duration::from_micros(at.0)
+    fn passed(&self) -> Duration {
+        uptime().saturating_sub(self.start)
     }
+
+    /// Converts a monotonic reading to an `Instant`. One that has passed gives the present.
+    pub(crate) fn moment(&self, at: Monotonic) -> Instant {
+        let left = Duration::from_micros(at.0).saturating_sub(self.passed());
+        Instant::now() + left
+    }
+}
+
+/// A monotonic clock that goes on while the machine sleeps. So waking up is no step of the wall
+/// clock, which nodes would doubt.
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+fn uptime() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+    #[cfg(target_os = "linux")]
+    const CLOCK: ClockId = ClockId::Boottime;
+    #[cfg(target_os = "macos")]
+    const CLOCK: ClockId = ClockId::Monotonic;
+    clock_gettime(CLOCK).try_into().unwrap_or_default()
+}
+
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+#[allow(clippy::disallowed_methods, reason = "the roof reads the clocks and hands them down")]
+fn uptime() -> Duration {
+    static FIRST: OnceLock<Instant> = OnceLock::new();
+    // The second leaves room for an earlier start.
+    Duration::from_secs(1) + FIRST.get_or_init(Instant::now).elapsed()
 }
 
 /// The wall clock. On a machine that is set to before 1970 it reads 0, and the other nodes refuse
@@ -69,7 +95,7 @@ impl ClusterClock {
 
     /// Milliseconds since the Unix epoch; `None` before the replica has started.
     pub(crate) fn unix_millis(&self) -> Option<u64> {
-        let passed_ms = self.clocks.get()?.start.elapsed().as_millis() as u64;
+        let passed_ms = self.clocks.get()?.passed().as_millis() as u64;
         Some(passed_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed)))
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::code::CodeStatus;
 use super::gate::Ticket;
+use super::health::Health;
 use super::ledger::HeldBytes;
 use super::share::ClientShare;
 use super::status::ReplicaStatus;
@@ -75,6 +76,8 @@ pub enum Call {
     Resign,
     /// Report the code of the replica. Answered by [`Answer::Code`].
     Code,
+    /// Report the resources of the replica. Answered by [`Answer::Health`].
+    Health,
 }
 
 impl Call {
@@ -86,7 +89,7 @@ impl Call {
                 !matches!(mode, ReadMode::Snapshot | ReadMode::At(_))
             }
             Self::Changes(_) | Self::Change(_) | Self::Status(_) | Self::End(_) => false,
-            Self::Silent(_) | Self::Trace(_) | Self::Inspect | Self::Resign | Self::Code => false,
+            Self::Silent(_) | Self::Trace(_) | Self::Inspect | Self::Resign | Self::Code | Self::Health => false,
         }
     }
 }
@@ -135,4 +138,6 @@ pub enum Answer {
     Resigned,
     /// The code of the replica.
     Code(Box<CodeStatus>),
+    /// The resources of the replica.
+    Health(Box<Health>),
 }

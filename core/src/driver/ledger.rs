@@ -17,7 +17,7 @@ const SHARES: usize = 8;
 /// free room may shrink at any moment because of another answer.
 #[derive(Debug)]
 pub(super) struct AnswerLedger {
-    bytes_max: usize,
+    bytes_max: AtomicUsize,
     bytes: AtomicUsize,
 }
 
@@ -46,12 +46,16 @@ struct Held {
 
 impl AnswerLedger {
     pub(super) fn new(bytes_max: usize) -> Arc<Self> {
-        let bytes = AtomicUsize::new(0);
+        let (bytes_max, bytes) = (AtomicUsize::new(bytes_max), AtomicUsize::new(0));
         Arc::new(Self { bytes_max, bytes })
     }
 
     pub(super) fn bytes_max(&self) -> usize {
-        self.bytes_max
+        self.bytes_max.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_bytes_max(&self, bytes_max: usize) {
+        self.bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -60,7 +64,7 @@ impl AnswerLedger {
 
     /// The bytes that an answer may have now. `share` is that of its client, if there is one.
     pub(super) fn room(&self, share: Option<&Arc<ClientShare>>) -> usize {
-        let free = self.bytes_max.saturating_sub(self.bytes());
+        let free = self.bytes_max().saturating_sub(self.bytes());
         let own = share.map_or(0, |share| share.answers.load(Ordering::Relaxed));
         match share {
             Some(_) => (free / SHARES).saturating_sub(own),

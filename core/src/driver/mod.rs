@@ -40,10 +40,12 @@
 //! The contract does not cover durability: the machines themselves hold back what must wait for a
 //! sync. Tests: in the files, and everything that the simulator runs.
 
+mod budget;
 mod call;
 mod code;
 mod distance;
 mod gate;
+mod health;
 mod helper;
 mod latencies;
 mod ledger;
@@ -77,10 +79,12 @@ mod watches;
 mod work;
 mod worker;
 
+pub use budget::Budget;
 pub use call::{Answer, Call, Caller, Page, Tried};
 pub use code::CodeStatus;
 pub use distance::Distant;
 pub use gate::{Gate, NotLetIn, Ticket};
+pub use health::Health;
 pub use helper::Helper;
 pub use latencies::Latencies;
 pub use ledger::HeldBytes;
@@ -98,5 +102,5 @@ pub use share::{ClientShare, Intent};
 pub use speculation::SpeculationBug;
 pub use status::{GroupStatus, ReplicaStatus};
 pub use traces::Stages;
-pub use work::{Done, Dump, Prices, Question, Report, Work};
+pub use work::{Done, Dump, Pressure, Prices, Question, Report, Work};
 pub use worker::Worker;

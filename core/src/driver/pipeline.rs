@@ -21,7 +21,7 @@ use crate::limits::AHEAD_BYTES_MAX;
 use crate::query::Query;
 use crate::replica::Notes;
 use crate::store::Portion;
-use crate::thunk::{Registry, Wrapped};
+use crate::thunk::{Order, Registry, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Record, Settlement, Versioned};
 
@@ -515,7 +515,8 @@ impl Line {
     /// Whether the schedule cannot go on before the worker has passed this record: its writes are
     /// not known, or it is speculated already.
     fn is_barrier(&self, (at, record): &Stamped) -> bool {
-        Wrapped::is_open(&record.transaction) || self.speculations.get(*at).is_some()
+        let transaction = &record.transaction;
+        Wrapped::is_open(transaction) || Order::is_given_by(&transaction.thunk) || self.speculations.get(*at).is_some()
     }
 
     /// Whether the schedule has come to a barrier. It takes all records of one time or none.

@@ -7,9 +7,9 @@ use strum::VariantNames;
 use crate::encoding::{Decode, Encode};
 use crate::protocol::Refusal;
 
-/// The causes are the variants of [`Refusal`] that nodes send. Their number is part of the format
-/// of a status, and the last variant is not among them.
-const CAUSES: usize = Refusal::VARIANTS.len() - 1;
+/// The causes are the variants of [`Refusal`]. Their number is part of the format of a status, so
+/// the last two are not among them: nodes never send the first, and the second counts as overload.
+const CAUSES: usize = Refusal::VARIANTS.len() - 2;
 
 /// How often a replica has refused a call since it started, by cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -29,7 +29,10 @@ pub(super) struct RefusalCounter([AtomicU64; CAUSES]);
 
 impl RefusalCounter {
     pub(super) fn count(&self, refusal: &Refusal) {
-        let cause = <&str>::from(refusal);
+        let cause = match refusal {
+            Refusal::Behind { .. } => "overloaded",
+            _ => <&str>::from(refusal),
+        };
         if let Some(place) = Refusal::VARIANTS[..CAUSES].iter().position(|name| *name == cause) {
             self.0[place].fetch_add(1, Ordering::Relaxed);
         }

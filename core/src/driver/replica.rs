@@ -2,12 +2,14 @@
 //!
 //! It fulfils the contract at the head of [`protocol`](crate::protocol). Log entries accumulate
 //! until the shell has no more inputs, so one sync covers all of them. A flush waits for the log
-//! entries before it. If the log has no room, transactions are refused.
+//! entries before it. `room.rs` says what happens when memory or disk space is short.
 
 mod calls;
 mod closing;
 mod groups;
 mod levels;
+mod room;
+mod vitals;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -140,8 +142,8 @@ pub struct Driver<C> {
     unpruned_bytes: usize,
     /// Everything up to this mark is durable.
     durable: SyncMark,
-    /// Whether the log has no room.
-    is_full: bool,
+    room: room::Room<C>,
+    vitals: vitals::Vitals,
     watchdog: Watchdog,
     code: CodeWatch,
     /// From when on to try to raise the level; never while an attempt is under way.
@@ -181,6 +183,8 @@ enum Waiting<C> {
     DryRun(C, Transaction),
     /// The record that raises the level, which has no caller.
     Raise,
+    /// A request whose caller was sent to another replica.
+    Abandoned,
 }
 
 impl<C: Caller> Driver<C> {
@@ -219,7 +223,8 @@ impl<C: Caller> Driver<C> {
             unwritten: Unwritten::default(),
             unpruned_bytes: 0,
             durable: SyncMark::default(),
-            is_full: false,
+            room: room::Room::new(Default::default()),
+            vitals: vitals::Vitals::default(),
             watchdog: Watchdog::default(),
             code,
             raise_at: Monotonic(0),
@@ -259,6 +264,8 @@ impl<C: Caller> Driver<C> {
         self.gate.count_answers(worker.answers());
         self.publisher = Publisher::new(Arc::clone(worker.shared().published()));
         self.table_sizes = Arc::clone(worker.shared().table_sizes());
+        self.room = room::Room::new(worker.gauge());
+        self.bound_records();
     }
 
     /// Stops the replica: from now on no [`LocalReader`](super::LocalReader) can read it.
@@ -271,7 +278,7 @@ impl<C: Caller> Driver<C> {
         let of_core = self
             .host()
             .map_or_else(|| self.node.wake_at(), |host| host.wake_at(&self.node));
-        of_core.min(self.watchdog.wake_at())
+        of_core.min(self.watchdog.wake_at()).min(self.room.wake_at())
     }
 
     /// The protocol core, for inspection.
@@ -304,6 +311,8 @@ impl<C: Caller> Driver<C> {
         effects: &mut Vec<Effect<C>>,
     ) {
         self.step_core(observer, now, input, effects);
+        self.tend_room(observer, now, effects);
+        self.tend_vitals(now, effects);
         self.raise_level(observer, now, effects);
         self.look_for_disputes(effects);
         // This happens before the effects are carried out. So a caller that is told of a commit
@@ -345,6 +354,9 @@ impl<C: Caller> Driver<C> {
             let (own, coordinators) = (self.node.id(), &self.node.membership().coordinators);
             let place = coordinators.iter().position(|coordinator| *coordinator == own);
             self.gate.set_place(place.unwrap_or_default(), coordinators.len());
+            if self.node.has_unflushed(self.room.budget.unflushed_records_bytes() / 2) {
+                self.urge(now, effects);
+            }
         }
         if self.unpruned_bytes >= self.policy.prune_bytes {
             self.unpruned_bytes = 0;
@@ -442,11 +454,11 @@ impl<C: Caller> Driver<C> {
                 Some(protocol::Input::Persisted(mark))
             }
             Input::LogFull => {
-                self.is_full = true;
+                self.room.is_log_full = true;
                 None
             }
             Input::LogHasRoom => {
-                self.is_full = false;
+                self.room.on_log_has_room();
                 None
             }
             Input::Report(report) => self.on_report(now, report, effects),
@@ -491,11 +503,13 @@ impl<C: Caller> Driver<C> {
             }
             Report::Groups(_) => unreachable!("the host has taken it"),
             Report::Closed => None,
+            Report::Pressure(pressure) => self.on_pressure(pressure, now),
             Report::ChunkTaken(taken) => Some(protocol::Input::ChunkTaken(taken)),
             Report::Restored(bound) => Some(protocol::Input::Restored { bound }),
             Report::ChunkRead { to, epoch, bytes } => Some(protocol::Input::ChunkServed { to, epoch, bytes }),
             Report::Flush { flush, behind } => {
-                self.watchdog.pipeline().journal().release(self.log_floor());
+                self.release_journal(flush.bound());
+                self.bound_records();
                 let before = self.flush.replace((behind, flush));
                 assert!(before.is_none(), "the worker begins one flush at a time");
                 self.flush_behind_log(effects);
@@ -508,6 +522,14 @@ impl<C: Caller> Driver<C> {
     fn log_floor(&self) -> Hlc {
         self.host()
             .map_or_else(|| self.node.log_floor(), |host| host.log_floor(&self.node))
+    }
+
+    /// Lets the journal drop what no other member needs, once it is flushed here. A sole member
+    /// needs nothing up to `flushing`, which saves it from waiting for the flush after this one.
+    fn release_journal(&self, flushing: Hlc) {
+        let is_alone = self.node.membership().members == [self.node.id()];
+        let floor = if is_alone { flushing } else { self.log_floor() };
+        self.watchdog.pipeline().journal().release(floor);
     }
 
     /// Begins the waiting flush if the log allows it. Versions become durable no earlier than the
@@ -562,7 +584,7 @@ impl<C: Caller> Driver<C> {
                     transaction,
                     caller,
                 }),
-                _ => self.halt(format!("the node reads for {request:?}, which is no open read")),
+                Some(Waiting::Abandoned) => return, _ => self.halt(format!("the node reads for {request:?}, which is no open read")),
             },
             protocol::Effect::Reply { request, reply } => match self.waiting.remove(&request) {
                 Some(Waiting::Submit(caller, ticket, since)) => {
@@ -575,7 +597,7 @@ impl<C: Caller> Driver<C> {
                 Some(Waiting::Change(caller) | Waiting::Read(caller, _) | Waiting::DryRun(caller, _)) => {
                     Effect::Answer(caller, Answer::Reply(reply))
                 }
-                Some(Waiting::Raise) => {
+                Some(Waiting::Abandoned) => return, Some(Waiting::Raise) => {
                     self.raise_at = now.monotonic.plus(levels::RAISE_AGAIN);
                     return;
                 }

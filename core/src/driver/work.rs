@@ -10,6 +10,7 @@ use crate::limits::COSTLY_FROM;
 use crate::protocol::host::{News, Task};
 use crate::protocol::{Divergence, SyncMark};
 use crate::query::Query;
+use crate::store::Space;
 use crate::store::versions::{Flush, Flushed};
 use crate::thunk::Registry;
 use crate::time::{Hlc, Timestamp};
@@ -54,6 +55,8 @@ pub enum Work {
     },
     /// Flush everything that is evaluated, and report [`Report::Closed`].
     Close,
+    /// Begin a flush unless one is under way, and report [`Report::Pressure`] now and after it.
+    Relieve,
 }
 
 /// A question for a reader.
@@ -150,6 +153,33 @@ pub enum Report {
     },
     /// Everything that was evaluated is flushed, as far as that was possible.
     Closed,
+    /// Memory or disk space has become short or ceased to be, or the driver has asked.
+    Pressure(Pressure),
+}
+
+/// How short of memory and of disk space the versions of a replica are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pressure {
+    /// Whether the versions that wait for a flush take all of their share.
+    pub(super) is_pressed: bool,
+    pub(super) space: Option<Space>,
+    pub(super) stored_bytes: Option<u64>,
+    pub(super) flushed: Hlc,
+}
+
+impl Pressure {
+    pub(super) fn is_disk_full(&self) -> bool {
+        self.space.is_some_and(|space| space.is_full())
+    }
+
+    pub(super) fn is_disk_low(&self) -> bool {
+        self.space.is_some_and(|space| space.is_low())
+    }
+
+    /// What the driver must know at once when it changes.
+    pub(super) fn flags(&self) -> [bool; 3] {
+        [self.is_pressed, self.is_disk_full(), self.is_disk_low()]
+    }
 }
 
 /// The cost of evaluating a batch, as far as the gate needs it.

@@ -7,6 +7,7 @@
 //! entries before it are durable, and evaluation continues meanwhile.
 
 mod groups;
+mod pressure;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -57,6 +58,9 @@ pub struct Worker<S> {
     /// While the replica closes: the groups that are still to be flushed.
     closing: Option<Vec<GroupId>>,
     findings: Arc<Findings>,
+    gauge: pressure::Gauge,
+    /// Whether the last flush found no room. The next one then waits for its time.
+    was_full: bool,
 }
 
 /// What has changed in a step.
@@ -67,6 +71,10 @@ enum News {
     Evaluated,
     /// A snapshot has replaced the versions.
     Restored,
+    /// A flush has ended.
+    Flushed,
+    /// The driver needs a flush.
+    Urged,
 }
 
 impl<S: ReplicaState> Worker<S> {
@@ -94,6 +102,8 @@ impl<S: ReplicaState> Worker<S> {
             is_flushing: false,
             closing: None,
             findings: Arc::default(),
+            gauge: pressure::Gauge::default(),
+            was_full: false,
         };
         worker.note_table_sizes();
         worker.look_for_level();
@@ -190,6 +200,8 @@ impl<S: ReplicaState> Worker<S> {
                 assert_eq!(self.evaluated(), bound, "a snapshot is installed at its bound");
                 self.stands_before = None;
                 self.news = News::Restored;
+                self.gauge.on_flushed();
+                self.limit_changes();
                 self.look_for_level();
                 self.note_table_sizes();
                 done.push(Done::Report(Report::Restored(bound)));
@@ -204,16 +216,19 @@ impl<S: ReplicaState> Worker<S> {
             }
             Work::Dump(divergence) => done.push(Done::Dump(self.dump(&divergence))),
             Work::EndFlush(flushed) => {
+                self.was_full = flushed.has_failed();
                 match self.flushing.take() {
                     Some(group) => self.end_flush_of(group, flushed)?,
                     None => self.end_flush(flushed)?,
                 }
                 self.is_flushing = false;
-                let flushed = self
-                    .states()
-                    .map(|(_, state)| state.executor().versions().flushed())
-                    .min();
-                self.shared.pipeline().journal().tidy(flushed.unwrap_or_default());
+                self.tidy_journal();
+                self.gauge.on_flushed();
+                self.news = News::Flushed;
+            }
+            Work::Relieve => {
+                self.gauge.on_asked();
+                self.news = News::Urged;
             }
             Work::Suspect { group, between } => {
                 let recent = self.parts.get(&group).map_or(&self.recent, |part| &part.worker.recent);
@@ -323,20 +338,37 @@ impl<S: ReplicaState> Worker<S> {
         if self.closing.is_some() {
             return done.extend(self.close_next().map(Done::Report));
         }
-        if news == News::Evaluated {
+        if news == News::None {
+            return;
+        }
+        let is_urgent = (self.measure() && !self.was_full) || news == News::Urged;
+        if news == News::Evaluated || is_urgent {
             let (effort, behind) = (self.shared.pipeline().effort(), self.behind);
+            let bytes = if is_urgent { 1 } else { self.policy.flush_bytes };
             let report = match self.shared.has_groups() {
-                true => self.flush_a_group(effort, behind),
-                false => self.flush_if_due((1, self.policy.flush_bytes), effort, behind),
+                true => self.flush_a_group(bytes, effort, behind),
+                false => self.flush_if_due((1, bytes), effort, behind),
             };
             if report.is_some() {
                 self.on_flush_begun();
+                self.measure();
             }
             done.extend(report.map(Done::Report));
         }
-        if news != News::None && self.shared.has_news() {
+        done.extend(self.gauge.report().map(Done::Report));
+        if matches!(news, News::Evaluated | News::Restored) && self.shared.has_news() {
             done.push(Done::Ask(Question::Changed));
         }
+    }
+
+    fn tidy_journal(&self) {
+        self.shared.pipeline().journal().tidy(self.flushed_by_all());
+    }
+
+    /// How far the versions of all groups are durable.
+    fn flushed_by_all(&self) -> Hlc {
+        let flushed = self.states().map(|(_, state)| state.executor().versions().flushed());
+        flushed.min().unwrap_or_default()
     }
 
     fn on_flush_begun(&mut self) {
@@ -366,6 +398,7 @@ impl<S: ReplicaState> Worker<S> {
             }
         }
         self.closing = None;
+        self.tidy_journal();
         self.shared.pipeline().notes().close();
         Some(Report::Closed)
     }

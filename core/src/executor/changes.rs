@@ -18,9 +18,7 @@ use super::recent::Backlog;
 use super::serial::{SerialExecutor, SnapshotError};
 use crate::id::NodeId;
 use crate::key::{Key, KeyRange, Value};
-use crate::limits::{
-    CHANGES_BYTES_MAX, CHANGES_MAX, CHANGES_RECENT_BYTES_MAX, CHANGES_RECENT_MAX, CHANGES_WALK_VERSIONS,
-};
+use crate::limits::{CHANGES_BYTES_MAX, CHANGES_MAX, CHANGES_RECENT_MAX, CHANGES_WALK_VERSIONS};
 use crate::store::Versions;
 use crate::table::{RowError, Table, TableKey};
 use crate::time::{Hlc, Timestamp};
@@ -261,6 +259,7 @@ struct Walk {
     /// The first changes among the passed ones, as many as are kept.
     found: BTreeMap<(Timestamp, Key), Option<Value>>,
     bytes: usize,
+    bytes_max: usize,
     /// The first of the passed changes that are not kept.
     left_out: Option<(Timestamp, Key)>,
 }
@@ -272,7 +271,7 @@ enum Step {
 }
 
 impl Walk {
-    fn new(range: &KeyRange, bound: Hlc) -> Self {
+    fn new(range: &KeyRange, bound: Hlc, bytes_max: usize) -> Self {
         let front = Timestamp {
             hlc: Hlc::ZERO,
             node: NodeId::new(0),
@@ -282,6 +281,7 @@ impl Walk {
             passed: (range.start().clone(), front),
             found: BTreeMap::new(),
             bytes: 0,
+            bytes_max,
             left_out: None,
         }
     }
@@ -321,7 +321,7 @@ impl Walk {
         }
         self.bytes += bytes_of(key, value);
         self.found.insert(name, value.cloned());
-        while (self.found.len() > CHANGES_RECENT_MAX || self.bytes > CHANGES_RECENT_BYTES_MAX)
+        while (self.found.len() > CHANGES_RECENT_MAX || self.bytes > self.bytes_max)
             && let Some((name, value)) = self.found.pop_last()
         {
             self.bytes -= bytes_of(&name.1, value.as_ref());
@@ -372,7 +372,8 @@ impl<V: Versions> SerialExecutor<V> {
     /// Takes a search one step further.
     ///
     /// *Cost*: if the changes are at hand, only that of looking at them. From the first question
-    /// on, up to [`CHANGES_RECENT_MAX`] of them with [`CHANGES_RECENT_BYTES_MAX`] bytes are at
+    /// on, up to [`CHANGES_RECENT_MAX`] of them with
+    /// [`CHANGES_RECENT_BYTES_MAX`](crate::limits::CHANGES_RECENT_BYTES_MAX) bytes are at
     /// hand. Otherwise the search walks over all versions of the range, with
     /// [`CHANGES_WALK_VERSIONS`] in each step. The changes that did not fit into the answer are
     /// then at hand for the next question.
@@ -387,7 +388,7 @@ impl<V: Versions> SerialExecutor<V> {
             Some(walk) => walk,
             None => match self.at_hand(&query, evaluated) {
                 Some(changes) => return self.unless_failed(Sought::Found(changes)),
-                None => Walk::new(&query.range, evaluated),
+                None => Walk::new(&query.range, evaluated, self.recent().bytes_max),
             },
         };
         self.check_behind_kept(&query.after)?;

@@ -22,6 +22,9 @@ pub(crate) struct Outcomes {
     /// The outcomes of the last flush. They are dropped slice by slice, so that no batch waits for
     /// all of them.
     spent: OutcomeTable,
+    /// Where a restore has marked the database, and the time in milliseconds before which ids are
+    /// not taken from there on.
+    restored: Option<(Hlc, u64)>,
 }
 
 impl Outcomes {
@@ -57,6 +60,22 @@ impl Outcomes {
     /// Whether `id` would be refused as expired at every timestamp above `evaluated`.
     pub(crate) fn is_expired(id: TransactionId, evaluated: Hlc) -> bool {
         matches!(Self::check_age(id, evaluated), Err(Abort::Expired { .. }))
+    }
+
+    /// Notes the mark of a [restore](crate::thunk::Restoring) at `at`.
+    pub(super) fn on_restored(&mut self, at: Hlc, since_ms: u64) {
+        self.restored = Some((at, since_ms.min(at.unix_millis())));
+    }
+
+    /// Why `id` is refused at `at` unless it has an outcome: it was made before a restore.
+    pub(super) fn before_restore(&self, id: TransactionId, at: Hlc) -> Option<Abort> {
+        let (_, since_ms) = self
+            .restored
+            .filter(|(marked, since_ms)| *marked <= at && id.unix_millis() < *since_ms)?;
+        Some(Abort::Expired {
+            age_ms: at.unix_millis() - id.unix_millis(),
+            window_ms: at.unix_millis() - since_ms,
+        })
     }
 
     /// Keeps the first outcome of `id`.

@@ -15,28 +15,42 @@ use crate::limits::{CHANGES_BACKLOGS_MAX, CHANGES_RECENT_BYTES_MAX, CHANGES_RECE
 use crate::time::{Hlc, Timestamp};
 
 /// The changes at hand. Without a question there are none.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Recent {
+    /// The bytes of the ring, and of each walk.
+    pub(super) bytes_max: usize,
     ring: Option<Ring>,
     /// The last walks whose changes have not all been asked for, the oldest first.
     backlogs: VecDeque<Backlog>,
 }
 
+impl Default for Recent {
+    fn default() -> Self {
+        Self {
+            bytes_max: CHANGES_RECENT_BYTES_MAX,
+            ring: None,
+            backlogs: VecDeque::new(),
+        }
+    }
+}
+
 impl Recent {
+    /// Forgets everything, until a watch asks again.
+    pub(super) fn clear(&mut self) {
+        self.ring = None;
+        self.backlogs.clear();
+    }
+
     /// Notes that a transaction writes a key.
     pub(super) fn note(&mut self, timestamp: Timestamp, key: &Key, value: Option<&Value>) {
         let Some(ring) = self.ring.as_mut().filter(|_| !key.is_system()) else {
             return;
         };
-        ring.push(KeyChange {
-            timestamp,
-            key: key.clone(),
-            value: value.cloned(),
-        });
-        if !ring.has_turned_unasked() {
-            return;
+        let (key, value) = (key.clone(), value.cloned());
+        ring.push(KeyChange { timestamp, key, value }, self.bytes_max);
+        if ring.has_turned_unasked() {
+            self.clear();
         }
-        *self = Self::default();
     }
 
     /// Notes that a watch asks. `last` is the last record evaluated. All changes behind it are
@@ -98,11 +112,11 @@ impl Ring {
         }
     }
 
-    fn push(&mut self, change: KeyChange) {
+    fn push(&mut self, change: KeyChange, bytes_max: usize) {
         self.bytes += change.bytes();
         self.unasked += 1;
         self.changes.push_back(change);
-        while (self.changes.len() > CHANGES_RECENT_MAX || self.bytes > CHANGES_RECENT_BYTES_MAX)
+        while (self.changes.len() > CHANGES_RECENT_MAX || self.bytes > bytes_max)
             && let Some(gone) = self.changes.pop_front()
         {
             self.bytes -= gone.bytes();

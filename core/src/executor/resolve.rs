@@ -68,7 +68,11 @@ impl<V: Versions> Ledger<'_, V> {
             // A batch under way has left some outcomes above the bound. Another replica at this
             // bound knows nothing of them.
             let settled = self.first(id).filter(|ended| ended.effective.hlc <= evaluated);
-            settled.map_or(Known::NotYet, |ended| Known::Settled {
+            let unsettled = self
+                .outcomes
+                .before_restore(id, evaluated)
+                .map_or(Known::NotYet, |_| Known::Expired);
+            settled.map_or(unsettled, |ended| Known::Settled {
                 effective: ended.effective,
                 outcome: ended.outcome,
                 content: ended.content,
@@ -83,7 +87,12 @@ impl<V: Versions> Ledger<'_, V> {
     /// Everything below `at` must be evaluated. What lies above, in a dry run of the past, is
     /// ignored.
     pub(super) fn resolve(&self, transaction: &Transaction, at: Timestamp) -> (Outcome, Option<TransactionId>) {
-        resolution(transaction, at, |target| self.first(target))
+        match resolution(transaction, at, |target| self.first(target)) {
+            (_, Some(target)) if self.outcomes.before_restore(target, at.hlc).is_some() => {
+                (outcome_of(&Resolution::Expired), None)
+            }
+            resolved => resolved,
+        }
     }
 }
 
@@ -108,9 +117,13 @@ pub(super) fn resolution(
     } else {
         (Resolution::Cancelled { effective: at, by }, Some(target))
     };
-    let output = codec::encode_trusted(&resolution, OUTPUT_BYTES_MAX)
+    (outcome_of(&resolution), cancels)
+}
+
+fn outcome_of(resolution: &Resolution) -> Outcome {
+    let output = codec::encode_trusted(resolution, OUTPUT_BYTES_MAX)
         .expect("an output is taken in if it fits, and all else is within bounds that are far smaller");
-    (Outcome::Committed(output), cancels)
+    Outcome::Committed(output)
 }
 
 /// Whether `by` may resolve `target` at `at`.

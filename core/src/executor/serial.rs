@@ -18,7 +18,7 @@ use crate::key::Direction;
 use crate::key::{Key, KeyRange, Value};
 use crate::query::{Query, Scan};
 use crate::store::{Portion, Versions};
-use crate::thunk::{Effects, Registry, Resolve, UnknownThunk, View};
+use crate::thunk::{Effects, Registry, Resolve, Restoring, UnknownThunk, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, Outcome, Transaction, Versioned};
 
@@ -134,7 +134,7 @@ impl<V: Versions> SerialExecutor<V> {
             last,
             ..
         } = checkpoint;
-        Self {
+        let mut executor = Self {
             registry,
             versions,
             outcomes,
@@ -142,7 +142,11 @@ impl<V: Versions> SerialExecutor<V> {
             last,
             leases: Leases::default(),
             recent: Mutex::default(),
+        };
+        if let Some(mark) = executor.versions.get(&Restoring::key(), executor.applied()) {
+            executor.obey(mark.timestamp, &Restoring::key(), &mark.value);
         }
+        executor
     }
 
     /// The state at the evaluated bound.
@@ -298,6 +302,12 @@ impl<V: Versions> SerialExecutor<V> {
             None => Ok(found),
             Some(_) => Err(SnapshotError::Failed),
         }
+    }
+
+    /// Bounds the bytes of the changes that are at hand for watches, and of those that a search
+    /// finds.
+    pub(crate) fn limit_changes(&self, bytes_max: usize) {
+        self.recent().bytes_max = bytes_max;
     }
 
     /// The changes that are at hand for watches.

@@ -19,7 +19,7 @@ use crate::id::TransactionId;
 use crate::key::{Key, Value};
 use crate::limits::VERSION_RETENTION;
 use crate::store::Versions;
-use crate::thunk::{Effects, Guarded, Registry, Resolve, Skipped, UnknownThunk, View, Wrapped, required};
+use crate::thunk::{Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, Wrapped, required};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Content, Ended, Outcome, Record, Settlement, ThunkId, Transaction};
 
@@ -292,6 +292,9 @@ impl<V: Versions> SerialExecutor<V> {
             self.cancel(target, at, settlement.id);
         }
         self.digest.fold(&settlement, &writes);
+        if let Some((key, Some(value))) = writes.last_key_value() {
+            self.obey(at, key, value);
+        }
         let recent = self.recent_mut();
         for (key, value) in &writes {
             recent.note(at, key, value.as_ref());
@@ -301,6 +304,19 @@ impl<V: Versions> SerialExecutor<V> {
         }
         self.last = at;
         run.settled.push((settlement, cost));
+    }
+
+    /// Carries out the order in a write, if it is one.
+    pub(super) fn obey(&mut self, at: Timestamp, key: &Key, value: &Value) {
+        match Order::of(key, value) {
+            Some(Order::Delete(range)) => {
+                self.versions.delete_range(&range, at);
+                // Watches find the deleted keys in the versions.
+                self.recent_mut().clear();
+            }
+            Some(Order::RefuseIdsBefore { unix_millis }) => self.outcomes.on_restored(at.hlc, unix_millis),
+            None => {}
+        }
     }
 
     /// Ends the evaluation of a batch, and raises the evaluated bound. All records of the batch
@@ -389,7 +405,9 @@ impl<V: Versions> SerialExecutor<V> {
             // end. That differs among replicas, so no result may depend on it.
             return settled(at, Outcome::Aborted(abort));
         }
-        let ended = self.ledger().first(id)?;
+        let Some(ended) = self.ledger().first(id) else {
+            return settled(at, Outcome::Aborted(self.outcomes.before_restore(id, at.hlc)?));
+        };
         let content = content_of(&transaction.thunk, &transaction.arguments);
         // A guarded record does not say what it holds, so it may be this transaction without the
         // wrapper.

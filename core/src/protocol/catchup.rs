@@ -30,6 +30,8 @@ pub(crate) struct Lag {
     attempts: usize,
     /// The stream has been cut: no node sends the missing part unless it is asked.
     is_cut: bool,
+    /// How far the stream was held when it was last compared, after it was cut.
+    received: Hlc,
 }
 
 /// Another node holds the stream up to `target`. The part has been missing here since `since`.
@@ -93,7 +95,12 @@ impl Lag {
 
     /// Notes that others hold the stream up to `furthest`, and this node up to `received`.
     pub(crate) fn on_progress(&mut self, furthest: Hlc, received: Hlc, now: Monotonic) {
-        if self.behind.is_some_and(|behind| received >= behind.target) {
+        // A stream that is cut comes one piece for each request, so the next one is due at once.
+        let has_come_on = self.is_cut && std::mem::replace(&mut self.received, received) < received;
+        if self
+            .behind
+            .is_some_and(|behind| received >= behind.target || has_come_on)
+        {
             self.behind = None;
             self.attempts = 0;
         }
@@ -174,25 +181,34 @@ struct Lease {
     /// The peer was sent, or holds, all records up to here. As in `replication`, this is the last
     /// record and not the last promise, so a lost promise leaves no hole.
     sent: Hlc,
+    /// The peer held the stream up to here when it asked.
+    asked: Hlc,
     until: Monotonic,
 }
 
 impl Relays {
     /// Notes that `peer` asks for the stream of `coordinator` above `after`, and for what follows.
     pub(crate) fn on_asked(&mut self, peer: NodeId, coordinator: NodeId, after: Hlc, until: Monotonic) {
-        self.leases.insert((peer, coordinator), Lease { sent: after, until });
+        self.leases.insert(
+            (peer, coordinator),
+            Lease {
+                sent: after,
+                asked: after,
+                until,
+            },
+        );
     }
 
-    /// The streams that are relayed to `peer`, each with the last record that was sent. Relays that
-    /// have run out are removed.
-    pub(crate) fn relayed_to(&mut self, peer: NodeId, now: Monotonic) -> Vec<(NodeId, Hlc)> {
+    /// The streams that are relayed to `peer`, each with the position after which it was asked for
+    /// and the last record that was sent. Relays that have run out are removed.
+    pub(crate) fn relayed_to(&mut self, peer: NodeId, now: Monotonic) -> Vec<(NodeId, (Hlc, Hlc))> {
         if self.leases.is_empty() {
             return Vec::new();
         }
         self.leases.retain(|_, lease| lease.until > now);
         let of_peer = self.leases.range((peer, NodeId::new(0))..=(peer, NodeId::MAX));
         of_peer
-            .map(|((_, coordinator), lease)| (*coordinator, lease.sent))
+            .map(|((_, coordinator), lease)| (*coordinator, (lease.asked, lease.sent)))
             .collect()
     }
 
@@ -272,7 +288,7 @@ mod tests {
         let mut relays = Relays::default();
         relays.on_asked(node(1), node(2), hlc(4), ms(100));
         relays.on_sent(node(1), node(2), hlc(7));
-        assert_eq!(relays.relayed_to(node(1), ms(99)), [(node(2), hlc(7))]);
+        assert_eq!(relays.relayed_to(node(1), ms(99)), [(node(2), (hlc(4), hlc(7)))]);
         assert_eq!(relays.relayed_to(node(3), ms(99)), []);
         assert_eq!(relays.relayed_to(node(1), ms(100)), []);
     }

@@ -10,7 +10,8 @@
 //!
 //! The monotonic clock carries the time on between two comparisons, and while no majority agrees.
 //! If the median jumps, a node follows the jump only after it has lasted for a while. So clocks
-//! that are set wrong, and soon set right again, have no effect.
+//! that are set wrong, and soon set right again, have no effect. A node whose clock has jumped far,
+//! or back, does not even show it for a long time: see `held`.
 //!
 //! The alternative is to intersect intervals (Marzullo) and clamp each node's clock into the
 //! intersection. That leaves the nodes' clocks as far apart as the tolerance, and every commit
@@ -19,14 +20,17 @@
 //! Safety does not depend on this time. The hybrid clock and the persisted bound alone make
 //! timestamps go up, whatever the time is. Tests: here, and `tests/clocks.rs`.
 
+mod held;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use self::held::{HeldTime, Offset};
 use super::config::{Membership, Start};
 use crate::id::NodeId;
-use crate::limits::{CLOCK_HELD_MAX, CLOCK_STEP_AFTER};
+use crate::limits::{CEILING_AHEAD_MAX, CLOCK_HELD_MAX, CLOCK_STEP_AFTER};
 use crate::quorum::majority;
-use crate::time::{Monotonic, Now, WallTime};
+use crate::time::{Hlc, Monotonic, Now, WallTime};
 
 /// How often the clocks are compared.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -46,11 +50,11 @@ pub(crate) struct ClusterTime {
     /// Another time that the clocks have shown since then, and since when. The node does not follow
     /// it yet.
     doubted: Option<(Offset, Monotonic)>,
+    held: Option<HeldTime>,
+    /// The latest time that was known at a comparison. Timestamps may have reached it.
+    latest: WallTime,
     look_at: Monotonic,
 }
-
-/// The difference between a wall clock and this machine's monotonic clock, in microseconds.
-type Offset = i64;
 
 /// How far another node's wall clock is from this machine's monotonic clock.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -82,6 +86,8 @@ impl ClusterTime {
             readings: BTreeMap::new(),
             agreed: None,
             doubted: None,
+            held: None,
+            latest: WallTime(0),
             look_at: Monotonic(0),
         }
     }
@@ -102,6 +108,44 @@ impl ClusterTime {
                 monotonic: raw.monotonic,
             },
             _ => raw,
+        }
+    }
+
+    /// The time that this node tells the others: that of its wall clock, unless it doubts that.
+    pub(crate) fn vouched(&self, raw: Now) -> WallTime {
+        let held = self.held.and_then(|held| held.offset());
+        held.map_or(raw.wall, |held| WallTime(raw.monotonic.0.saturating_add_signed(held)))
+    }
+
+    /// The latest time that this run has known, even if the time has gone back since.
+    pub(crate) fn latest(&self) -> WallTime {
+        self.latest
+    }
+
+    /// Forgets the time and all answers.
+    pub(crate) fn forget(&mut self) {
+        *self = Self::new(self.own, self.start);
+    }
+
+    /// Goes on from the start of an epoch that lies far ahead of the clocks, because they were set
+    /// back while all members were down. Otherwise the time of timestamps would stand still, and
+    /// nothing would expire.
+    pub(crate) fn reach(&mut self, start: Hlc, offset_max: Duration, now: Monotonic) {
+        let offset = offset(WallTime(start.unix_millis().saturating_mul(1000)), now);
+        let ahead_max = (CEILING_AHEAD_MAX + offset_max).as_micros() as Offset;
+        if self
+            .agreed
+            .is_some_and(|agreed| offset.saturating_sub(agreed.offset) > ahead_max)
+        {
+            self.agreed = Some(Agreed { offset, at: now });
+            (self.held, self.doubted) = (Some(HeldTime::new(offset, now)), None);
+        }
+    }
+
+    /// Notes the ids, by their times, that were refused because they lie in the future.
+    pub(crate) fn on_early_ids(&mut self, made_ms: impl Iterator<Item = u64>, now: Monotonic) {
+        if let Some(held) = &mut self.held {
+            made_ms.for_each(|made_ms| held.on_early_id(offset(WallTime(made_ms * 1000), now), now));
         }
     }
 
@@ -143,6 +187,12 @@ impl ClusterTime {
         self.look_at = now.plus(LOOK_EVERY);
         self.readings
             .retain(|_, reading| now.since(reading.at) < CLOCK_HELD_MAX);
+        let known = self.agreed.filter(|_| self.is_known(now) && !is_fastest);
+        let own = offset(raw.wall, now);
+        self.held = known.and_then(|agreed| HeldTime::after(self.held, (own, agreed.offset), offset_max, now));
+        if known.is_some() {
+            self.latest = self.latest.max(self.corrected(raw).wall);
+        }
         let Some(offset) = self.median(raw, membership, offset_max, is_fastest) else {
             return false;
         };
@@ -175,7 +225,7 @@ impl ClusterTime {
     /// around it.
     fn median(&self, raw: Now, membership: &Membership, offset_max: Duration, is_fastest: bool) -> Option<Offset> {
         let of_member = |member: &NodeId| match self.readings.get(member) {
-            _ if *member == self.own => Some(offset(raw.wall, raw.monotonic)),
+            _ if *member == self.own => Some(offset(self.vouched(raw), raw.monotonic)),
             reading => reading.map(|reading| reading.offset),
         };
         let mut offsets: Vec<Offset> = membership.members.iter().filter_map(of_member).collect();
@@ -207,6 +257,15 @@ impl ClusterTime {
     pub(crate) fn ahead_ms(&self, node: NodeId) -> Option<i64> {
         let (reading, agreed) = (self.readings.get(&node)?, self.agreed?);
         Some(reading.offset.saturating_sub(agreed.offset) / 1000)
+    }
+
+    /// By how many milliseconds the clocks of the nodes that have answered are ahead of this
+    /// machine's, if that is more than `offset_max`.
+    pub(crate) fn apart_ms(&self, raw: Now, offset_max: Duration) -> impl Iterator<Item = (NodeId, i64)> {
+        let own = offset(raw.wall, raw.monotonic);
+        let apart = self.readings.iter();
+        let apart = apart.map(move |(node, reading)| (*node, reading.offset.saturating_sub(own) / 1000));
+        apart.filter(move |(_, ms)| u128::from(ms.unsigned_abs()) > offset_max.as_millis())
     }
 
     /// Whether `node` has answered this run. For this node itself it is always true.
@@ -342,19 +401,58 @@ mod tests {
     fn clocks_that_are_all_set_for_a_moment_change_nothing_and_for_good_are_followed() {
         let mut bench = Bench::new(&[0, 0, 0]);
         bench.pass(SECOND, &[1, 2]);
-        bench.clocks = vec![3_600_000; 3];
+        bench.clocks = vec![120_000; 3];
         bench.pass(2 * SECOND, &[1, 2]);
         assert_eq!(bench.off_ms(), Some(0));
         bench.clocks = vec![0; 3];
         bench.pass(10 * SECOND, &[1, 2]);
         assert_eq!(bench.off_ms(), Some(0));
-        bench.clocks = vec![3_600_000; 3];
+        bench.clocks = vec![120_000; 3];
         bench.pass(10 * SECOND, &[1, 2]);
-        assert_eq!(
-            bench.off_ms(),
-            Some(3_600_000),
-            "the clocks are the only truth there is"
-        );
+        assert_eq!(bench.off_ms(), Some(120_000));
+    }
+
+    #[test]
+    fn a_far_step_is_believed_after_an_hour_and_one_back_never_stops_the_time() {
+        const HOUR: u64 = 3_600 * SECOND;
+        for (step_ms, after_ms) in [
+            (YEAR, YEAR..=YEAR),
+            (-YEAR, -10_000..=-9_000),
+            (-600_000, -10_000..=-9_000),
+        ] {
+            let mut bench = Bench::new(&[0]);
+            bench.pass(SECOND, &[]);
+            bench.clocks = vec![step_ms];
+            bench.pass(HOUR - SECOND, &[]);
+            assert_eq!(bench.off_ms(), Some(0), "{step_ms}");
+            bench.pass(100 * SECOND, &[]);
+            assert!(
+                after_ms.contains(&bench.off_ms().unwrap()),
+                "{step_ms}: {:?}",
+                bench.off_ms()
+            );
+        }
+        let mut bench = Bench::new(&[0]);
+        bench.pass(SECOND, &[]);
+        bench.clocks = vec![-20_000];
+        bench.pass(201 * SECOND, &[]);
+        assert_eq!(bench.off_ms(), Some(-20_000), "a small step is approached at once");
+    }
+
+    #[test]
+    fn a_far_step_is_believed_sooner_if_the_ids_of_clients_keep_agreeing_with_it() {
+        for (ids_ms, followed_ms) in [(YEAR, YEAR), (YEAR / 2, 0)] {
+            let mut bench = Bench::new(&[0]);
+            bench.pass(SECOND, &[]);
+            bench.clocks = vec![YEAR];
+            for second in 0..40 {
+                bench.pass(SECOND, &[]);
+                assert!(second > 30 || bench.off_ms() == Some(0), "after {second} s");
+                let made_ms = (bench.true_us() / 1000).saturating_add_signed(ids_ms);
+                bench.time.on_early_ids([made_ms].into_iter(), Monotonic(bench.now_us));
+            }
+            assert_eq!(bench.off_ms(), Some(followed_ms));
+        }
     }
 
     #[test]

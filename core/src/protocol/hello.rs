@@ -84,10 +84,11 @@ pub struct Hello {
     /// The last mark in the log with which the run began. No earlier run has told any node of a
     /// write under a later mark.
     pub began: SyncMark,
-    /// The last mark that was durable when the frame was made. The rest of the frame depends on no
-    /// later one.
+    /// The last mark that was durable when the frame was made. No promise, acknowledgement or vote
+    /// in the frame depends on a later one.
     pub written: SyncMark,
-    /// What the sender's wall clock showed when the frame was made.
+    /// What the sender's wall clock showed when the frame was made, unless the sender doubts that
+    /// clock and keeps to the cluster's time.
     pub wall: WallTime,
     /// What its monotonic clock showed then. Only the sender can interpret it.
     pub sent: Monotonic,

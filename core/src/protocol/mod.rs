@@ -49,6 +49,7 @@ mod detector;
 mod evaluation;
 mod forwarding;
 pub mod frame;
+
 pub mod hello;
 pub mod host;
 pub mod invariants;
@@ -178,6 +179,9 @@ pub enum Input {
         /// What to read.
         query: Query,
     },
+    /// The versions are durable up to this bound. The next [`Input::Evaluated`] would tell that too,
+    /// but none may come while memory or disk space is short.
+    Flushed(Hlc),
 }
 
 /// What a node wants its driver to do.
@@ -249,7 +253,7 @@ pub enum Effect {
     },
 }
 
-/// A point in the log. Later marks are greater, over restarts too.
+/// A point in the log. Later marks are greater, also than those that earlier runs have told of.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct SyncMark(pub u64);
 
@@ -308,6 +312,13 @@ pub enum LogEntry {
     },
     /// An entry of a group that owns keys. All other entries are of the process and its root group.
     Of(GroupId, Box<LogEntry>),
+    /// A member has shown that this storage is an older copy. No later run takes part in anything.
+    Outdated {
+        /// The member.
+        by: NodeId,
+        /// What it knows.
+        why: Unwelcome,
+    },
 }
 
 impl LogEntry {
@@ -418,6 +429,12 @@ pub enum Doubt {
         /// The home of the transaction.
         group: GroupId,
     },
+    /// This node has fallen behind the others, or its disk hangs.
+    #[error("{node} fell behind before it evaluated the transaction; ask another node for the outcome")]
+    Behind {
+        /// This node.
+        node: NodeId,
+    },
 }
 
 /// Why a request certainly did nothing.
@@ -463,7 +480,7 @@ pub enum Refusal {
         ahead_ms: u64,
     },
     /// There is no room on this node's disk for its log.
-    #[error("the disk of {node} is full; free some disk space there, or submit to another node")]
+    #[error("the disk of {node} is full; free some disk space there, delete rows, or submit to another node")]
     StorageFull {
         /// This node.
         node: NodeId,
@@ -627,6 +644,12 @@ pub enum Refusal {
     Diverged {
         /// The users' thunks that were evaluated when the states came to differ, as far as known.
         suspects: Vec<ThunkId>,
+    },
+    /// The other members go on, while this one is catching up or waits for its disk.
+    #[error("{node} is behind the other members, or its disk hangs; use another node, and check the status of {node}")]
+    Behind {
+        /// This node.
+        node: NodeId,
     },
 }
 

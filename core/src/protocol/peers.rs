@@ -15,12 +15,16 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::hello::{Acquaintance, Hello, Reception, Run, Unwelcome};
 use super::{Bug, Planted, SyncMark};
 use crate::id::NodeId;
 use crate::limits::ACQUAINTANCES_MAX;
 use crate::time::{Hlc, Monotonic};
+
+/// For how long after its last hello a run counts as running. An idle node sends one each second.
+const RUNNING_FOR: Duration = Duration::from_secs(2);
 
 /// All peers that this node ever met.
 #[derive(Clone, Debug, Default, Hash)]
@@ -79,7 +83,7 @@ impl Peers {
         (now, time): (Monotonic, Hlc),
         planted: Planted,
     ) -> Result<Met, Unwelcome> {
-        let judged = self.judge(node, hello, planted);
+        let judged = self.judge(node, hello, now, planted);
         match judged {
             Err(why) => {
                 self.refuse(node, hello.run, why);
@@ -127,7 +131,7 @@ impl Peers {
     }
 
     /// Returns whether the peer, or its run, is new.
-    fn judge(&mut self, node: NodeId, hello: &Hello, planted: Planted) -> Result<bool, Unwelcome> {
+    fn judge(&mut self, node: NodeId, hello: &Hello, now: Monotonic, planted: Planted) -> Result<bool, Unwelcome> {
         let Some(peer) = self.known.get_mut(&node) else {
             return Ok(true);
         };
@@ -141,12 +145,19 @@ impl Peers {
             let (known, found) = (storage, hello.storage);
             return Err(Unwelcome::Storage { known, found });
         }
+        let is_older = hello.began < written && !planted.is(Bug::CeilingUnremembered);
+        let is_running = peer.heard.is_some_and(|(_, at)| now.since(at) < RUNNING_FOR);
         match hello.run.number.cmp(&run.number) {
             Ordering::Less if planted.is(Bug::RunUnchecked) => Ok(false),
             Ordering::Less => Err(Unwelcome::Superseded {
                 run: hello.run.number,
                 latest: run.number,
             }),
+            // A copy from before the last start of the original has that start's number.
+            Ordering::Equal if hello.run.session != run.session && is_older && !is_running && !peer.is_twice => {
+                let began = hello.began;
+                Err(Unwelcome::Restored { began, written })
+            }
             Ordering::Equal => {
                 peer.is_twice |= hello.run.session != run.session && !planted.is(Bug::RunUnchecked);
                 if peer.is_twice {
@@ -155,7 +166,7 @@ impl Peers {
                     Ok(false)
                 }
             }
-            Ordering::Greater if hello.began < written && !planted.is(Bug::CeilingUnremembered) => {
+            Ordering::Greater if is_older => {
                 let began = hello.began;
                 Err(Unwelcome::Restored { began, written })
             }
@@ -234,6 +245,11 @@ impl Peers {
             },
             None => Reception::Unheard,
         }
+    }
+
+    /// When the last hello of `node` itself was accepted; `None` if there was none in this run.
+    pub(crate) fn heard_at(&self, node: NodeId) -> Option<Monotonic> {
+        self.known.get(&node)?.heard.map(|(_, at)| at)
     }
 
     /// Whether this node takes nothing from `node`.

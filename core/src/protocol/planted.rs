@@ -44,11 +44,13 @@ pub enum Bug {
     ForwardedUnderNewId,
     /// A coordinator without clients promises ahead, and does not say so. All clocks follow it.
     PromiseAheadUndeclared,
+    /// The writes of refused starts lengthen the log of an older copy, which forgets the refusals.
+    RefusalWornDown,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::LateSyncRaisesFencedRow,
         Self::LowestCut,
         Self::StartBelowPromise,
@@ -64,6 +66,7 @@ impl Bug {
         Self::SkipAboveEvaluatedIgnored,
         Self::ForwardedUnderNewId,
         Self::PromiseAheadUndeclared,
+        Self::RefusalWornDown,
     ];
 
     /// The name, as the command line of a checker takes it.
@@ -84,6 +87,7 @@ impl Bug {
             Self::SkipAboveEvaluatedIgnored => "skip-above-evaluated-ignored",
             Self::ForwardedUnderNewId => "forward-twice",
             Self::PromiseAheadUndeclared => "promise-ahead-undeclared",
+            Self::RefusalWornDown => "refusal-worn-down",
         }
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::decree::Decree;
-use super::hello::Acquaintance;
+use super::hello::{Acquaintance, Unwelcome};
 use super::{Acceptor, LogEntry, Reach, SyncMark};
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::time::{Hlc, Timestamp};
@@ -36,6 +36,7 @@ pub struct Recovered {
     /// The records whose results are in the journal.
     journalled: Arc<BTreeSet<Timestamp>>,
     met: BTreeMap<NodeId, Acquaintance>,
+    outdated: Option<(NodeId, Unwelcome)>,
     /// The entries of the groups that own keys.
     groups: BTreeMap<GroupId, Self>,
 }
@@ -74,6 +75,7 @@ impl Recovered {
             LogEntry::Covered { bound } => {
                 self.covered.insert(bound);
             }
+            LogEntry::Outdated { by, why } => self.outdated = Some((by, why)),
             LogEntry::Run(number) => self.run = number.max(self.run),
             LogEntry::Written(mark) => self.written = mark.max(self.written),
             LogEntry::Met(met) => {
@@ -192,6 +194,11 @@ impl Recovered {
     /// The last mark under which something was written.
     pub(crate) fn written(&self) -> SyncMark {
         self.written
+    }
+
+    /// The member that has shown the storage to be an older copy, and how.
+    pub(crate) fn outdated(&self) -> Option<(NodeId, Unwelcome)> {
+        self.outdated
     }
 
     /// The peers that the node had met, with its last notes on them.

@@ -72,6 +72,20 @@ impl Replication {
         last_record > self.sent
     }
 
+    /// Whether further records wait until the peer has acknowledged those that it was sent.
+    pub(crate) fn is_window_full(&self, own: &Stream) -> bool {
+        own.is_window_full(self.acknowledged, self.sent)
+    }
+
+    /// Passes over records that the peer holds although they were not sent: they came from a third
+    /// node, or within a snapshot.
+    pub(crate) fn skip_acknowledged(&mut self, own: &Stream) {
+        if own.is_longer_than_window() {
+            self.sent = self.sent.max(self.acknowledged.min(own.last_record()));
+            self.first_sent = self.first_sent.max(self.sent);
+        }
+    }
+
     /// Notes that the peer's row acknowledges this node's own stream up to `position`.
     pub(crate) fn on_acknowledged(&mut self, position: Hlc, now: Monotonic, profile: &Profile) {
         self.delay.on_acknowledged(position, now);

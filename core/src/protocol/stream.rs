@@ -14,6 +14,7 @@ use std::sync::Arc;
 use super::SyncMark;
 use super::message::Append;
 use crate::id::{Epoch, NodeId};
+use crate::limits::UNACKNOWLEDGED_BYTES_MAX;
 use crate::time::Hlc;
 use crate::transaction::Record;
 
@@ -143,6 +144,32 @@ impl Stream {
         let before = self.first_above(after).checked_sub(1);
         let before = before.map_or(self.dropped_weight, |last| self.records[last].weight);
         (self.weight - before) as usize
+    }
+
+    /// The first record with which those above `after` have more than so many bytes, but never the
+    /// very first of them.
+    pub(crate) fn first_beyond(&self, after: Hlc, bytes: usize) -> Option<Hlc> {
+        if self.weight - self.dropped_weight <= bytes as u64 {
+            return None;
+        }
+        let limit = self.weight - self.bytes_above(after) as u64 + bytes as u64;
+        let beyond = self.records.partition_point(|held| held.weight <= limit);
+        self.records
+            .get(beyond.max(self.first_above(after) + 1))
+            .map(|held| held.hlc)
+    }
+
+    /// Whether a member that has acknowledged up to the first position may be sent no more records
+    /// than those up to the second.
+    pub(crate) fn is_window_full(&self, acknowledged: Hlc, sent: Hlc) -> bool {
+        self.is_longer_than_window()
+            && sent < self.last_record()
+            && self.bytes_above(acknowledged).saturating_sub(self.bytes_above(sent)) >= UNACKNOWLEDGED_BYTES_MAX
+    }
+
+    /// Whether it has more records than may be unacknowledged.
+    pub(crate) fn is_longer_than_window(&self) -> bool {
+        self.bytes() >= UNACKNOWLEDGED_BYTES_MAX
     }
 
     /// How many records above `after` are held.

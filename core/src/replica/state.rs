@@ -6,8 +6,9 @@
 //! `tests/embedded.rs`.
 
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use crate::executor::{
     Answer, BatchRun, Computed, DryRun, Search, SerialExecutor, SnapshotError, SnapshotIntake, SnapshotSource, Sought,
@@ -20,7 +21,7 @@ use crate::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::query::Query;
 use crate::store::disk::Disk;
 use crate::store::versions::{DiskVersions, Flush, FlushReport, Flushed, FlushedVersions};
-use crate::store::{History, MemoryVersions, Portion, StoreError, Versions};
+use crate::store::{History, MemoryVersions, Portion, Space, StoreError, Versions};
 use crate::thunk::{Registry, UnknownThunk};
 use crate::time::Hlc;
 use crate::transaction::{Transaction, Versioned};
@@ -124,6 +125,21 @@ pub trait ReplicaState: Send + Sync {
     /// flush is worth it from `bytes_min` unflushed bytes on. Runs to merge and files to remove on
     /// the disk count as one byte.
     fn begin_flush(&mut self, bytes_min: u64) -> Option<Flush>;
+
+    /// About how much memory the versions take that the next flush frees.
+    fn unflushed_memory_bytes(&self) -> u64 {
+        0
+    }
+
+    /// The space on the disk, if there is one and it tells.
+    fn space(&self) -> Option<Space> {
+        None
+    }
+
+    /// The bytes of the versions on disk, if they are there.
+    fn stored_bytes(&self) -> Option<u64> {
+        None
+    }
 
     /// Makes further flushes write the versions that newer ones cover too. The last flush of a
     /// process does, so that watches can resume after a restart as they could from the log.
@@ -237,6 +253,10 @@ const NAMES: [&str; 2] = ["versions-a", "versions-b"];
 /// This file exists if the second name is the current one.
 const SECOND: &str = "versions-b.current";
 
+/// A snapshot for other replicas keeps its files, so it is given up when none has asked for this
+/// long.
+const SNAPSHOT_KEPT_FOR: Duration = Duration::from_secs(30);
+
 /// How a replica keeps its versions on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateOptions {
@@ -272,6 +292,8 @@ pub struct DiskState {
     current: usize,
     executor: SerialExecutor<DiskVersions>,
     source: Mutex<SnapshotSource<FlushedVersions>>,
+    /// The bits of the evaluated bound when a piece of it was last asked for.
+    asked_at: AtomicU64,
     intake: SnapshotIntake<DiskVersions>,
     is_flushing: bool,
     /// Whether a snapshot has replaced the versions that are being flushed.
@@ -291,6 +313,7 @@ impl DiskState {
         versions.retain(options.retained_bytes);
         Ok(Self {
             executor: SerialExecutor::open(registry, versions)?,
+            asked_at: AtomicU64::new(0),
             source: Mutex::default(),
             intake: SnapshotIntake::default(),
             is_flushing: false,
@@ -424,6 +447,7 @@ impl ReplicaState for DiskState {
     }
 
     fn piece(&self, request: &SnapshotRequest) -> Result<Option<PieceReader>, StoreError> {
+        self.asked_at.store(self.evaluated().bits(), Ordering::Relaxed);
         let mut failure = None;
         let flushed = || {
             let checkpoint = self.executor.flushed_checkpoint();
@@ -469,11 +493,26 @@ impl ReplicaState for DiskState {
         remove_versions(&*self.disk, 1 - self.current)
     }
 
+    fn unflushed_memory_bytes(&self) -> u64 {
+        self.executor.versions().unflushed_memory_bytes()
+    }
+
+    fn space(&self) -> Option<Space> {
+        self.executor.versions().space()
+    }
+
+    fn stored_bytes(&self) -> Option<u64> {
+        Some(self.executor.versions().stored_bytes())
+    }
+
     fn flush_history(&mut self) {
         self.executor.versions_mut().retain(0);
     }
 
     fn begin_flush(&mut self, bytes_min: u64) -> Option<Flush> {
+        if self.evaluated() > Hlc::from_bits(*self.asked_at.get_mut()).plus(SNAPSHOT_KEPT_FOR) {
+            own(&mut self.source).forget();
+        }
         let worth = self.executor.unflushed_bytes() + u64::from(self.executor.versions().has_to_merge());
         let is_due = !self.is_flushing && worth >= bytes_min;
         is_due.then(|| {

@@ -39,9 +39,12 @@ mod view;
 mod wrapped;
 mod writes;
 
+pub(crate) use builtin::Order;
+#[doc(hidden)]
+pub use builtin::Restoring;
 pub use builtin::{
-    Append, CompareAndSet, Delete, Entry, Expected, Gave, Get, Increment, Intent, Merge, Operation, Operations, Put,
-    PutIfAbsent, Write, Written, register_builtins,
+    Append, CompareAndSet, Delete, DeleteRange, Entry, Expected, Gave, Get, Increment, Intent, Merge, Operation,
+    Operations, Put, PutIfAbsent, Write, Written, register_builtins,
 };
 pub use cost::Effects;
 pub use evaluation::Evaluation;

@@ -14,7 +14,7 @@ use super::evaluation::Access;
 use super::invocation::{Invocation, Rules};
 use super::twice;
 use super::unwind::catch;
-use super::{Evaluation, Guarded, Raise, Reserve, Resolve, Skipped, Thunk, View, Wrapped, register_builtins};
+use super::{Evaluation, Guarded, Order, Raise, Reserve, Resolve, Skipped, Thunk, View, Wrapped, register_builtins};
 use crate::codec::{self, DecodeError, Dialect, EncodeError};
 use crate::key::{Key, Value};
 use crate::limits::{OUTPUT_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
@@ -219,6 +219,7 @@ impl Registry {
     pub fn without_wrapper(mut self) -> Self {
         self.thunks.shift_remove(&Wrapped::id());
         self.thunks.shift_remove(&ThunkId::of::<Raise>());
+        self.thunks.retain(|thunk, _| !Order::is_given_by(thunk));
         self.wraps = false;
         self
     }
@@ -264,10 +265,12 @@ impl Registry {
         }
         let footprint = self.own_footprint(thunk, arguments)?;
         match footprint.system_key() {
-            Some(key) if *thunk != ThunkId::of::<Reserve>() => Err(FootprintError::System {
-                thunk: thunk.clone(),
-                key: key.clone(),
-            }),
+            Some(key) if *thunk != ThunkId::of::<Reserve>() && !Order::is_given_by(thunk) => {
+                Err(FootprintError::System {
+                    thunk: thunk.clone(),
+                    key: key.clone(),
+                })
+            }
             _ => Ok(footprint),
         }
     }
@@ -279,7 +282,8 @@ impl Registry {
         arguments: &Value,
         discovered: &Footprint,
     ) -> Result<Footprint, FootprintError> {
-        if Wrapped::is(thunk) || Guarded::is(thunk) || Resolve::is(thunk) || *thunk == ThunkId::of::<Reserve>() {
+        let is_wrapper = Wrapped::is(thunk) || Guarded::is(thunk);
+        if is_wrapper || Resolve::is(thunk) || *thunk == ThunkId::of::<Reserve>() || Order::is_given_by(thunk) {
             return Err(FootprintError::NotGuardable { thunk: thunk.clone() });
         }
         if let Some(key) = discovered.system_key().cloned() {

@@ -90,6 +90,7 @@ impl History {
             LogEntry::Held { .. }
             | LogEntry::Ceiling(_)
             | LogEntry::Covered { .. }
+            | LogEntry::Outdated { .. }
             | LogEntry::Run(_)
             | LogEntry::Written(_)
             | LogEntry::Met(_)

@@ -25,6 +25,8 @@ pub(super) enum Caller {
     Resign,
     /// The simulator, which inspects a replica.
     Simulator,
+    /// The check that a node which is ready answers.
+    Probe,
 }
 
 impl driver::Caller for Caller {

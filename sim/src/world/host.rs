@@ -13,6 +13,7 @@ mod faults;
 mod glance;
 mod log;
 mod poison;
+mod probe;
 mod replicas;
 mod stores;
 mod threads;
@@ -93,6 +94,8 @@ pub(super) struct Host {
     breaches: Vec<Breach>,
     /// The dump that its replica wrote when it found itself different from a majority.
     dump: Option<String>,
+    /// Since when its node has reported ready without answering a probe.
+    unanswered_since_us: Option<u64>,
 }
 
 /// A node during one run of its process.
@@ -181,6 +184,7 @@ impl Host {
             counted: Counters::default(),
             breaches: Vec::new(),
             dump: None,
+            unanswered_since_us: None,
         }
     }
 

@@ -36,6 +36,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use plimsoll::driver::Budget;
 use plimsoll::id::{Epoch, GroupId, NodeId, StorageId};
 use plimsoll::protocol::LogEntry;
 use plimsoll::protocol::config::{Membership, NodeConfig, Start};
@@ -103,6 +104,8 @@ pub struct World<C> {
     phase: Phase,
     /// Whether crashes leave the journals; `None` if some do.
     keeps_journals: Option<bool>,
+    /// Whether nodes that report ready are checked.
+    is_probed: bool,
 }
 
 /// The phase of the run.
@@ -181,6 +184,7 @@ impl<C: Clients> World<C> {
             last_us: 0,
             phase: Phase::Load,
             keeps_journals: None,
+            is_probed: false,
         })
     }
 
@@ -215,6 +219,18 @@ impl<C: Clients> World<C> {
         self.outside.first_level = Level::OLDEST;
         let genesis = self.outside.genesis();
         self.hosts.iter_mut().for_each(|host| host.begin_as(genesis));
+    }
+
+    /// Gives every node a memory budget of so many bytes, and a disk that tells its free space.
+    #[doc(hidden)]
+    pub fn limit_memory(&mut self, bytes: usize) {
+        self.hosts.iter_mut().for_each(|host| host.limit(Budget::new(bytes)));
+    }
+
+    /// Checks that a node which reports ready answers strict reads.
+    #[doc(hidden)]
+    pub fn probe_readiness(&mut self) {
+        self.is_probed = true;
     }
 
     /// Keeps the content of every log for [`Run::logs`] at one step of the end of an epoch: when a
@@ -388,6 +404,11 @@ impl<C: Clients> World<C> {
                     for host in &mut self.hosts {
                         host.reach_all(time_us, &mut self.outside);
                     }
+                }
+                if self.is_probed {
+                    self.hosts
+                        .iter_mut()
+                        .for_each(|host| host.probe(time_us, &mut self.outside));
                 }
                 if time_us.is_multiple_of(DISK_SAMPLE_US) {
                     let samples = self.hosts.iter().filter_map(|host| host.sample_disk(time_us));

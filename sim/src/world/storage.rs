@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use plimsoll::codec::encode_plain;
-use plimsoll::driver::{Done, LogWriter, Policy, Reader, Shape, Synced, Work, Worker, Write};
+use plimsoll::driver::{Budget, Done, LogWriter, Policy, Reader, Shape, Synced, Work, Worker, Write};
 use plimsoll::groups::{GroupId, Layout};
 use plimsoll::id::{ClusterId, NodeId, StorageId};
 use plimsoll::protocol::config::Membership;
@@ -99,6 +99,8 @@ pub(super) struct Storage {
     /// The faults of earlier disks.
     happened: FaultCounts,
     copy: Option<Copied>,
+    /// With a budget, the disk also tells its free space, as a real one does.
+    budget: Option<Budget>,
 }
 
 /// A copy of what was durable on a disk, and what was known of it.
@@ -184,7 +186,13 @@ impl Storage {
             are_versions_damaged: false,
             happened: FaultCounts::new(),
             copy: None,
+            budget: None,
         }
+    }
+
+    /// Stores that are opened from now on keep to this budget.
+    pub(super) fn limit(&mut self, budget: Budget) {
+        self.budget = Some(budget);
     }
 
     /// Stores that are opened from now on evaluate with these thunks.
@@ -255,6 +263,7 @@ impl Storage {
             are_versions_damaged: self.are_versions_damaged,
             happened: FaultCounts::new(),
             copy: None,
+            budget: self.budget,
         }
     }
 
@@ -317,6 +326,7 @@ impl Storage {
             let kind = match name {
                 "write error" => "disk-write-error",
                 "sync error" => "disk-sync-error",
+                "sync without space" => "disk-sync-full",
                 "full" => "disk-full",
                 "bit flip" => "disk-rot",
                 "unsynced sector lost" => "disk-torn",
@@ -332,6 +342,8 @@ impl Storage {
         self.is_faulty = true;
         match fault {
             DiskFault::WriteError => self.disk.inject(Fault::WriteError),
+            // File systems that allocate late report a full disk only at the sync.
+            DiskFault::SyncError if self.logged.last_write().is_multiple_of(2) => self.disk.inject(Fault::SyncFull),
             DiskFault::SyncError => self.disk.inject(Fault::SyncError),
             DiskFault::Full => self.disk.set_capacity(Some(self.disk.used())),
             DiskFault::Rot => self.on_flipped(self.disk.flip_any().map(|(file, ..)| file)),
@@ -465,6 +477,10 @@ impl Storage {
         let mut worker = Worker::noting(self.node, root, POLICY, notes);
         if let Some(layout) = self.layout.clone() {
             worker = worker.with_groups(&layout, states).map_err(|error| self.judge(error))?;
+        }
+        if let Some(budget) = self.budget {
+            self.disk.tell_space();
+            worker = worker.within(budget);
         }
         Ok(Found {
             installed,

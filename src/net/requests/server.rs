@@ -74,6 +74,8 @@ impl Drop for Held {
 struct Permit {
     _of_connection: OwnedSemaphorePermit,
     _of_caller: UnderWay,
+    /// Its share of the bytes of all connections, if it is large.
+    _of_endpoint: Option<OwnedSemaphorePermit>,
 }
 
 /// An answer, and what becomes free once it is written.
@@ -207,6 +209,7 @@ async fn read_requests(
             if kind != Kind::Request {
                 return Err(Malformed);
             }
+            let kib = (bytes.len() >> 10) as u32;
             // At the limit nothing more is read, so the caller has to wait.
             let permit = pin!(async {
                 ledger.room().await;
@@ -214,6 +217,10 @@ async fn read_requests(
                 Permit {
                     _of_connection: permit.expect("the semaphore is never closed"),
                     _of_caller: work.begin().await,
+                    _of_endpoint: match shared.requests_kib.get().filter(|_| kib > 0) {
+                        Some(all) => Arc::clone(all).acquire_many_owned(kib).await.ok(),
+                        None => None,
+                    },
                 }
             });
             let duty = Duty {

@@ -12,7 +12,7 @@ use crate::key::{Key, KeyRange, Value};
 use crate::net::Caller;
 use crate::protocol::{Query, Refusal};
 use crate::role::{Role, Scope};
-use crate::thunk::{Refuse, Reservations, Reserve, Resolve, Wrapped};
+use crate::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Wrapped};
 use crate::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 
 /// The log target of administrative requests, both answered and refused.
@@ -26,7 +26,7 @@ fn needed(request: &Request) -> Role {
     match request {
         Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
         Request::Read { .. } | Request::DryRun { .. } | Request::Changes(_) | Request::Status(_) => Role::Reader,
-        Request::Trace(_) | Request::Code => Role::Reader,
+        Request::Trace(_) | Request::Code | Request::Health => Role::Reader,
         Request::Results(..) => Role::Node,
         Request::Submit { .. } => Role::Writer,
         Request::Change(_) => Role::Admin,
@@ -57,7 +57,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             // These touch no keys, or are transactions.
             Request::Submit { .. } | Request::DryRun { .. } | Request::Status(_) | Request::Change(_) => Ok(()),
             Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
-            Request::Trace(_) | Request::Code | Request::Results(..) => Ok(()),
+            Request::Trace(_) | Request::Code | Request::Health | Request::Results(..) => Ok(()),
         };
     }
     let needed = needed(request);
@@ -94,6 +94,8 @@ pub(crate) fn check_transaction(caller: &Caller, transaction: &Transaction) -> R
     };
     let footprint = &transaction.footprint;
     let keys = footprint.reads.iter().chain(&footprint.writes);
+    // The range that it deletes is among those of its footprint.
+    let keys = keys.filter(|key| !key.is_system() || **key != DeleteRange::key());
     check_touched(caller, keys, footprint.ranges.iter())?;
     let malformed = |_| out_of_scope(caller, "keys in arguments that cannot be decoded".to_owned());
     let thunk = &transaction.thunk;

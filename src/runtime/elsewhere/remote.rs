@@ -321,6 +321,7 @@ impl Remote {
             Ok(Response::Inspected(status)) => Some(Answer::Inspected(status)),
             Ok(Response::Traced(trace)) => Some(Answer::Traced(trace)),
             Ok(Response::Code(code)) => Some(Answer::Code(code)),
+            Ok(Response::Health(health)) => Some(Answer::Health(health)),
             Ok(Response::Stopped) => refused(self.stopped()),
             Ok(Response::Malformed(reason)) => refused(self.takes_none(reason)),
             Err(NoResponse::Refused(refusal)) => refused(refusal),

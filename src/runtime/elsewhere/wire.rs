@@ -8,7 +8,7 @@ use crate::encoding::{Decode, Encode};
 use super::directory::Directory;
 use crate::client;
 use crate::codec::{decode_plain, decode_value, encode_plain};
-use crate::driver::{Answer, Call, CodeStatus, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
+use crate::driver::{Answer, Call, CodeStatus, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
 use crate::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
 use crate::id::{GenesisId, NodeId, TransactionId};
 use crate::key::Value;
@@ -52,6 +52,8 @@ pub(crate) enum Request {
     Code,
     /// Asks for the journalled results above a bound, from a place on.
     Results(Hlc, JournalCursor),
+    /// Asks for the disk, the memory and the links of the node.
+    Health,
 }
 
 impl Request {
@@ -60,7 +62,7 @@ impl Request {
     pub(crate) fn is_of_data(&self) -> bool {
         !matches!(
             self,
-            Self::Inspect | Self::Directory(_) | Self::Genesis | Self::Silent(_) | Self::Code
+            Self::Inspect | Self::Directory(_) | Self::Genesis | Self::Silent(_) | Self::Code | Self::Health
         )
     }
 
@@ -91,6 +93,7 @@ impl Request {
             Call::Trace(id) => Self::Trace(id),
             Call::Inspect => Self::Inspect,
             Call::Code => Self::Code,
+            Call::Health => Self::Health,
             Call::Resign => return None,
         };
         Some((request, None))
@@ -128,6 +131,7 @@ pub(crate) enum Response {
     Results(JournalPage),
     /// The node belongs to no cluster yet, and waits to found one with these members.
     Unfounded(Vec<NodeId>),
+    Health(Box<Health>),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.
@@ -156,6 +160,7 @@ impl From<Answer> for Answered {
             Answer::Traced(trace) => return Response::Traced(trace).into(),
             Answer::Inspected(status) => return Response::Inspected(status).into(),
             Answer::Code(code) => return Response::Code(code).into(),
+            Answer::Health(health) => return Response::Health(health).into(),
             // No caller elsewhere can ask for this.
             Answer::Resigned => return Response::Lost.into(),
         };

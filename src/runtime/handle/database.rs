@@ -35,6 +35,9 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(5);
 /// The longest such pause. It applies to reads for whose answer the replicas have no room.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
+/// How long an [impatient](Plimsoll::impatient) handle waits for a replica that is not ready.
+const IMPATIENCE: Duration = Duration::from_millis(500);
+
 /// A handle on a database. A clone is another handle on the same database. When the last handle is
 /// dropped, the replicas of this process stop at once, as in a crash.
 ///
@@ -44,6 +47,8 @@ pub struct Plimsoll {
     pub(crate) shared: Arc<Shared>,
     /// The client for which the handle is; `None` if it may touch everything.
     pub(super) client: Option<Arc<net::Caller>>,
+    /// See [`Plimsoll::impatient`].
+    pub(super) is_impatient: bool,
 }
 
 /// A transaction that took effect.
@@ -90,7 +95,11 @@ struct Attempts {
 
 impl Plimsoll {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, client: None }
+        Self {
+            shared,
+            client: None,
+            is_impatient: false,
+        }
     }
 
     /// The thunks that this handle can submit now, see [`register`](Plimsoll::register).
@@ -273,6 +282,7 @@ impl Plimsoll {
         let Attempts {
             race, doubt, refusal, ..
         } = attempts;
+        let since = self.is_impatient.then(Instant::now);
         loop {
             let mut last = None;
             let mut judge = |replica: &Calls, said| match said {
@@ -313,7 +323,7 @@ impl Plimsoll {
             match last {
                 // A replica that still owes an answer may have let the transaction happen.
                 _ if !race.is_over() => {}
-                Some(refusal) if !is_passing(&refusal) => return None,
+                Some(refusal) if !is_awaited(&refusal, since) => return None,
                 None if self.shared.have_all_stopped() => return None,
                 _ => sleep(PAUSE).await,
             }
@@ -354,6 +364,7 @@ impl Plimsoll {
         why_none: &mut Option<Refusal>,
     ) -> Result<A, ReadError> {
         let (mut pause, mut race) = (PAUSE, Race::default());
+        let since = self.is_impatient.then(Instant::now);
         loop {
             let (mut last, mut failure) = (None, None);
             let judge = |replica: &Calls, said| match said {
@@ -388,7 +399,7 @@ impl Plimsoll {
             *why_none = last.clone().filter(|_| race.is_over());
             match (last, failure) {
                 _ if !race.is_over() => {}
-                (Some(refusal), _) if !is_passing(&refusal) => {
+                (Some(refusal), _) if !is_awaited(&refusal, since) => {
                     return Err(ReadError::Refused(refusal));
                 }
                 (None, Some(error @ SnapshotError::Failed)) => return Err(error.into()),
@@ -526,7 +537,15 @@ pub(crate) fn is_passing(refusal: &Refusal) -> bool {
             | Refusal::NotMember { .. }
             | Refusal::Unreachable { .. }
             | Refusal::Unavailable { .. }
+            | Refusal::Behind { .. }
     )
+}
+
+/// Whether a call waits for a refusal to pass. `impatient_since` is when it began, if its handle is
+/// [impatient](Plimsoll::impatient).
+fn is_awaited(refusal: &Refusal, impatient_since: Option<Instant>) -> bool {
+    let is_not_ready = matches!(refusal, Refusal::Behind { .. } | Refusal::NotMember { .. });
+    is_passing(refusal) && !(is_not_ready && impatient_since.is_some_and(|since| since.elapsed() >= IMPATIENCE))
 }
 
 /// Keeps the refusal that matters most. A refusal that says only that a node cannot be reached

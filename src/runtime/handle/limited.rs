@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::database::Plimsoll;
 use crate::client::{self, NotSubmitted};
-use crate::driver::Tried;
+use crate::driver::{Budget, Tried};
 use crate::key::KeyRange;
 use crate::net::Caller;
 use crate::protocol::{Query, Refusal};
@@ -41,9 +41,31 @@ impl Plimsoll {
     /// ```
     pub fn limited_to(&self, client: Client) -> Self {
         Self {
-            shared: Arc::clone(&self.shared),
             client: Some(Arc::new(Caller::Writer(client))),
+            ..self.clone()
         }
+    }
+
+    /// Returns a handle for clients that can go to another node. Its calls do not wait until the
+    /// deadline for a replica that is behind or a learner.
+    #[doc(hidden)]
+    pub fn impatient(self) -> Self {
+        Self {
+            is_impatient: true,
+            ..self
+        }
+    }
+
+    /// Whether replicas run in this process.
+    #[doc(hidden)]
+    pub fn has_replicas(&self) -> bool {
+        !self.shared.own.is_empty()
+    }
+
+    /// The memory budget of each replica of this process.
+    #[doc(hidden)]
+    pub fn budget(&self) -> Budget {
+        self.shared.budget.get().copied().unwrap_or_default()
     }
 
     fn check(&self, check: impl FnOnce(&Caller) -> Result<(), Refusal>) -> Result<(), Refusal> {

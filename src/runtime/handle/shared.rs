@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::pace::Pace;
 use super::spread::{self, Load};
 use super::suspects::Suspects;
 use super::together::StrictReads;
-use crate::driver::Page;
+use crate::driver::{Budget, Page};
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
 use crate::protocol::{Query, ReadMode, Refusal};
@@ -76,6 +76,8 @@ pub(crate) struct Shared {
     pub(crate) network: Option<Box<dyn Network>>,
     pub(crate) code: Arc<Code>,
     pub(crate) deadline: Duration,
+    /// That of each replica of this process, if there is one.
+    pub(crate) budget: OnceLock<Budget>,
     /// Which replica to ask first next time.
     next: AtomicUsize,
     /// When to try the first replica again, if another one is asked first; in milliseconds after
@@ -134,6 +136,7 @@ impl Shared {
             network,
             code,
             deadline,
+            budget: OnceLock::new(),
             next: AtomicUsize::new(0),
             probe_at_ms: AtomicU64::new(0),
             wrap_at_ms: AtomicU64::new(0),
@@ -399,10 +402,12 @@ impl Shared {
         }
     }
 
-    /// Passes over a replica that cannot be reached. A replica that refuses for another reason is
-    /// there.
+    /// Passes over a replica that cannot be reached, or is behind. Other refusals pass sooner.
     pub(crate) fn on_refusal(&self, replica: NodeId, refusal: &Refusal) {
-        if matches!(refusal, Refusal::Unreachable { .. } | Refusal::NoConnection { .. }) {
+        if matches!(
+            refusal,
+            Refusal::Unreachable { .. } | Refusal::NoConnection { .. } | Refusal::Behind { .. }
+        ) {
             self.pass_over(replica);
         }
     }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use super::database::Plimsoll;
 use super::error::{Unavailable, Uncertain};
 use super::shared::check_runtime;
-use crate::driver::{Answer, Call, CodeStatus, ReplicaStatus};
+use crate::driver::{Answer, Call, CodeStatus, Health, ReplicaStatus};
 use crate::id::{Epoch, NodeId, TransactionId};
 use crate::net::Address;
 use crate::protocol::{Refusal, Reply, Trace};
@@ -63,15 +63,40 @@ impl Plimsoll {
             Answer::Code(code) => Some(*code),
             _ => None,
         };
+        self.ask_some(nodes, || Call::Code, code).await
+    }
+
+    /// Returns what these replicas know of their disks, memory and links. Those that do not answer
+    /// are left out, and so are those of the release before.
+    #[doc(hidden)]
+    pub async fn health_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, Health> {
+        let health = |answer| match answer {
+            Answer::Health(health) => Some(*health),
+            _ => None,
+        };
+        self.ask_some(nodes, || Call::Health, health).await
+    }
+
+    async fn ask_some<T>(
+        &self,
+        nodes: impl IntoIterator<Item = NodeId>,
+        call: fn() -> Call,
+        read: fn(Answer) -> Option<T>,
+    ) -> BTreeMap<NodeId, T> {
         if check_runtime().is_err() {
             return BTreeMap::new();
         }
         let (mut awaited, mut found) = (BTreeSet::from_iter(nodes), BTreeMap::new());
-        let mut answers = self.ask_each(|| Call::Code, code);
+        let mut answers = self.ask_each(call, read);
         while !awaited.is_empty()
             && let Some((node, answer)) = answers.next().await
         {
-            found.extend(answer.ok().filter(|_| awaited.contains(&node)).map(|code| (node, code)));
+            found.extend(
+                answer
+                    .ok()
+                    .filter(|_| awaited.contains(&node))
+                    .map(|answer| (node, answer)),
+            );
             awaited.remove(&node);
         }
         found

@@ -52,7 +52,7 @@ pub struct Builder {
     folder: Option<PathBuf>,
     profile: Profile,
     deadline: Duration,
-    cache_bytes: usize,
+    memory: machine::Memory,
     evaluation_threads: usize,
     thunks: Thunks,
 }
@@ -98,7 +98,7 @@ impl Default for Builder {
                 ..Profile::lan()
             },
             deadline: DEADLINE,
-            cache_bytes: machine::cache_bytes(),
+            memory: machine::Memory::default(),
             evaluation_threads: machine::evaluation_threads(),
             thunks,
         }
@@ -186,10 +186,22 @@ impl Builder {
         self
     }
 
+    /// Sets the memory budget of all replicas together, in bytes. It covers the cache, recent
+    /// versions, records for peers, and requests and answers in flight. When it is used up,
+    /// transactions wait for a flush, and are refused after 2 s. The default is half of the
+    /// machine's memory, or of its container's. Each replica needs [128
+    /// MiB](crate::limits::MEMORY_BYTES_MIN). Without a [folder](Builder::folder) the data itself
+    /// is not bounded.
+    pub fn memory(mut self, bytes: usize) -> Self {
+        self.memory.bytes = Some(bytes);
+        self
+    }
+
     /// Sets how many bytes of the data on disk are kept in memory for reads, for all replicas
-    /// together. The default is an eighth of the machine's memory, or of its container's.
+    /// together. The default is
+    /// about a quarter of the [budget](Self::memory). If that is set, this can only lower it.
     pub fn cache(mut self, bytes: usize) -> Self {
-        self.cache_bytes = bytes;
+        self.memory.cache_bytes = Some(bytes);
         self
     }
 
@@ -230,6 +242,7 @@ impl Builder {
                 count: self.replicas,
                 limit: MEMBERS_MAX,
             })?;
+        let (budget, options) = self.memory.of_each(nodes.len())?;
         let layout = Layout::new(GroupMap::new(self.groups, self.rules)?, |_| nodes.clone())?;
         let map = layout.map().clone();
         let shape = match self.groups {
@@ -246,10 +259,10 @@ impl Builder {
         let folder = self.folder;
         if let Some(folder) = folder.clone() {
             let (nodes, registry) = (nodes.clone(), Arc::clone(&registry));
-            let cache_bytes = self.cache_bytes / nodes.len();
+
             let opening = tokio::task::spawn_blocking(move || {
                 migration::migrate_embedded(&folder, nodes.len(), &registry)?;
-                let (genesis, stores) = storage::open_all(&folder, &nodes, &map, &registry, cache_bytes)?;
+                let (genesis, stores) = storage::open_all(&folder, &nodes, &map, &registry, options)?;
                 deploy::to_all(&stores, &registry).map(|()| (genesis, stores))
             });
             // The task is never cancelled, so it can only have panicked.
@@ -269,6 +282,8 @@ impl Builder {
             .collect();
         // If `shared` is dropped from here on, it stops what was started.
         let shared = Shared::here(handles, Arc::clone(&code), self.deadline, None);
+        shared.budget.get_or_init(|| budget);
+        machine::keep_heaps_small(budget);
         let mut stores = stores.into_iter();
         let count = self.replicas;
         for (number, (node, inbox)) in (0..count).zip(nodes.into_iter().zip(receivers)) {
@@ -311,7 +326,8 @@ impl Builder {
                     replica::start(Parts {
                         driver,
                         log: LogWriter::new(log),
-                        worker: shaped(Worker::noting(id, state, Policy::default(), notes), &shape, groups)?,
+                        worker: shaped(Worker::noting(id, state, Policy::default(), notes), &shape, groups)?
+                            .within(budget),
                         evaluation_threads: self.evaluation_threads,
                         transport,
                         clocks,
@@ -328,7 +344,7 @@ impl Builder {
                     replica::start(Parts {
                         driver: Driver::new(config, shape.clone(), None, Policy::default(), gate),
                         log: LogWriter::new(log),
-                        worker: shaped(Worker::new(id, state(), Policy::default()), &shape, groups)?,
+                        worker: shaped(Worker::new(id, state(), Policy::default()), &shape, groups)?.within(budget),
                         evaluation_threads: self.evaluation_threads,
                         transport,
                         clocks,

@@ -159,4 +159,12 @@ pub enum OpenError {
     /// The replicas were started, but nothing could be read.
     #[error("the database was not opened, because the replicas do not answer its first read: {0}")]
     NoAnswer(#[source] ReadError),
+    /// The memory budget is too small.
+    #[error("a memory budget of {bytes} bytes is too small; it must be at least {} MiB", least >> 20)]
+    Memory {
+        /// The budget.
+        bytes: usize,
+        /// The least one for so many replicas.
+        least: usize,
+    },
 }

@@ -4,11 +4,13 @@ use std::thread::available_parallelism;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The cache gets one part in this many of the machine's memory.
-const PART: u64 = 8;
+use super::failure::OpenError;
+use crate::driver::Budget;
+use crate::limits::MEMORY_BYTES_MIN;
+use crate::replica::StateOptions;
 
-/// The cache where the machine does not report its memory.
-const UNKNOWN_BYTES: u64 = 512 << 20;
+/// The budget where the machine does not report its memory.
+const UNKNOWN_BYTES: usize = 2 << 30;
 
 /// The least and the most threads. With fewer, one transaction that takes long would hold up all
 /// others. More help only where every transaction is costly.
@@ -35,17 +37,65 @@ pub(super) fn build() -> u64 {
     xxh3_64(described.unwrap_or_default().as_bytes())
 }
 
-/// How many bytes of the data on disk are kept in memory for reads: an eighth of the machine's
-/// memory, or of the limit of the process's container.
-pub(super) fn cache_bytes() -> usize {
-    (memory_bytes().map_or(UNKNOWN_BYTES, |bytes| bytes / PART)) as usize
+/// What a program has said about the memory of all its replicas.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Memory {
+    pub(super) bytes: Option<usize>,
+    pub(super) cache_bytes: Option<usize>,
 }
+
+impl Memory {
+    /// The budget of each of so many replicas, and the options of its versions. By default they
+    /// take half of the machine's memory, or of the process's limit.
+    pub(super) fn of_each(self, replicas: usize) -> Result<(Budget, StateOptions), OpenError> {
+        let of_machine = || memory_bytes().map_or(UNKNOWN_BYTES, |bytes| (bytes / 2) as usize);
+        let least = MEMORY_BYTES_MIN * replicas;
+        let bytes = self.bytes.unwrap_or_else(|| of_machine().max(least));
+        if bytes < least {
+            return Err(OpenError::Memory { bytes, least });
+        }
+        let budget = Budget::new(bytes / replicas);
+        let cache_bytes = match (self.cache_bytes, self.bytes) {
+            (None, _) => budget.cache_bytes(),
+            (Some(asked), None) => asked / replicas,
+            (Some(asked), Some(_)) => budget.cache_bytes().min(asked / replicas),
+        };
+        Ok((budget, budget.state_options(cache_bytes)))
+    }
+}
+
+/// Makes the allocator give large blocks back to the system at once, if the budget is small.
+///
+/// glibc otherwise raises the size from which it does so to that of the largest freed block. Each
+/// thread's heap then keeps its largest buffers, which together take more than the data.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(
+    unsafe_code,
+    reason = "the function takes two numbers, and any thread may call it at any time"
+)]
+pub(super) fn keep_heaps_small(budget: Budget) {
+    use std::ffi::c_int;
+    unsafe extern "C" {
+        safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
+    }
+    const M_MMAP_THRESHOLD: c_int = -3;
+    /// A larger budget has room for those buffers, and saves the page faults.
+    const SMALL_BYTES: usize = 1 << 30;
+    if budget.bytes() < SMALL_BYTES {
+        mallopt(M_MMAP_THRESHOLD, 128 << 10);
+    }
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+pub(super) fn keep_heaps_small(_: Budget) {}
 
 #[cfg(target_os = "linux")]
 fn memory_bytes() -> Option<u64> {
     let found = rustix::system::sysinfo();
     let limit = group_limit(|path| std::fs::read_to_string(path).ok());
-    Some((found.totalram as u64 * u64::from(found.mem_unit)).min(limit.unwrap_or(u64::MAX)))
+    let of_process = rustix::process::getrlimit(rustix::process::Resource::Data).current;
+    let all = Some(found.totalram as u64 * u64::from(found.mem_unit));
+    [all, limit, of_process].into_iter().flatten().min()
 }
 
 /// The lowest limit on memory of the process's control group and of those above it, in either

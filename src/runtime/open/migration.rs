@@ -4,24 +4,29 @@
 //! move to `format-1`. See `docs/operate/upgrading.md#format-1`. Tests:
 //! `tests/compat/tests/first.rs`.
 
+use std::fs;
 use std::path::Path;
-use std::{fs, io};
 
 use super::failure::OpenError;
 use super::first_format::Log;
 use super::rebuild::files::failed;
 use super::storage::{folder_when_free, replicas_in};
+use super::swap::Swap;
 use crate::id::NodeId;
 use crate::runtime::handle::database::Plimsoll;
-use crate::store::disk::{Disk, FolderDisk};
+use crate::store::disk::FolderDisk;
 use crate::thunk::Registry;
 
-/// Where the original files are moved to.
-const ORIGINALS: &str = "format-1";
-
-/// The new files while the originals are moved away, and after that.
-const NEW: &str = "migrated.new";
-const READY: &str = "migrated.ready";
+const SWAP: Swap = Swap {
+    new: "migrated.new",
+    ready: "migrated.ready",
+    originals: "format-1",
+    is_original: |name| {
+        ["replica-", "log-", "versions-", "identity"]
+            .iter()
+            .any(|own| name.starts_with(own))
+    },
+};
 
 /// Migrates the folder of an embedded database of so many replicas, if it has format 1.
 pub(super) fn migrate_embedded(folder: &Path, replicas: usize, registry: &Registry) -> Result<(), OpenError> {
@@ -77,9 +82,8 @@ pub(super) fn refuse(folder: &Path) -> Result<(), OpenError> {
 /// Has `migrate` write the new files into the folder that it gets, if there is something to
 /// migrate, and puts them in the place of the originals. After a crash it goes on where it was.
 fn in_place(folder: &Path, migrate: impl FnOnce(&Path) -> Result<(), OpenError>) -> Result<(), OpenError> {
-    let (new, ready) = (folder.join(NEW), folder.join(READY));
-    let is_written = || new.join("genesis").exists();
-    if !ready.exists() && !is_written() {
+    let new = folder.join(SWAP.new);
+    if !SWAP.is_due(folder) {
         if folder.join("genesis").exists() {
             return Ok(());
         }
@@ -87,39 +91,12 @@ fn in_place(folder: &Path, migrate: impl FnOnce(&Path) -> Result<(), OpenError>)
             fs::remove_dir_all(&new).map_err(failed(&new, "remove it"))?;
         }
         let migrated = migrate(&new);
-        if !is_written() {
+        if !SWAP.is_due(folder) {
             let _ = fs::remove_dir_all(&new);
             return migrated;
         }
     }
-    let (disk, originals) = (folder_when_free(folder)?, folder.join(ORIGINALS));
-    if is_written() {
-        let is_original = |name: &str| {
-            ["replica-", "log-", "versions-", "identity"]
-                .iter()
-                .any(|own| name.starts_with(own))
-        };
-        let kept = folder_when_free(&originals)?;
-        let moved = move_all(folder, &originals, is_original)
-            .and_then(|()| kept.sync())
-            .and_then(|()| disk.sync());
-        moved
-            .and_then(|()| fs::rename(&new, &ready))
-            .and_then(|()| disk.sync())
-            .map_err(failed(folder, "set the old files aside"))?;
-    }
-    let moved = move_all(&ready, folder, |name| name != "lock").and_then(|()| disk.sync());
-    moved
-        .and_then(|()| fs::remove_dir_all(&ready))
-        .map_err(failed(folder, "put the migrated files in place"))?;
+    let originals = SWAP.finish(folder, &folder_when_free(folder)?)?;
     tracing::warn!(originals = %originals.display(), "migrated a data directory of format 1; delete the originals once you have checked the data");
     Ok(())
-}
-
-fn move_all(from: &Path, to: &Path, is_moved: impl Fn(&str) -> bool) -> io::Result<()> {
-    let names = fs::read_dir(from)?
-        .map(|entry| Ok(entry?.file_name()))
-        .collect::<io::Result<Vec<_>>>()?;
-    let mut moved = names.iter().filter(|name| name.to_str().is_some_and(&is_moved));
-    moved.try_for_each(|name| fs::rename(from.join(name), to.join(name)))
 }

@@ -13,10 +13,12 @@ mod migration;
 mod neighbours;
 pub(crate) mod node;
 pub(crate) mod rebuild;
+mod recovery;
 pub(crate) mod repair;
 mod serving;
 mod shares;
 mod storage;
+mod swap;
 mod thunks;
 
 /// A database that is being opened.

@@ -16,13 +16,13 @@ use super::founding::Founders;
 use super::neighbours::{Connected, Neighbours, Tasks};
 use super::serving::Served;
 use super::thunks::Thunks;
-use super::{Opening, deploy, machine, migration, storage};
-use crate::driver::{Driver, LogWriter, Policy, Shape, Worker};
+use super::{Opening, deploy, machine, migration, recovery, storage};
+use crate::driver::{Budget, Driver, LogWriter, Policy, Shape, Worker};
 use crate::id::{ClusterId, NodeId};
 use crate::net::{self, Address, Bounds, Caller, Credentials, Endpoint};
 use crate::protocol::config::{NodeConfig, Profile, Start};
 use crate::protocol::host::Restart;
-use crate::replica::Genesis;
+use crate::replica::{Genesis, StateOptions};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
@@ -51,7 +51,7 @@ pub struct NodeBuilder {
     profile: Profile,
     deadline: Duration,
     bounds: Bounds,
-    cache_bytes: usize,
+    memory: machine::Memory,
     evaluation_threads: usize,
     thunks: Thunks,
 }
@@ -78,7 +78,7 @@ impl NodeBuilder {
             profile: Profile::lan(),
             deadline: DEADLINE,
             bounds: Bounds::default(),
-            cache_bytes: machine::cache_bytes(),
+            memory: machine::Memory::default(),
             evaluation_threads: machine::evaluation_threads(),
             thunks: Thunks::of(Registry::with_builtins()),
         }
@@ -179,10 +179,19 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets how many bytes of the data on disk are kept in memory for reads. The default is an
-    /// eighth of the machine's memory, or of its container's.
+    /// Sets the memory budget of this node, in bytes. It covers the cache, recent versions, records
+    /// for peers, and requests and answers in flight. When it is used up, transactions wait for a
+    /// flush, and are refused after 2 s. The default is half of the machine's memory, or of its
+    /// container's. The least is [128 MiB](crate::limits::MEMORY_BYTES_MIN).
+    pub fn memory(mut self, bytes: usize) -> Self {
+        self.memory.bytes = Some(bytes);
+        self
+    }
+
+    /// Sets how many bytes of the data on disk are kept in memory for reads. The default is
+    /// about a quarter of the [budget](Self::memory). If that is set, this can only lower it.
     pub fn cache(mut self, bytes: usize) -> Self {
-        self.cache_bytes = bytes;
+        self.memory.cache_bytes = Some(bytes);
         self
     }
 
@@ -227,12 +236,16 @@ impl NodeBuilder {
         let folder = self.folder.take().ok_or(OpenError::NoFolder)?;
         self.profile.validate()?;
         let code = Code::new(self.thunks.into_registry()?);
-        let endpoint = Arc::new(endpoint_when_free(self.listen, &self.credentials, self.bounds).await?);
+        let (budget, options) = self.memory.of_each(1)?;
+        let bounds = self.bounds.within(budget.in_flight_bytes());
+        let endpoint = Arc::new(endpoint_when_free(self.listen, &self.credentials, bounds).await?);
+        endpoint.limit_requests(budget.in_flight_bytes());
         let founders = Founders::new(own, self.members.as_deref(), self.peers.keys().copied())?;
         let kept = blocking({
             let (folder, registry) = (folder.clone(), code.current());
             let is_alone = self.peers.keys().all(|peer| *peer == own);
             move || {
+                recovery::finish(&folder)?;
                 migration::migrate_node(&folder, own, is_alone, &registry)?;
                 storage::genesis_of(&folder)
             }
@@ -251,11 +264,14 @@ impl NodeBuilder {
             tasks: Arc::clone(&tasks),
         });
         let shared = Shared::here(vec![handle], code, self.deadline, Some(network));
+        shared.budget.get_or_init(|| budget);
+        machine::keep_heaps_small(budget);
         let starting = Starting {
             cluster: self.credentials.cluster(),
             folder,
             profile: self.profile,
-            cache_bytes: self.cache_bytes,
+            budget,
+            options,
             evaluation_threads: self.evaluation_threads,
             commit: self.commit,
             served: Arc::clone(&served),
@@ -290,7 +306,8 @@ struct Starting {
     cluster: ClusterId,
     folder: PathBuf,
     profile: Profile,
-    cache_bytes: usize,
+    budget: Budget,
+    options: StateOptions,
     evaluation_threads: usize,
     commit: &'static str,
     served: Arc<Served>,
@@ -324,14 +341,14 @@ impl Starting {
         let Self {
             served,
             cluster,
-            cache_bytes,
+            options,
             ..
         } = self;
         let own = served.neighbours.own();
         let (mut opened, heir) = blocking({
             let (folder, registry, genesis) = (self.folder.clone(), served.code.current(), genesis.clone());
             move || {
-                let opened = storage::open_one(&folder, own, cluster, &registry, cache_bytes)?;
+                let opened = storage::open_one(&folder, own, cluster, &registry, options)?;
                 if Level::at_genesis(genesis.id) == Level::CURRENT {
                     opened.raise_format()?;
                 }
@@ -365,7 +382,7 @@ impl Starting {
         shared.add_thread(replica::start(Parts {
             driver,
             log: LogWriter::new(opened.log),
-            worker: Worker::noting(own, opened.state, Policy::default(), opened.notes),
+            worker: Worker::noting(own, opened.state, Policy::default(), opened.notes).within(self.budget),
             evaluation_threads: self.evaluation_threads,
             transport: served.neighbours.peers(),
             clocks: served.clocks,

@@ -208,6 +208,7 @@ async fn answer((caller, client): (&Caller, &Client), request: Request, calls: &
         }
         Request::Genesis => Response::Genesis(genesis.id, genesis.first.members.clone()).into(),
         Request::Code => answered(calls.send(Call::Code)).await,
+        Request::Health => answered(calls.send(Call::Health)).await,
         Request::Results(above, from) => Box::pin(served.results(caller, above, from))
             .await
             .map_or(Response::Stopped, Response::Results)

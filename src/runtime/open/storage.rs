@@ -81,7 +81,7 @@ pub(crate) fn open_all(
     nodes: &[NodeId],
     map: &GroupMap,
     registry: &Arc<Registry>,
-    cache_bytes: usize,
+    options: StateOptions,
 ) -> Result<(Genesis, Vec<Opened>), OpenError> {
     let shared = folder_when_free(folder)?;
     // The genesis is written after the last replica. So from then on every replica must be there.
@@ -117,7 +117,7 @@ pub(crate) fn open_all(
     let cluster = cluster.unwrap_or_else(|| ClusterId::new(uuid::Uuid::new_v4().as_u128()));
     // Each reads its log and its versions, which takes long if they are large.
     let stores = thread::scope(|scope| {
-        let open = |(node, disk)| scope.spawn(move || open(disk, node, cluster, registry, cache_bytes));
+        let open = |(node, disk)| scope.spawn(move || open(disk, node, cluster, registry, options));
         let opening: Vec<_> = disks.into_iter().map(open).collect();
         let joined = opening.into_iter().map(|store| store.join());
         let stores = joined.map(|store| store.unwrap_or_else(|panic| resume_unwind(panic)));
@@ -259,11 +259,11 @@ pub(crate) fn open_one(
     node: NodeId,
     cluster: ClusterId,
     registry: &Arc<Registry>,
-    cache_bytes: usize,
+    options: StateOptions,
 ) -> Result<Opened, OpenError> {
     let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder)?);
     let groups = open_groups(folder, &disk, &GroupMap::new(1, [])?, registry)?;
-    let opened = open((disk, groups), node, cluster, registry, cache_bytes)?;
+    let opened = open((disk, groups), node, cluster, registry, options)?;
     let found = opened.identity.cluster;
     if found != cluster {
         return Err(StoreError::Foreign {
@@ -331,7 +331,7 @@ fn open(
     node: NodeId,
     cluster: ClusterId,
     registry: &Arc<Registry>,
-    cache_bytes: usize,
+    options: StateOptions,
 ) -> Result<Opened, StoreError> {
     let identity = match Identity::load(&*disk)? {
         Some(identity) => identity,
@@ -351,9 +351,9 @@ fn open(
     }
     let shares = group_disks.len().max(1);
     let options = StateOptions {
-        cache_bytes: cache_bytes / shares,
-        retained_bytes: StateOptions::default().retained_bytes / shares as u64,
-        ..StateOptions::default()
+        cache_bytes: options.cache_bytes / shares,
+        retained_bytes: options.retained_bytes / shares as u64,
+        ..options
     };
     let state = DiskState::open(Arc::clone(&disk), Arc::clone(registry), options)?;
     let (segments, opened) = SegmentLog::open(Arc::clone(&disk), identity.storage, LOG_OPTIONS, &mut |_, _| {})?;

@@ -9,6 +9,7 @@ use super::super::work::Question;
 use super::{Driver, Effect, Waiting};
 use crate::executor::Search;
 use crate::id::RequestId;
+use crate::protocol::node::Standing;
 use crate::protocol::{self, Query, ReadMode, Refusal, Reply};
 use crate::time::Now;
 
@@ -21,8 +22,28 @@ impl<C: Caller> Driver<C> {
         call: Call,
         effects: &mut Vec<Effect<C>>,
     ) -> Option<protocol::Input> {
+        let has_to_wait =
+            matches!(call, Call::Submit { .. }) && (!self.room.waiting.is_empty() || self.is_short_of_memory());
+        if has_to_wait && !self.room.is_full() && self.check_current(&call).is_ok() {
+            self.room.waiting.push_back((caller, call, now.monotonic));
+            return None;
+        }
+        self.take_call(now, caller, call, effects)
+    }
+
+    /// The same for a call that need not wait for memory.
+    pub(super) fn take_call(
+        &mut self,
+        now: Now,
+        caller: C,
+        call: Call,
+        effects: &mut Vec<Effect<C>>,
+    ) -> Option<protocol::Input> {
         let in_groups = self.groups.as_mut().map_or(Ok(()), |groups| groups.admit(&call, now));
-        if let Err(refusal) = in_groups.and_then(|()| self.check_level(&call, now)) {
+        let checked = in_groups.and_then(|()| self.check_level(&call, now));
+        if let Err(refusal) = checked.and_then(|()| self.check_current(&call)) {
+            // Its place is free before the caller wakes up.
+            drop(call);
             effects.push(Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))));
             return None;
         }
@@ -31,7 +52,7 @@ impl<C: Caller> Driver<C> {
         }
         let request = RequestId(self.requests + 1);
         let (waiting, input) = match call {
-            Call::Submit { ticket, .. } if self.is_full => {
+            Call::Submit { transaction, ticket } if !self.room.takes(&transaction) => {
                 drop(ticket);
                 let node = self.node.id();
                 let refused = Answer::Reply(Reply::Refused(Refusal::StorageFull { node }));
@@ -92,6 +113,10 @@ impl<C: Caller> Driver<C> {
                 effects.push(Effect::Answer(caller, Answer::Code(Box::new(self.code_status(now)))));
                 return None;
             }
+            Call::Health => {
+                effects.push(Effect::Answer(caller, Answer::Health(Box::new(self.health(now)))));
+                return None;
+            }
             Call::Resign if self.has_resigned => {
                 effects.push(Effect::Answer(caller, Answer::Resigned));
                 return None;
@@ -118,10 +143,15 @@ impl<C: Caller> Driver<C> {
             syncs: self.syncs,
             flushes: self.flushes,
             tables: self.table_sizes.lock().unwrap_or_else(PoisonError::into_inner).clone(),
-            ..ReplicaStatus::of(&self.node, &self.registry, (self.is_full, long), now)
+            ..ReplicaStatus::of(&self.node, &self.registry, (self.room.is_full(), long), now)
         };
         if let Some(host) = self.host() {
             status.add_groups(host, &self.node, long, now);
+        }
+        if let (Standing::Serving, Some(by)) = (&status.standing, self.behind_by(now)) {
+            status.standing = Standing::Behind {
+                ms: by.as_millis() as u64,
+            };
         }
         status
     }

@@ -10,7 +10,7 @@ impl<C: Caller> Driver<C> {
     pub fn close(&mut self, effects: &mut Vec<Effect<C>>) {
         self.end();
         self.write_out(effects);
-        self.watchdog.pipeline().journal().release(self.log_floor());
+        self.release_journal(self.node.evaluated());
         effects.push(Effect::Work(Work::Close));
     }
 
@@ -20,11 +20,11 @@ impl<C: Caller> Driver<C> {
             Input::Persisted(mark) => self.durable = mark,
             Input::Report(Report::Flush { flush, behind }) => self.flush = Some((behind, flush)),
             Input::Report(Report::Closed) | Input::Failed(_) => return false,
-            Input::LogFull => self.is_full = true,
+            Input::LogFull => self.room.is_log_full = true,
             _ => {}
         }
         self.flush_behind_log(effects);
         // A flush would wait for a log that has no room.
-        !self.is_full || self.flush.is_none()
+        !self.room.is_log_full || self.flush.is_none()
     }
 }

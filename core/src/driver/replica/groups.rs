@@ -14,7 +14,7 @@ use crate::limits::CONTRIBUTION_BYTES_MAX;
 use crate::protocol::host::{Gathered, Host, HostEffects, HostInput, Task};
 use crate::protocol::node::Node;
 use crate::protocol::{Refusal, Reply, Scan};
-use crate::thunk::{Portion, Resolve, View, Wrapped};
+use crate::thunk::{Order, Portion, Resolve, View, Wrapped};
 use crate::time::{Hlc, Now};
 
 /// A watch is answered before the readable bound has risen by this much.
@@ -56,6 +56,9 @@ impl Groups {
             }),
             Call::Submit { transaction, .. } if Wrapped::is_open(transaction) => Err(Refusal::NotWithGroups {
                 what: "an open transaction".into(),
+            }),
+            Call::Submit { transaction, .. } if Order::is_given_by(&transaction.thunk) => Err(Refusal::NotWithGroups {
+                what: format!("thunk {}", transaction.thunk),
             }),
             Call::Changes(_) | Call::End(_) => self.host.check_answers(now.monotonic),
             _ => Ok(()),

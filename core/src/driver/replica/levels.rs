@@ -11,7 +11,7 @@ use super::super::work::Work;
 use super::{Driver, Effect, Waiting};
 use crate::id::{RequestId, TransactionId};
 use crate::protocol::{self, Refusal};
-use crate::thunk::{Level, Raise, Wrapped};
+use crate::thunk::{Level, Order, Raise, Wrapped};
 use crate::time::{Monotonic, Now};
 use crate::transaction::ThunkId;
 
@@ -38,9 +38,10 @@ impl<C: Caller> Driver<C> {
     /// Refuses what a member of the release before could not evaluate. Handles then submit the
     /// transaction as that release did.
     pub(super) fn check_level(&self, call: &Call, now: Now) -> Result<(), Refusal> {
+        let is_new = |thunk| Wrapped::is(thunk) || Order::is_given_by(thunk);
         match call {
-            Call::Submit { transaction, .. } if self.level() < Level::CURRENT && Wrapped::is(&transaction.thunk) => {
-                let thunk = Wrapped::id();
+            Call::Submit { transaction, .. } if self.level() < Level::CURRENT && is_new(&transaction.thunk) => {
+                let thunk = transaction.thunk.clone();
                 let nodes = self.node.lacking(&thunk, now.monotonic);
                 Err(Refusal::Lacking { thunk, nodes })
             }

@@ -198,7 +198,7 @@ impl<S: ReplicaState> Worker<S> {
 
     /// Begins the flush of the group that has waited longest, among those that are due. A group
     /// without changes is flushed too: the log and the contributions are kept from its bound on.
-    pub(super) fn flush_a_group(&mut self, effort: Duration, behind: SyncMark) -> Option<Report> {
+    pub(super) fn flush_a_group(&mut self, bytes: u64, effort: Duration, behind: SyncMark) -> Option<Report> {
         if self.flushing.is_some() {
             return None;
         }
@@ -207,7 +207,7 @@ impl<S: ReplicaState> Worker<S> {
             .map(|(group, worker)| (worker.flush_begun.max(worker.flushed()), group))
             .collect();
         order.sort_unstable();
-        let bytes = (0, (self.policy.flush_bytes / self.parts.len().max(1) as u64).max(1));
+        let bytes = (0, (bytes / self.parts.len().max(1) as u64).max(1));
         order.into_iter().find_map(|(_, group)| {
             let report = match self.parts.get_mut(&group) {
                 Some(part) => part.worker.flush_if_due(bytes, effort, behind)?,

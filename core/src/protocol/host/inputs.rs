@@ -42,6 +42,7 @@ impl Step<'_> {
             Input::Reachable(_) | Input::Wake => {}
             Input::Evaluated(_)
             | Input::Settled { .. }
+            | Input::Flushed(_)
             | Input::ChunkServed { .. }
             | Input::ChunkTaken(_)
             | Input::Restored { .. } => {

@@ -230,6 +230,10 @@ impl Watcher {
                 let place = self.place_of(node);
                 self.nodes[place].run.batches.clear();
             }
+            Input::Flushed(bound) => {
+                let place = self.place_of(node);
+                self.nodes[place].flushed = self.nodes[place].flushed.max(*bound);
+            }
             Input::Submit { transaction, .. } => self.order.on_submit(transaction.id),
             Input::Read { request, mode, .. } => self.on_read(node, *request, *mode),
             Input::Settled { settlements, reads } => {

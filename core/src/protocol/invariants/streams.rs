@@ -27,6 +27,7 @@ impl Watcher {
             | LogEntry::Covered { .. }
             | LogEntry::Run(_)
             | LogEntry::Written(_)
+            | LogEntry::Outdated { .. }
             | LogEntry::Met(_)
             | LogEntry::Promised { .. }
             | LogEntry::Of(..) => {}
@@ -51,6 +52,7 @@ impl Watcher {
             | LogEntry::Covered { .. }
             | LogEntry::Run(_)
             | LogEntry::Written(_)
+            | LogEntry::Outdated { .. }
             | LogEntry::Met(_)
             | LogEntry::Promised { .. }
             | LogEntry::Of(..) => {}

@@ -232,7 +232,7 @@ impl GroupState {
                 run: identity.run,
                 began: identity.began,
                 written: identity.written,
-                wall: raw.wall,
+                wall: process.time.vouched(raw),
                 sent: raw.monotonic,
                 reception: identity.peers.reception(peer, raw.monotonic),
             })
@@ -337,6 +337,8 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) {
         match hello.reception {
+            // Members that know less must not make a majority with an older copy.
+            _ if process.identity.outdated.is_some() => {}
             Reception::Taken { run, sent, held_us } if run == process.identity.run => {
                 process.identity.refused_by.remove(&from);
                 let held = std::time::Duration::from_micros(held_us);
@@ -346,6 +348,7 @@ impl GroupState {
                 if process.identity.refused_by.insert(from, why) != Some(why) {
                     let node = self.config.id;
                     tracing::error!(%node, by = %from, %why, "a peer rejects this node");
+                    self.note_if_outdated(process, (from, hello), why);
                     if why.is_of_two_processes() {
                         effects.push(Effect::Halt {
                             why: format!("{from} rejects {node}: {why}"),
@@ -356,6 +359,17 @@ impl GroupState {
             // The peer speaks of an earlier run, or has heard of none. A frame tells it of this run
             // soon.
             Reception::Taken { .. } | Reception::Refused { .. } | Reception::Unheard => self.schedule.hurry(from),
+        }
+    }
+
+    /// Takes no part any more, in this run or a later one, if a member has shown that the storage
+    /// is an older copy.
+    fn note_if_outdated(&mut self, process: &mut Process, (by, hello): (NodeId, &Hello), why: Unwelcome) {
+        let is_member = self.membership().is_member(by) && hello.genesis == self.history.chains[0];
+        if is_member && matches!(why, Unwelcome::Restored { .. }) && !self.planted.is(Bug::RefusalWornDown) {
+            process.identity.outdated = Some((by, why));
+            process.time.forget();
+            self.log.push(LogEntry::Outdated { by, why });
         }
     }
 

@@ -61,6 +61,7 @@ impl GroupState {
     pub(super) fn latest_wall(&self, process: &Process, wall: WallTime) -> WallTime {
         let latest = self.epoch_start().max(process.floor).max(process.started);
         wall.max(WallTime(latest.unix_millis() * 1000))
+            .max(process.time.latest())
     }
 
     /// Whether `hlc` lies further ahead than the clock of any sound node can be, its persisted
@@ -435,21 +436,29 @@ impl GroupState {
     /// otherwise from the current one.
     pub(super) fn next_batch(&mut self, process: &mut Process, now: Monotonic) -> Option<Batch> {
         self.review_stop(process);
+        if self.allowance.is_paused {
+            return None;
+        }
         let bound_out = self.evaluation.bound_out();
         let unfinished = self.ended.iter().find_map(|period| {
             let decree = period.ended_by().filter(|decree| decree.start > bound_out)?;
             Some((period, decree))
         });
-        let above_root = self.limit().map(|limit| Timestamp::last_at(limit.next()));
-        let waits_before = above_root
-            .into_iter()
-            .chain(self.succession.acceptor().waits_before)
-            .chain(self.stop().map(|stop| stop.at))
-            .min();
         let (limit, streams) = match unfinished {
             Some((period, decree)) => (Limit::Cut(decree), period.streams()),
             None => (Limit::Watermark(self.watermark()), self.period.streams()),
         };
+        let above_root = self.limit().map(Hlc::next);
+        let (evaluated, bytes) = (self.evaluated(), self.allowance.out_bytes);
+        let too_many = streams
+            .values()
+            .filter_map(|stream| stream.first_beyond(evaluated, bytes));
+        let waits_before = too_many
+            .chain(above_root)
+            .map(Timestamp::last_at)
+            .chain(self.succession.acceptor().waits_before)
+            .chain(self.stop().map(|stop| stop.at))
+            .min();
         let mut stop = None;
         let stops = |at, record: &Record| {
             let hosted = self.hosted.as_ref().filter(|_| !self.skipped.contains(&at));
@@ -506,6 +515,8 @@ impl GroupState {
         self.log.push(LogEntry::Decree(decree.clone()));
         self.installing = Some(process.mark);
         process.clock.begin_epoch(decree.start);
+        let offset_max = self.config.profile.clock_offset_max;
+        process.time.reach(decree.start, offset_max, now.monotonic);
         let membership = decree.membership();
         let mut ended = std::mem::replace(&mut self.period, Period::new(own, membership.clone(), decree.start));
         let mut void = ended.end(&decree);

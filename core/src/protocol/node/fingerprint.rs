@@ -56,6 +56,7 @@ impl Hash for Node {
             guests,
             transfer,
             hosted,
+            allowance,
             bounds: _,
             counters: _,
             traces: _,
@@ -64,7 +65,7 @@ impl Hash for Node {
         (identity, time, clock.last(), clock.ceiling(), floor, started).hash(state);
         (ceiling_asked, ceiling_took, mark, pacing, declarations).hash(state);
         succession.fingerprint(liveness, state);
-        (history, hosted, period, schedule, parking, evaluation).hash(state);
+        (history, hosted, allowance, period, schedule, parking, evaluation).hash(state);
         (submissions, forwarding, reads, agreement, quarantine).hash(state);
         (ended, decrees, installing, held_back, log, outbox, last_step).hash(state);
         (is_resigning, has_resigned, reconfiguration, guests, transfer, planted).hash(state);

@@ -15,8 +15,12 @@ pub(super) struct Identity {
     pub(super) run: Run,
     /// The last mark in the log with which the run began.
     pub(super) began: SyncMark,
-    /// The last mark that is durable.
+    /// The last mark that is durable and counts.
     pub(super) written: SyncMark,
+    /// The first and the last mark of this run that count, see [`Identity::count`].
+    counted: Option<(SyncMark, SyncMark)>,
+    /// The member that has shown the storage to be an older copy, and how.
+    pub(super) outdated: Option<(NodeId, Unwelcome)>,
     entry: Entry,
     pub(super) peers: Peers,
     /// The nodes that take nothing from this run, and why.
@@ -44,12 +48,14 @@ impl Identity {
             },
             began: recovered.written(),
             written: recovered.written(),
+            counted: None,
+            outdated: recovered.outdated(),
             entry: match config.start {
                 Start::Asking => Entry::Unwritten,
                 Start::AtOnce => Entry::Open,
             },
             peers: Peers::recover(recovered.acquaintances()),
-            refused_by: BTreeMap::new(),
+            refused_by: recovered.outdated().into_iter().collect(),
         }
     }
 
@@ -62,9 +68,27 @@ impl Identity {
         })
     }
 
+    /// Returns the entry with which the write under `mark` counts towards the length of the log.
+    ///
+    /// Writes count only once the run takes part. Otherwise each refused start would lengthen the
+    /// log of an older copy, until it was as long as the original's. Nothing is promised,
+    /// acknowledged or voted for before then, so no peer relies on the writes that do not count.
+    pub(super) fn count(&mut self, mark: SyncMark, takes_part: bool) -> Option<LogEntry> {
+        let first = self.counted.map(|(first, _)| first).or(takes_part.then_some(mark))?;
+        self.counted = Some((first, mark));
+        Some(LogEntry::Written(mark))
+    }
+
+    /// The last mark that counts, durable or not.
+    pub(super) fn last_counted(&self) -> SyncMark {
+        self.counted.map_or(self.began, |(_, last)| last)
+    }
+
     /// Notes that everything up to `mark` is durable. Returns whether frames may leave from now on.
     pub(super) fn on_persisted(&mut self, mark: SyncMark) -> bool {
-        self.written = mark;
+        if self.counted.is_some_and(|(first, _)| first <= mark) {
+            self.written = mark;
+        }
         let opens = matches!(self.entry, Entry::Awaited(awaited) if awaited <= mark);
         if opens {
             self.entry = Entry::Open;
@@ -75,7 +99,8 @@ impl Identity {
     /// What must survive a restart, besides what the log holds in any case.
     pub(super) fn restate(&self) -> impl Iterator<Item = LogEntry> {
         let run = matches!(self.entry, Entry::Awaited(_) | Entry::Open).then_some(LogEntry::Run(self.run.number));
-        run.into_iter().chain(self.acquaintances())
+        let outdated = self.outdated.map(|(by, why)| LogEntry::Outdated { by, why });
+        run.into_iter().chain(outdated).chain(self.acquaintances())
     }
 
     /// What this node remembers of its peers, for the log.

@@ -11,6 +11,7 @@
 //!
 //! The tests of whole nodes are in `tests/protocol.rs` and in the simulator.
 
+mod allowance;
 mod code;
 mod counters;
 mod delegation;
@@ -37,6 +38,7 @@ use std::fmt;
 use std::time::Duration;
 
 pub use super::detector::Rest;
+use allowance::Allowance;
 pub use counters::Counters;
 use door::History;
 use epochs::HeldBack;
@@ -61,14 +63,14 @@ use super::submission::Submissions;
 use super::trace::Traces;
 use super::transfer::Transfer;
 use super::{
-    Acceptor, Divergence, Doubt, Effect, Evaluated, LogEntry, Planted, ReadMode, Recovered, Refusal, SyncMark,
+    Acceptor, Bug, Divergence, Doubt, Effect, Evaluated, LogEntry, Planted, ReadMode, Recovered, Refusal, SyncMark,
 };
 use crate::id::{GroupId, NodeId, RequestId};
 use crate::lattice::Row;
 use crate::limits::UNSTABLE_BYTES_MAX;
 use crate::names::tracing;
 use crate::time::{Hlc, HybridClock, Monotonic, Now, Timestamp};
-use crate::transaction::{LOG_TARGET, Settlement};
+use crate::transaction::{Abort, LOG_TARGET, Outcome, Settlement};
 
 /// The protocol state of one node.
 #[derive(Clone)]
@@ -135,6 +137,7 @@ pub(crate) struct GroupState {
     guests: BTreeMap<NodeId, Monotonic>,
     /// None in a cluster without groups.
     hosted: Option<Box<Hosted>>,
+    allowance: Allowance,
     counters: Counters,
     traces: Traces,
     /// For checkers only.
@@ -215,6 +218,7 @@ impl GroupState {
             reconfiguration: Reconfiguration::new(config.id),
             guests: BTreeMap::new(),
             hosted: None,
+            allowance: Allowance::default(),
             counters: Counters::default(),
             traces: Traces::default(),
             planted: Planted::default(),
@@ -339,6 +343,9 @@ impl GroupState {
             }
             return;
         }
+        if !append.records.is_empty() && self.is_swamped_by(coordinator) {
+            return;
+        }
         let held = self.period.streams()[&coordinator].received();
         match self.period.on_append(from, append, process.mark, now.monotonic) {
             Appended::Gap => self.counters.gaps += 1,
@@ -414,7 +421,9 @@ impl GroupState {
         self.note_moved(process, &row.positions, carried, now);
         let wanted_before = self.period.watermark().matrix().wanted();
         let (node, wanted, digest) = (row.node, row.wanted, row.digest);
-        self.period.on_row(row, now.monotonic, &self.config.profile);
+        if self.period.on_row(row, now.monotonic, &self.config.profile) {
+            self.schedule.hurry(node);
+        }
         if wanted > wanted_before {
             // A node that has promised ahead waits for a bound that lies there. The next promise
             // here must reach it.
@@ -457,6 +466,11 @@ impl GroupState {
         let before = self.blocked_by().cloned();
         self.evaluation.on_evaluated(&evaluated, retry_at);
         self.note_blocked(process, before.as_ref());
+        let is_early = |settled: &&Settlement| matches!(settled.outcome, Outcome::Aborted(Abort::FromFuture { .. }));
+        let early = evaluated.settlements.iter().filter(is_early);
+        process
+            .time
+            .on_early_ids(early.map(|settled| settled.id.unix_millis()), now.monotonic);
         self.counters.evaluated += evaluated.settlements.len() as u64;
         for Settlement { id, record: at, .. } in &evaluated.settlements {
             tracing::trace!(target: LOG_TARGET, node = %self.config.id, %id, %at, "transaction evaluated");
@@ -591,7 +605,8 @@ impl GroupState {
     fn persist(&mut self, process: &mut Process, effects: &mut Vec<Effect>) {
         if !self.log.is_empty() {
             if self.config.start == Start::Asking {
-                self.log.push(LogEntry::Written(process.mark));
+                let takes_part = process.time.is_known(self.last_step) || self.planted.is(Bug::RefusalWornDown);
+                self.log.extend(process.identity.count(process.mark, takes_part));
             }
             effects.push(Effect::Persist {
                 mark: process.mark,

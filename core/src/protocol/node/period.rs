@@ -327,13 +327,20 @@ impl Period {
         }
     }
 
-    /// Takes in a row of this epoch and of another node.
-    pub(super) fn on_row(&mut self, row: Row, now: Monotonic, profile: &Profile) {
+    /// Takes in a row of this epoch and of another node. Returns whether records may now be sent to
+    /// that node which have waited for its acknowledgement.
+    pub(super) fn on_row(&mut self, row: Row, now: Monotonic, profile: &Profile) -> bool {
+        let mut has_opened = false;
         if let Some(replication) = self.replication.get_mut(&row.node) {
+            let own = self.streams.get(&self.own);
+            let is_full = |replication: &Replication| own.is_some_and(|own| replication.is_window_full(own));
+            let was_full = is_full(replication);
             replication.on_acknowledged(row.position(self.own), now, profile);
+            has_opened = was_full && !is_full(replication);
         }
         self.watermark.join(row);
         self.is_changed = true;
+        has_opened
     }
 
     /// Serves a request of `from` for a stream of this epoch: this node's own one, or one that it
@@ -522,7 +529,10 @@ impl Period {
     ) -> bool {
         let mut has_more = false;
         let own = self.streams.get(&self.own).filter(|_| !self.is_resumed);
-        if let (Some(own), Some(replication)) = (own, self.replication.get_mut(&peer)) {
+        if let (Some(own), Some(replication)) = (own, self.replication.get_mut(&peer))
+            && !replication.is_window_full(own)
+        {
+            replication.skip_acknowledged(own);
             let append = replication.next_append(own, now, profile);
             let end = own.end(&append);
             messages.extend([append].into_iter().chain(end).map(Message::Append));
@@ -531,13 +541,18 @@ impl Period {
         messages.extend(self.watermark.matrix().row(self.own).cloned().map(Message::Row));
         let relayed = self.relays.relayed_to(peer, now);
         let mut relayed_bytes = 0;
-        for (coordinator, sent) in &relayed {
+        for (coordinator, (asked, sent)) in &relayed {
             if relayed_bytes >= APPEND_BYTES_MAX {
                 // Each piece holds at least one record. Many large ones do not fit into one frame.
                 has_more = true;
                 break;
             }
             let stream = &self.streams[coordinator];
+            // Only members acknowledge.
+            let acknowledged = self.watermark.matrix().row(peer).map(|row| row.position(*coordinator));
+            if acknowledged.is_some_and(|acknowledged| stream.is_window_full(acknowledged.max(*asked), *sent)) {
+                continue;
+            }
             let append = stream.piece(*sent, APPEND_BYTES_MAX / relayed.len());
             let reached = append.records.last().map_or(append.prev, |record| record.hlc);
             has_more |= reached < stream.last_record();

@@ -5,7 +5,7 @@
 //! `docs/internals/storage.md#the-log`. Tests: `tests/pruning.rs`.
 
 use super::super::config::Start;
-use super::super::{Acceptor, LogEntry, SyncMark};
+use super::super::{Acceptor, LogEntry};
 use super::Node;
 use crate::time::Hlc;
 
@@ -31,7 +31,7 @@ impl Node {
         let mut entries = vec![LogEntry::Ceiling(ceiling.max(self.process.clock.ceiling()))];
         entries.extend(self.process.identity.restate());
         if self.state.config.start == Start::Asking {
-            entries.push(LogEntry::Written(SyncMark(self.process.mark.0 - 1)));
+            entries.push(LogEntry::Written(self.process.identity.last_counted()));
         }
         entries.extend(self.state.decrees.iter().cloned().map(LogEntry::Decree));
         let vote = self.state.succession.acceptor();

@@ -176,13 +176,11 @@ impl GroupState {
     /// Drops the oldest records that this node has flushed, while it keeps more than it should.
     /// Other nodes may still need them.
     pub(super) fn make_room(&mut self) {
-        let limit = self.config.profile.records_kept_bytes;
-        let before = self.records_bytes_kept();
-        if before <= limit {
+        let (before, mut excess) = (self.records_bytes_kept(), self.excess_bytes());
+        if excess == 0 {
             return;
         }
         let flushed = self.flushed().min(self.evaluated());
-        let mut excess = before - limit;
         while excess > 0
             && let Some(period) = self.ended.pop_front_if(|period| period.is_through(flushed))
         {

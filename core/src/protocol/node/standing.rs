@@ -15,8 +15,12 @@ use super::super::listed;
 use super::{GroupState, Node, Process};
 use crate::id::{NodeId, TransactionId};
 use crate::quorum::majority;
-use crate::time::{Monotonic, Timestamp};
+use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::ThunkId;
+
+/// What to do without a majority.
+const WITHOUT_MAJORITY: &str =
+    "start those nodes or check the network, or run `plimsoll recover` if their data is lost for good";
 
 /// How a node stands. Only a node that is [serving](Standing::Serving) can do everything for a
 /// client.
@@ -69,7 +73,8 @@ pub enum Standing {
         /// The others.
         with: Vec<NodeId>,
     },
-    /// Its evaluation is far behind that of the other nodes.
+    /// It has not been able to commit and read lately: it is catching up or overloaded, or its disk
+    /// hangs.
     Behind {
         /// By how much, in milliseconds.
         ms: u64,
@@ -124,16 +129,15 @@ impl fmt::Display for Standing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Serving => f.write_str("sound"),
+            Self::Starting { missing } if missing.is_empty() => {
+                f.write_str("starting: the clocks of the members disagree; set them right")
+            }
             Self::Starting { missing } => write!(
                 f,
-                "starting: no majority has answered yet, {} missing; start those nodes or check the network",
+                "starting: no majority has answered yet, {} missing; {WITHOUT_MAJORITY}",
                 listed(missing)
             ),
-            Self::NoMajority { missing } => write!(
-                f,
-                "no majority: {} missing; start those nodes or check the network",
-                listed(missing)
-            ),
+            Self::NoMajority { missing } => write!(f, "no majority: {} missing; {WITHOUT_MAJORITY}", listed(missing)),
             Self::Outcast { by, why } => write!(f, "rejected by {by}: {why}"),
             Self::Learning => f.write_str("learning: not a member yet"),
             Self::HasLeft => f.write_str("removed from the cluster; it can be shut down"),
@@ -154,8 +158,11 @@ impl fmt::Display for Standing {
                  missing members or, if all are running, keep one replica with `plimsoll rebuild`",
                 listed(with)
             ),
-            Self::Behind { ms } => write!(f, "behind: evaluation is {ms} ms late"),
-            Self::Full => f.write_str("full: its disk has no space left; free some"),
+            Self::Behind { ms } => write!(
+                f,
+                "behind: evaluation is {ms} ms late; it is catching up or overloaded, or its disk hangs"
+            ),
+            Self::Full => f.write_str("full: its disk has no space left; free some, or delete rows"),
             Self::Resigning => f.write_str("shutting down"),
         }
     }
@@ -174,6 +181,36 @@ impl Node {
     pub(crate) fn clocks_ahead_ms(&self) -> impl Iterator<Item = (NodeId, i64)> {
         let peers = self.membership().peers_of(self.state.config.id).into_iter();
         peers.filter_map(|peer| Some((peer, self.process.time.ahead_ms(peer)?)))
+    }
+
+    /// The same relative to this machine's clock, for the members whose clocks keep this node from
+    /// knowing the time.
+    pub(crate) fn clocks_apart_ms(&self, raw: Now) -> impl Iterator<Item = (NodeId, i64)> {
+        let apart = self
+            .process
+            .time
+            .apart_ms(raw, self.state.config.profile.clock_offset_max);
+        apart.filter(move |(node, _)| self.membership().is_member(*node) && !self.is_settled_in(raw.monotonic))
+    }
+
+    /// The other members of which no frame has come directly for `silence`, or for that much longer
+    /// than a node may be silent.
+    pub(crate) fn unheard(&self, silence: Duration, now: Monotonic) -> Vec<NodeId> {
+        let silence = silence + self.suspect_after();
+        let heard_at = |member| self.process.identity.peers.heard_at(member).unwrap_or_default();
+        let mut others = self.state.other_members();
+        others.retain(|member| now.since(heard_at(*member)) > silence);
+        others
+    }
+
+    /// How long a node may be silent at present.
+    pub(crate) fn suspect_after(&self) -> Duration {
+        self.state.config.profile.suspect_after
+    }
+
+    /// The furthest that another member has evaluated; `None` if there is no other member.
+    pub(crate) fn others_evaluated(&self) -> Option<Hlc> {
+        self.state.others_evaluated().max()
     }
 
     /// The nodes that clients should not ask now, ascending. This node does not hear them, but

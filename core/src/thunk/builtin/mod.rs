@@ -7,18 +7,22 @@
 //! - `conditional` and `write`: they depend on the stored value, for one key or for several, each
 //!   with its own intent.
 //! - `operations`: several operations as one transaction.
+//! - `orders`: they change more than a transaction can name.
 //!
 //! Tests: `tests/thunks/builtin.rs` and `tests/thunks/intents.rs`.
 
 mod conditional;
 mod merge;
 mod operations;
+mod orders;
 mod plain;
 mod write;
 
 pub use conditional::{CompareAndSet, PutIfAbsent};
 pub use merge::{Append, Increment, Merge};
 pub use operations::{Gave, Operation, Operations};
+pub(crate) use orders::Order;
+pub use orders::{DeleteRange, Restoring};
 pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
@@ -42,5 +46,6 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<Resolve>()?;
     registry.add::<Guarded>()?.add::<Refuse>()?.add::<Reserve>()?;
     registry.add::<Declaration>()?.add::<Raise>()?;
+    registry.add::<DeleteRange>()?.add::<Restoring>()?;
     Ok(())
 }

@@ -137,6 +137,7 @@ impl Host {
                 }
             }
             Caller::Answered | Caller::Simulator => {}
+            Caller::Probe => self.on_probed(at_us, &answer),
             Caller::Change => {
                 let kind = match answer {
                     Answer::Reply(Reply::Changed { .. }) => "membership-change",

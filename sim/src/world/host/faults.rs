@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use plimsoll::driver::{Call, Driver, Gate, Input};
+use plimsoll::driver::{Budget, Call, Driver, Gate, Input};
 use plimsoll::id::{Epoch, GenesisId, GroupId, NodeId, StorageId};
 use plimsoll::protocol::config::{Membership, NodeConfig};
 use plimsoll::protocol::host::Restart;
@@ -47,6 +47,7 @@ impl Host {
         self.counted = self.counters();
         let running = self.running.take()?;
         self.armed = None;
+        self.unanswered_since_us = None;
         self.paused_until_us = 0;
         self.protocol.crash(time_us);
         self.executor.crash(time_us);
@@ -172,6 +173,7 @@ impl Host {
             counted: Counters::default(),
             breaches: Vec::new(),
             dump: None,
+            unanswered_since_us: None,
         })
     }
 
@@ -293,6 +295,16 @@ impl Host {
     /// Gives the cluster another genesis, before the node's first step.
     pub(in crate::world) fn begin_as(&mut self, genesis: GenesisId) {
         self.config.genesis = genesis;
+        self.begin_again();
+    }
+
+    /// Gives the node a memory budget, and lets its disk tell its space, before its first step.
+    pub(in crate::world) fn limit(&mut self, budget: Budget) {
+        self.storage.limit(budget);
+        self.begin_again();
+    }
+
+    fn begin_again(&mut self) {
         if self.running.take().is_some() {
             let gate = Gate::new(self.config.profile.submissions_max);
             let driver = Driver::new(

@@ -171,11 +171,9 @@ impl Host {
         match running.stores.worker.step(ended, &mut running.desk.done) {
             Ok(()) => {
                 self.storage.on_flushed(&running.stores);
-                // The flush of the next group may be due.
-                if self.storage.layout().is_some() {
-                    self.executor.begin(time_us);
-                    self.follow_up(outside);
-                }
+                // The next flush may be due, or the driver may wait for this one.
+                self.executor.begin(time_us);
+                self.follow_up(outside);
             }
             Err(error) => self.fail_at(time_us, &error, Some(flushing), outside),
         }

@@ -257,6 +257,7 @@ impl Host {
                         _ => content_of(&(folded, group)),
                     }),
                     Report::Flush { flush, .. } => content_of(&flush.bound()),
+                    Report::Pressure(pressure) => content_of(&format!("{pressure:?}")),
                     Report::Closed => unreachable!("simulated nodes crash, and never close"),
                 };
                 self.step(time_us, 0, Input::Report(report), outside);

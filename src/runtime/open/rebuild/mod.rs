@@ -48,6 +48,8 @@ pub struct Rebuilt {
     /// The members whose folders were not among the sources. If they are a majority, transactions
     /// that only they had acknowledged are missing.
     pub missing: Vec<NodeId>,
+    /// The members of the old database, ascending.
+    pub members: Vec<NodeId>,
 }
 
 impl Plimsoll {
@@ -159,6 +161,10 @@ impl Rebuild {
                 "it has groups, which only an embedded database supports; restore a backup into the cluster instead",
             ));
         }
+        // Opening makes an empty folder private, which it would not do with files in it.
+        outer
+            .iter()
+            .try_for_each(|folder| storage::folder_when_free(folder).map(drop))?;
         let scratch = outer[0].join(SCRATCH);
         let gather = || replay::gather(&sources, &scratch, &registry, self.typed.as_deref());
         let gathered = thread::scope(|scope| {
@@ -184,6 +190,7 @@ impl Rebuild {
             at: gathered.bounds[&GroupId::ROOT],
             replayed: gathered.replayed,
             missing: sources.missing(),
+            members: sources.kept().members.clone(),
         })
     }
 }

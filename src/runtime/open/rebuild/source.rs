@@ -28,7 +28,7 @@ pub(super) struct Source {
     identity: Identity,
     genesis: Option<Genesis>,
     /// The members of its last epoch.
-    members: Vec<NodeId>,
+    pub(super) members: Vec<NodeId>,
 }
 
 impl Source {

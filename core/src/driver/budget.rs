@@ -1,0 +1,83 @@
+//! The memory budget of a replica, and the share of each part that holds data.
+//!
+//! The shares leave room for the program itself, and for memory that the allocator has not given
+//! back. See `docs/internals/storage.md#memory`. Tests: `tests/recovery/memory.rs`.
+
+use crate::limits::{ANSWERS_BYTES_MAX, CHANGES_RECENT_BYTES_MAX, PAGE_BYTES_MAX};
+use crate::replica::StateOptions;
+
+/// About what a process takes without any data. It comes out of the cache's share.
+const PROGRAM_BYTES: usize = 32 << 20;
+
+/// How much memory one replica may take. The default has no bound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Budget(usize);
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self(usize::MAX)
+    }
+}
+
+impl Budget {
+    /// A budget of so many bytes.
+    pub const fn new(bytes: usize) -> Self {
+        Self(bytes)
+    }
+
+    /// All bytes.
+    pub const fn bytes(self) -> usize {
+        self.0
+    }
+
+    /// Blocks, indexes and filters of the versions on disk.
+    pub fn cache_bytes(self) -> usize {
+        (self.0 / 4).saturating_sub(PROGRAM_BYTES).max(self.0 / 16)
+    }
+
+    /// The options of versions on disk with this cache.
+    pub fn state_options(self, cache_bytes: usize) -> StateOptions {
+        let options = StateOptions::default();
+        StateOptions {
+            cache_bytes,
+            retained_bytes: options.retained_bytes.min(self.0 as u64 / 16),
+            intake_bytes: options.intake_bytes.min(self.0 as u64 / 32),
+            ..options
+        }
+    }
+
+    /// Requests that are worked on, and as much again for what is on its way to or from each peer.
+    pub fn in_flight_bytes(self) -> usize {
+        (self.0 / 32).max(PAGE_BYTES_MAX)
+    }
+
+    /// Answers that callers have not taken yet.
+    pub fn answers_bytes(self) -> usize {
+        (self.0 / 16).clamp(4 * PAGE_BYTES_MAX, ANSWERS_BYTES_MAX)
+    }
+
+    /// Versions that wait for a flush. One begins at half of this, and evaluation pauses at all.
+    pub(super) fn unflushed_versions_bytes(self) -> u64 {
+        self.0 as u64 / 16
+    }
+
+    /// Records that wait for a flush. One begins at half of this, and new transactions wait at all.
+    pub(super) fn unflushed_records_bytes(self) -> usize {
+        self.0 / 8
+    }
+
+    /// The records of one coordinator that are being evaluated.
+    pub(super) fn out_bytes(self) -> usize {
+        self.0 / 128
+    }
+
+    /// All records, with those that other members may still need.
+    pub(super) fn records_bytes(self) -> usize {
+        self.0 / 16 * 3
+    }
+
+    /// The last changes, for watches.
+    pub(super) fn changes_bytes(self) -> usize {
+        (self.0 / 64).clamp(PAGE_BYTES_MAX, CHANGES_RECENT_BYTES_MAX)
+    }
+}

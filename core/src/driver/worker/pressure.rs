@@ -1,0 +1,91 @@
+//! How a worker keeps the versions within their memory and their disk: it flushes early, and tells
+//! the driver when that is not enough.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use super::super::budget::Budget;
+use super::super::work::{Pressure, Report};
+use super::Worker;
+use crate::replica::ReplicaState;
+use crate::store::Versions;
+use crate::time::Hlc;
+
+/// How often the disk is asked for its free space between flushes, in timestamp time.
+const ASK_DISK_EVERY: Duration = Duration::from_millis(100);
+
+/// What a worker has measured, and what the driver knows of it.
+#[derive(Debug, Default)]
+pub(super) struct Gauge {
+    pub(super) budget: Budget,
+    /// The last measurement. The driver reads it for its metrics.
+    shown: Arc<Mutex<Pressure>>,
+    last: Pressure,
+    ask_disk_at: Hlc,
+    told: [bool; 3],
+    /// Whether the driver waits for a report now, and whether for one after the flush.
+    is_asked: bool,
+    is_flush_awaited: bool,
+}
+
+impl Gauge {
+    pub(super) fn on_asked(&mut self) {
+        (self.is_asked, self.is_flush_awaited, self.ask_disk_at) = (true, true, Hlc::ZERO);
+    }
+
+    pub(super) fn on_flushed(&mut self) {
+        self.is_asked |= std::mem::take(&mut self.is_flush_awaited) || self.last.is_disk_low();
+        self.ask_disk_at = Hlc::ZERO;
+    }
+
+    /// The report of the last measurement, if the driver needs one.
+    pub(super) fn report(&mut self) -> Option<Report> {
+        let has_changed = std::mem::replace(&mut self.told, self.last.flags()) != self.last.flags();
+        (std::mem::take(&mut self.is_asked) || has_changed).then_some(Report::Pressure(self.last))
+    }
+}
+
+impl<S: ReplicaState> Worker<S> {
+    /// Keeps the worker, and the readers beside it, within this budget. The driver that
+    /// [watches over](super::super::Driver::watch_over) it from now on does the same.
+    #[must_use]
+    pub fn within(mut self, budget: Budget) -> Self {
+        self.gauge.budget = budget;
+        self.policy.flush_bytes = self.policy.flush_bytes.min(budget.unflushed_versions_bytes() / 2);
+        self.shared.answers().set_bytes_max(budget.answers_bytes());
+        self.limit_changes();
+        self.measure();
+        self
+    }
+
+    pub(in super::super) fn gauge(&self) -> (Budget, Arc<Mutex<Pressure>>) {
+        (self.gauge.budget, Arc::clone(&self.gauge.shown))
+    }
+
+    pub(super) fn limit_changes(&self) {
+        let bytes = self.gauge.budget.changes_bytes();
+        self.states()
+            .for_each(|(_, state)| state.executor().limit_changes(bytes));
+    }
+
+    /// Measures the versions. Returns whether they should be flushed before their time.
+    pub(super) fn measure(&mut self) -> bool {
+        let (mut found, evaluated) = (self.gauge.last, self.evaluated());
+        let memory: u64 = self.states().map(|(_, state)| state.unflushed_memory_bytes()).sum();
+        found.is_pressed = memory >= self.gauge.budget.unflushed_versions_bytes();
+        let asks_disk = evaluated >= self.gauge.ask_disk_at;
+        if asks_disk {
+            // The groups share a disk, and flush one after the other.
+            let spaces = self.states().filter_map(|(_, state)| state.space());
+            found.space = spaces.max_by_key(|space| space.reserve());
+            let root = self.shared.read();
+            (found.stored_bytes, found.flushed) = (root.stored_bytes(), root.executor().versions().flushed());
+            self.gauge.ask_disk_at = evaluated.plus(ASK_DISK_EVERY);
+            // A thread that panicked with this lock has changed nothing by halves.
+            *self.gauge.shown.lock().unwrap_or_else(PoisonError::into_inner) = found;
+        }
+        self.gauge.last = found;
+        let is_disk_short = asks_disk && found.space.is_some_and(|space| space.wants_flush());
+        is_disk_short || memory >= self.gauge.budget.unflushed_versions_bytes() / 2
+    }
+}

@@ -1,0 +1,103 @@
+//! How much memory the records of a node may take, and what the node does at these bounds. The
+//! driver sets them. See `docs/internals/storage.md#memory`. Tests: `tests/recovery/memory.rs`.
+
+use std::time::Duration;
+
+use super::period::Period;
+use super::{GroupState, Node};
+use crate::id::NodeId;
+use crate::time::Hlc;
+
+/// A member whose evaluation is this far below the last flush here is away, and not just slow.
+const AWAY_AFTER: Duration = Duration::from_secs(2);
+
+/// The bounds. The default ones never apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Allowance {
+    /// Whether no batch may be handed out, because the versions in memory wait for a flush.
+    pub(crate) is_paused: bool,
+    /// Bytes of the records of one stream that may be handed out at a time. A pause comes too late
+    /// for those.
+    pub(crate) out_bytes: usize,
+    /// Bytes of records. If they wait for evaluation, further ones are not taken in. Otherwise
+    /// those that only other members need are dropped.
+    pub(crate) records_bytes: usize,
+    /// Bytes of flushed records from which on a member that is away catches up sooner by a
+    /// snapshot.
+    pub(crate) replayed_bytes: usize,
+}
+
+impl Default for Allowance {
+    fn default() -> Self {
+        Self {
+            is_paused: false,
+            out_bytes: usize::MAX,
+            records_bytes: usize::MAX,
+            replayed_bytes: usize::MAX,
+        }
+    }
+}
+
+impl Node {
+    /// The bounds, to change them. They apply from the next step on.
+    pub(crate) fn allowance(&mut self) -> &mut Allowance {
+        &mut self.state.allowance
+    }
+
+    /// Whether the records that are not flushed here have at least so many bytes.
+    pub(crate) fn has_unflushed(&self, bytes: usize) -> bool {
+        self.state.has_above(self.state.flushed(), bytes)
+    }
+}
+
+impl GroupState {
+    pub(super) fn on_flushed(&mut self, flushed: Hlc) {
+        if self.quarantine.is_none() {
+            let (evaluated, row) = (self.evaluated(), self.period.own_row());
+            row.flushed = row.flushed.max(flushed.min(evaluated));
+            self.period.drop_through(evaluated, 0);
+            self.make_room();
+        }
+    }
+
+    fn bytes_above(&self, bound: Hlc) -> usize {
+        let streams = self.periods().map(Period::streams).flat_map(|streams| streams.values());
+        streams.map(|stream| stream.bytes_above(bound)).sum()
+    }
+
+    /// The first condition saves the search.
+    fn has_above(&self, bound: Hlc, bytes: usize) -> bool {
+        self.records_bytes_kept() >= bytes && self.bytes_above(bound) >= bytes
+    }
+
+    /// Whether records of `coordinator` must be dropped for now. The node gets them again later, or
+    /// a snapshot. It still takes those of a stream for which evaluation waits.
+    pub(super) fn is_swamped_by(&self, coordinator: NodeId) -> bool {
+        self.has_above(self.evaluated(), self.allowance.records_bytes)
+            && self.period.is_open()
+            && self.period.streams()[&coordinator].received() > self.evaluation.bound_out()
+    }
+
+    /// How many bytes of the records that are kept should be dropped.
+    pub(super) fn excess_bytes(&self) -> usize {
+        let (kept, replayed) = (self.records_bytes_kept(), self.allowance.replayed_bytes);
+        let limit = self.config.profile.records_kept_bytes.min(self.allowance.records_bytes);
+        let beyond_limit = kept.saturating_sub(limit);
+        let is_away = |evaluated: Hlc| evaluated.plus(AWAY_AFTER) < self.flushed();
+        match kept > replayed && self.others_evaluated().any(is_away) {
+            true => beyond_limit.max((kept - self.bytes_above(self.flushed())).saturating_sub(replayed)),
+            false => beyond_limit,
+        }
+    }
+
+    /// How far each other member has evaluated, as far as it has said so in this epoch.
+    pub(super) fn others_evaluated(&self) -> impl Iterator<Item = Hlc> {
+        let others = self
+            .membership()
+            .members
+            .iter()
+            .filter(|member| **member != self.config.id);
+        let rows = others.map(|member| self.period.watermark().matrix().row(*member));
+        rows.map(|row| row.map_or(Hlc::ZERO, |row| row.evaluated))
+    }
+}

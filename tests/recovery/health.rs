@@ -1,0 +1,58 @@
+//! A node that returns far behind.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use plimsoll::id::NodeId;
+use plimsoll::prelude::*;
+use plimsoll::protocol::node::Standing;
+use tokio::time::{sleep, timeout};
+
+use super::{fill, key, node, three};
+use crate::loopback::{Cluster, PATIENCE};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_missed_more_than_a_snapshot_takes_one_and_is_not_ready_before_it_has_the_rows() {
+    let cluster = Cluster::new("far-behind", 3);
+    let mut nodes = three(&cluster).await;
+    fill(&nodes[2], "early/", 1, 1).await;
+    drop(nodes.pop());
+    for _ in 0..20 {
+        fill(&nodes[0], "row/", 100, 10_000).await;
+    }
+    let has_dropped = async |database: &Plimsoll| {
+        let unheard = async || {
+            database
+                .health_of([1, 2].map(NodeId::new))
+                .await
+                .pop_first()
+                .unwrap()
+                .1
+                .unheard
+        };
+        while database.replicas().await[0].counters.bytes_dropped_for_room == 0 || unheard().await != [NodeId::new(3)] {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(PATIENCE, join_all(nodes.iter().map(has_dropped)))
+        .await
+        .expect("the others give up its records");
+
+    let back = node(&cluster, 3).await;
+    let is_ready = async {
+        while back.replicas().await[0].standing != Standing::Serving {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    timeout(PATIENCE, is_ready).await.unwrap();
+    assert!(
+        back.snapshot(ReadMode::Snapshot)
+            .await
+            .unwrap()
+            .get(key("row/", 99))
+            .await
+            .unwrap()
+            .is_some()
+    );
+    assert_ne!(back.replicas().await[0].counters.snapshots_installed, 0);
+}

@@ -16,8 +16,8 @@ use plimsoll::Plimsoll;
 use plimsoll::role::{Client, InvalidName, Role};
 use ring::digest::{SHA256, digest};
 
-use crate::Door;
 use crate::problem::Problem;
+use crate::{Door, flight};
 
 /// Characters of a token at least: no shorter one resists guessing.
 const TOKEN_CHARACTERS_MIN: usize = 16;
@@ -230,7 +230,10 @@ pub(crate) async fn check(
                 Some(client) => door.database.limited_to(client.clone()),
             };
             request.extensions_mut().insert(Allowed(database));
-            next.run(request).await
+            match door.flight.hold(flight::bytes_of(&request)).await {
+                Ok(_held) => next.run(request).await,
+                Err(problem) => problem.into_response(),
+            }
         }
         Err(problem) => problem.into_response(),
     };

@@ -1,25 +1,31 @@
 //! Keys and values: one of them as it is, many in JSON.
 
+use std::sync::Arc;
+
 use axum::body::Bytes;
-use axum::extract::Path;
+use axum::extract::{Path, State};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use plimsoll::key::{Key, Value};
+use plimsoll::key::Value;
 use plimsoll::protocol::{Query, ReadMode, Scan};
 use plimsoll::runtime::Rows;
 use plimsoll::thunk::{Delete, Operator, Put};
-use plimsoll::transaction::Versioned;
+
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use crate::access::Allowed;
 use crate::parameters::{Form, Parameters, Span, identity};
 use crate::problem::Problem;
-use crate::shown;
+use crate::{Door, shown};
 
 /// Entries of one answer, unless the request says otherwise, and at most.
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 10_000;
+
+/// A page ends once it has so many bytes of JSON. Reading and writing it takes about the second number.
+const PAGE_BYTES: (usize, usize) = (2 << 20, 8 << 20);
 
 /// The headers that say which snapshot was read, and where the value was written.
 const AT: &str = "plimsoll-at";
@@ -60,6 +66,7 @@ fn mode(text: Option<&str>) -> Result<ReadMode, Problem> {
 
 /// `GET /v1/kv/KEY`: the value as it is.
 pub(crate) async fn get(
+    State(door): State<Arc<Door>>,
     Allowed(database): Allowed,
     Path(key): Path<String>,
     Parameters(Get { mode: how, hex, number }): Parameters<Get>,
@@ -78,7 +85,8 @@ pub(crate) async fn get(
         }
         false => found.value.as_bytes().to_vec(),
     };
-    Ok(([at, (TIMESTAMP, found.timestamp.to_string())], bytes).into_response())
+    let body = door.flight.hold(2 * bytes.len()).await?.into_body(bytes);
+    Ok(([at, (TIMESTAMP, found.timestamp.to_string())], body).into_response())
 }
 
 /// `PUT /v1/kv/KEY`: the body is the value.
@@ -120,9 +128,10 @@ pub(crate) async fn delete(
 
 /// `GET /v1/scan`: entries in the order of keys, page by page at one snapshot.
 pub(crate) async fn scan(
+    State(door): State<Arc<Door>>,
     Allowed(database): Allowed,
     Parameters(parameters): Parameters<ScanParameters>,
-) -> Result<axum::Json<Json>, Problem> {
+) -> Result<Response, Problem> {
     let ScanParameters {
         mode: how,
         hex,
@@ -143,13 +152,20 @@ pub(crate) async fn scan(
         let last = Form { hex: true, ..form }.key(&last)?;
         scan.range = scan.range.beyond(&last, scan.direction);
     }
-    let Rows { at, answer } = database.read(mode(how.as_deref())?, Query::scan(scan)).await?;
-    let found = answer.ranges.into_iter().next().unwrap_or_default();
-    let next = found.last().filter(|_| found.len() == limit);
-    let next = next.map(|(key, _)| Value::new(key.as_bytes()).hex());
-    let entry = |(key, versioned): &(Key, Versioned)| json!({ "key": key, "value": form.json(&versioned.value), "timestamp": versioned.timestamp.to_string() });
-    let entries: Vec<Json> = found.iter().map(entry).collect();
-    Ok(axum::Json(
-        json!({ "at": at.to_string(), "entries": entries, "next": next }),
-    ))
+    let snapshot = database.snapshot(mode(how.as_deref())?).await?;
+    let held = door.flight.hold(PAGE_BYTES.1).await?;
+    let (mut found, mut count, mut next) = (snapshot.scan(scan), 0, None);
+    let mut page = format!(r#"{{"at":"{}","entries":["#, snapshot.at()).into_bytes();
+    while next.is_none()
+        && let Some((key, versioned)) = found.next().await?
+    {
+        let entry =
+            json!({ "key": key, "value": form.json(&versioned.value), "timestamp": versioned.timestamp.to_string() });
+        page.extend((count > 0).then_some(b','));
+        serde_json::to_writer(&mut page, &entry).expect("a vector takes everything");
+        count += 1;
+        next = (count == limit || page.len() >= PAGE_BYTES.0).then(|| Value::new(key.as_bytes()).hex());
+    }
+    page.extend(format!(r#"],"next":{}}}"#, json!(next)).bytes());
+    Ok(([(CONTENT_TYPE, "application/json")], held.into_body(page)).into_response())
 }

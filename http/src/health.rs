@@ -1,13 +1,24 @@
 //! Whether a node is alive, whether it can serve, and how it stands.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Html;
+use plimsoll::Plimsoll;
+use plimsoll::id::NodeId;
+use plimsoll::protocol::node::Standing;
+use plimsoll::protocol::{Query, ReadMode};
+use plimsoll::runtime::ReplicaStatus;
+use plimsoll::thunk::Restoring;
 use serde_json::{Value as Json, json};
+use tokio::time::timeout;
 
 use crate::{Door, shown};
+
+/// A replica of this process that takes longer than this to tell its status is not ready.
+const PATIENCE: Duration = Duration::from_millis(1_500);
 
 /// `GET /`: how the nodes stand, and what they do, for a browser.
 pub(crate) async fn page() -> Html<&'static str> {
@@ -19,32 +30,57 @@ pub(crate) async fn live() -> &'static str {
     "alive\n"
 }
 
-/// `GET /readyz`: whether everything can be done for a client here, and if not, why, and what to
-/// do.
+/// `GET /readyz`: whether a node here has lately been able to commit and read, and if not, why, and
+/// what to do.
 pub(crate) async fn ready(State(door): State<Arc<Door>>) -> (StatusCode, String) {
-    let (mut is_ready, mut text) = (false, String::new());
-    for (node, standing) in door.database.standings().await {
+    let asked = async { (door.database.standings().await, is_half_restored(&door.database).await) };
+    let (standings, is_half_restored) = match door.database.has_replicas() {
+        true => match timeout(PATIENCE, asked).await {
+            Ok(answered) => answered,
+            Err(_) => return (StatusCode::SERVICE_UNAVAILABLE, "the node does not answer\n".to_owned()),
+        },
+        false => asked.await,
+    };
+    let (mut is_any_ready, mut text) = (false, String::new());
+    for (node, standing) in standings {
         let words = match standing {
+            Ok(_) if is_half_restored => "restoring: if `plimsoll restore` was interrupted, run it again".to_owned(),
             Ok(status) => {
-                is_ready |= status.standing.is_sound();
+                is_any_ready |= is_ready(&status);
                 status.standing.to_string()
             }
             Err(why) => why,
         };
         text += &format!("{node}: {words}\n");
     }
-    match is_ready {
+    match is_any_ready {
         true => (StatusCode::OK, text),
         false => (StatusCode::SERVICE_UNAVAILABLE, text),
     }
 }
 
+pub(crate) fn is_ready(status: &ReplicaStatus) -> bool {
+    status.standing == Standing::Serving
+}
+
+/// Whether a restore has begun and not ended.
+pub(crate) async fn is_half_restored(database: &Plimsoll) -> bool {
+    let mark = database.read(ReadMode::Snapshot, Query::keys([Restoring::UNFINISHED.into()]));
+    let found = timeout(PATIENCE / 2, mark).await;
+    found.is_ok_and(|rows| rows.is_ok_and(|rows| rows.answer.keys.iter().any(Option::is_some)))
+}
+
 /// `GET /status`: what `plimsoll status --json` says.
 pub(crate) async fn status(State(door): State<Arc<Door>>) -> axum::Json<Json> {
-    let told = |(node, standing): (plimsoll::id::NodeId, Result<_, String>)| match standing {
-        Ok(status) => shown::Standing::of(&status, None, None).json,
+    let standings = door.database.standings().await;
+    let health = door
+        .database
+        .health_of(standings.values().flatten().map(|status| status.node))
+        .await;
+    let told = |(node, standing): (NodeId, Result<_, String>)| match standing {
+        Ok(status) => shown::Standing::of(&status, None, None).with(health.get(&node)).json,
         Err(why) => shown::silent(node, Some(&why)),
     };
-    let nodes: Vec<Json> = door.database.standings().await.into_iter().map(told).collect();
+    let nodes: Vec<Json> = standings.into_iter().map(told).collect();
     axum::Json(json!({ "nodes": nodes }))
 }

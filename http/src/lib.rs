@@ -22,6 +22,7 @@
 mod access;
 mod call;
 mod data;
+mod flight;
 mod health;
 mod metrics;
 mod openapi;
@@ -37,7 +38,10 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::http::StatusCode;
+use axum::http::header::CONNECTION;
+use axum::middleware::{from_fn, from_fn_with_state, map_response};
+use axum::response::Response;
 use axum::routing::{get, post, put};
 use plimsoll::Plimsoll;
 use plimsoll::limits::VALUE_BYTES_MAX;
@@ -49,6 +53,7 @@ pub use access::{Access, InvalidTokens, Tokens};
 pub use call::{CallError, call};
 use metrics::Requests;
 use places::serve_within_limit;
+use problem::Problem;
 
 /// Bytes of a request at most: those of the largest value, each written in JSON as six characters.
 const BODY_BYTES_MAX: usize = 6 * VALUE_BYTES_MAX + (64 << 10);
@@ -57,6 +62,7 @@ const BODY_BYTES_MAX: usize = 6 * VALUE_BYTES_MAX + (64 << 10);
 struct Door {
     database: Plimsoll,
     requests: Requests,
+    flight: flight::Flight,
 }
 
 /// All paths: health, status and metrics for all clients, data for those that `access` allows.
@@ -65,7 +71,8 @@ struct Door {
 pub fn router(database: Plimsoll, access: Access) -> Router {
     let requests = Requests::default();
     let door = Arc::new(Door {
-        database,
+        flight: flight::Flight::new(database.budget().answers_bytes()),
+        database: database.impatient(),
         requests: requests.clone(),
     });
     let needs = |role: Role| from_fn_with_state((Arc::clone(&door), access.clone(), role), access::check);
@@ -100,6 +107,23 @@ pub fn router(database: Plimsoll, access: Access) -> Router {
         .method_not_allowed_fallback(problem::no_such_method)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(door)
+}
+
+/// What a node answers until its database is open: it is alive, and not ready.
+#[doc(hidden)]
+pub fn while_opening() -> Router {
+    let opening = async || {
+        Problem::refused(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "starting: the data directory is being opened",
+        )
+    };
+    // The next request of a client may find the database.
+    let closing = map_response(async |response: Response| ([(CONNECTION, "close")], response));
+    Router::new()
+        .route("/livez", get(health::live))
+        .fallback(opening)
+        .layer(closing)
 }
 
 /// Answers requests until the process ends, or the future is dropped. Connections may take half of

@@ -13,7 +13,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use plimsoll::id::NodeId;
 use plimsoll::role::ClientName;
-use plimsoll::runtime::{CodeStatus, Latencies, Queue, ReplicaStatus, Stages};
+use plimsoll::runtime::{CodeStatus, Health, Latencies, Queue, ReplicaStatus, Stages};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
@@ -24,7 +24,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
-use crate::{Door, shown};
+use crate::{Door, health, shown};
 
 type Labels = Vec<(&'static str, String)>;
 
@@ -76,12 +76,7 @@ pub(crate) async fn measured(requests: Requests, request: Request, next: Next) -
 /// that is not known.
 type Measure = (&'static str, &'static str, fn(&ReplicaStatus) -> Option<f64>);
 
-const MEASURES: [Measure; 10] = [
-    (
-        "ready",
-        "Whether the node is healthy and can serve every request (1 or 0)",
-        |status| Some(f64::from(status.standing.is_sound())),
-    ),
+const MEASURES: [Measure; 9] = [
     ("epoch", "The node's current epoch", |status| {
         Some(status.epoch.number() as f64)
     }),
@@ -217,8 +212,11 @@ fn behind_s(status: &ReplicaStatus, unix_millis: u64) -> f64 {
 pub(crate) async fn metrics(State(door): State<Arc<Door>>) -> impl IntoResponse {
     let nodes = door.database.replicas().await;
     let answered: Vec<NodeId> = nodes.iter().map(|status| status.node).collect();
-    let code = door.database.code_of(answered).await;
-    let text = text(&nodes, &code, &door.requests);
+    let mut registry = Registry::with_prefix("plimsoll");
+    register_ready(&mut registry, &nodes, health::is_half_restored(&door.database).await);
+    register_health(&mut registry, &door.database.health_of(answered.clone()).await);
+    register_code(&mut registry, &door.database.code_of(answered).await);
+    let text = text(registry, &nodes, &door.requests);
     (
         [(
             CONTENT_TYPE,
@@ -304,8 +302,65 @@ fn register_code(registry: &mut Registry, code: &BTreeMap<NodeId, CodeStatus>) {
     registry.register("thunks_edited", help, edited);
 }
 
-fn text(nodes: &[ReplicaStatus], code: &BTreeMap<NodeId, CodeStatus>, requests: &Requests) -> String {
-    let mut registry = Registry::with_prefix("plimsoll");
+fn register_ready(registry: &mut Registry, nodes: &[ReplicaStatus], is_half_restored: bool) {
+    let ready = Gauges::default();
+    for status in nodes {
+        let is_ready = health::is_ready(status) && !is_half_restored;
+        ready.get_or_create(&labels(status)).set(is_ready.into());
+    }
+    registry.register(
+        "ready",
+        "Whether the node has lately been able to commit and read (1 or 0)",
+        ready,
+    );
+}
+
+/// What is measured of the resources of a node.
+type Resource = (&'static str, &'static str, fn(&Health) -> Option<f64>);
+
+const RESOURCES: [Resource; 6] = [
+    ("disk_free_bytes", "Free space on the node's disk", |health| {
+        Some(health.disk_free_bytes? as f64)
+    }),
+    (
+        "disk_reserve_bytes",
+        "Free space below which the node accepts only deletions",
+        |health| Some(health.disk_reserve_bytes as f64),
+    ),
+    (
+        "disk_low",
+        "Whether the node's disk is full or nearly full (1 or 0)",
+        |health| Some(health.is_disk_low.into()),
+    ),
+    ("memory_budget_bytes", "The node's memory budget", |health| {
+        Some(health.memory_budget_bytes as f64)
+    }),
+    (
+        "log_sync_wait_seconds",
+        "Age of the sync of the log that is under way",
+        |health| Some(health.sync_wait_ms as f64 / 1000.0),
+    ),
+    (
+        "peers_unheard",
+        "Number of members that the node does not hear directly",
+        |health| Some(health.unheard.len() as f64),
+    ),
+];
+
+fn register_health(registry: &mut Registry, health: &BTreeMap<NodeId, Health>) {
+    for (name, help, measure) in RESOURCES {
+        let family = Gauges::default();
+        for (node, value) in health
+            .iter()
+            .filter_map(|(node, health)| Some((node, measure(health)?)))
+        {
+            family.get_or_create(&vec![("node", node.to_string())]).set(value);
+        }
+        registry.register(name, help, family);
+    }
+}
+
+fn text(mut registry: Registry, nodes: &[ReplicaStatus], requests: &Requests) -> String {
     let counts: Vec<Vec<_>> = nodes.iter().map(|status| status.counters.named().collect()).collect();
     for (place, (name, help, _)) in counts.first().into_iter().flatten().enumerate() {
         let family = Family::<Labels, Counter>::default();
@@ -338,7 +393,7 @@ fn text(nodes: &[ReplicaStatus], code: &BTreeMap<NodeId, CodeStatus>, requests: 
         }
         registry.register(name, help, family);
     }
-    register_code(&mut registry, code);
+
     for (name, help, durations) in TIMINGS {
         registry.register(name, help, Measured::of(nodes, durations));
     }

@@ -23,6 +23,12 @@ impl Problem {
         Self { status, json }
     }
 
+    /// The request had no effect.
+    pub(crate) fn refused(status: StatusCode, reason: &str) -> Self {
+        let json = json!({ "outcome": "refused", "reason": reason });
+        Self { status, json }
+    }
+
     /// The request cannot be used.
     pub(crate) fn bad<T: ToString>(reason: T) -> Self {
         Self::new(StatusCode::BAD_REQUEST, reason)

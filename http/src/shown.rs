@@ -6,7 +6,7 @@ use plimsoll::executor::{Known, Status};
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::net::Validity;
 use plimsoll::protocol::node::{Rest, Standing as State};
-use plimsoll::runtime::{Distant, ReplicaStatus, SubmitError, Trace};
+use plimsoll::runtime::{Distant, Health, ReplicaStatus, SubmitError, Trace};
 use plimsoll::thunk::{RESERVED_PREFIX, Resolution};
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Outcome, ThunkId};
@@ -14,6 +14,12 @@ use serde_json::{Value, json};
 
 /// A clock that is further off than this is named, in milliseconds.
 const CLOCK_OFF_MS: i64 = 250;
+
+/// A sync that has taken this long is named, in milliseconds.
+const SYNC_SLOW_MS: u64 = 1_000;
+
+/// What to do about a member that is not heard.
+const UNHEARD: &str = "if that runs, check that the link passes UDP with an MTU of at least 1,228 (IPv6: 1,248)";
 
 /// How many tables are shown at most, the largest first.
 pub(crate) const TABLES_SHOWN: usize = 20;
@@ -182,6 +188,39 @@ impl Standing {
             is_sound: status.standing.is_sound() && status.refused.is_empty(),
             json,
         }
+    }
+
+    /// Adds what the node says of its disk, its links and the clocks of its peers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with(mut self, health: Option<&Health>) -> Self {
+        let Some(health) = health else { return self };
+        if let Some(free) = health.disk_free_bytes.filter(|_| health.is_disk_low) {
+            let (free, reserve) = (free >> 20, health.disk_reserve_bytes >> 20);
+            self.words += &format!("; its disk has {free} MiB free, and takes only deletions below {reserve} MiB");
+        }
+        if health.sync_wait_ms >= SYNC_SLOW_MS {
+            self.words += &format!("; its disk has not finished a sync for {} ms", health.sync_wait_ms);
+        }
+        let apart = health.clocks_apart_ms.iter();
+        for (peer, ahead_ms) in apart.clone() {
+            let way = if *ahead_ms > 0 { "ahead of" } else { "behind" };
+            self.words += &format!("; the clock of {peer} is {} ms {way} its own", ahead_ms.abs());
+        }
+        if !health.unheard.is_empty() {
+            let peers: Vec<String> = health.unheard.iter().map(ToString::to_string).collect();
+            self.words += &format!("; it hears nothing from {}: {UNHEARD}", peers.join(" "));
+        }
+        self.json["reason"] = json!((self.words != "sound").then_some(&self.words));
+        self.json["unheard"] = json!(numbers(&health.unheard));
+        self.json["clocks_apart"] = apart
+            .map(|(peer, ms)| json!({ "node": peer.number(), "ahead_ms": ms }))
+            .collect();
+        self.json["disk"] = json!({
+            "free_bytes": health.disk_free_bytes, "reserve_bytes": health.disk_reserve_bytes, "low": health.is_disk_low,
+        });
+        self.json["memory_budget_bytes"] = json!(health.memory_budget_bytes);
+        self
     }
 }
 

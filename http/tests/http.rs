@@ -374,7 +374,7 @@ async fn operators_see_health_status_and_metrics_without_a_token() {
     );
     let words = asking.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     // A database in memory has none of these.
-    let elsewhere = ["certificate", "clock", "table"];
+    let elsewhere = ["backup", "certificate", "clock", "table"];
     let is_here = |word: &&str| !elsewhere.iter().any(|part| word.contains(part));
     for name in words.filter(|word| word.starts_with("plimsoll_")).filter(is_here) {
         assert!(

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::{Component, PathBuf, absolute};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
@@ -10,12 +11,39 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, parse_url_opts};
 use plimsoll::codec::{self, Decode, Encode, Kind};
+use plimsoll::store::disk::FolderDisk;
+use tokio::time::{Instant, sleep};
 use url::Url;
 
 use crate::error::BackupError;
+use crate::progress::{Progress, Tracker};
 
 /// How many objects are read or written at the same time.
 pub(crate) const OBJECTS_AT_ONCE: usize = 8;
+
+/// For how long a backup that follows the changes repeats a request, and the longest pause.
+const FOLLOWER_PATIENCE: Duration = Duration::from_secs(15 * 60);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Settings of Azure's own tools, and the names under which the store takes them.
+const RENAMED: [(&str, &str); 2] = [
+    ("AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"),
+    ("AZURE_STORAGE_KEY", "AZURE_STORAGE_ACCOUNT_KEY"),
+];
+
+/// Settings that have no effect: the schemes of their stores, their name, and what to set instead.
+const UNSUPPORTED: [(&[&str], &str, &str); 2] = [
+    (
+        &["s3", "s3a"],
+        "AWS_PROFILE",
+        "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+    ),
+    (
+        &["az", "azure", "abfs", "abfss", "adl"],
+        "AZURE_STORAGE_CONNECTION_STRING",
+        "AZURE_STORAGE_ACCOUNT and AZURE_STORAGE_KEY",
+    ),
+];
 
 /// A folder or an object store that holds the backups of one cluster.
 #[derive(Clone, Debug)]
@@ -24,6 +52,11 @@ pub struct Archive {
     place: String,
     store: Arc<dyn ObjectStore>,
     prefix: Path,
+    /// Set if the store is a folder.
+    folder: Option<PathBuf>,
+    /// For how long a request that fails is repeated.
+    patience: Duration,
+    pub(crate) tracker: Arc<Tracker>,
 }
 
 impl Archive {
@@ -47,11 +80,18 @@ impl Archive {
                 // Requests need a provider of cryptography. The program may have chosen one.
                 let _ = rustls::crypto::ring::default_provider().install_default();
                 let url: Url = place.parse().map_err(|error| unusable(format!("{error}")))?;
+                if url.scheme() == "memory" {
+                    return Err(unusable("it would be gone when the process ends".to_owned()));
+                }
+                for (schemes, name, instead) in UNSUPPORTED {
+                    if schemes.contains(&url.scheme()) && std::env::var_os(name).is_some() {
+                        tracing::warn!("{name} is not supported, and is ignored; set {instead}");
+                    }
+                }
                 let (store, prefix) = parse_url_opts(&url, settings()).map_err(|error| unusable(error.to_string()))?;
                 return Ok(Self {
                     place: place.to_owned(),
-                    store: store.into(),
-                    prefix,
+                    ..Self::in_store(store.into(), prefix)
                 });
             }
             folder => folder.unwrap_or(place),
@@ -65,10 +105,12 @@ impl Archive {
             }
             path
         });
+        let prefix = Path::from_absolute_path(&folder).map_err(|error| unusable(error.to_string()))?;
+        let store = LocalFileSystem::new().with_fsync(true);
         Ok(Self {
             place: place.to_owned(),
-            store: Arc::new(LocalFileSystem::new().with_fsync(true)),
-            prefix: Path::from_absolute_path(folder).map_err(|error| unusable(error.to_string()))?,
+            folder: Some(folder),
+            ..Self::in_store(Arc::new(store), prefix)
         })
     }
 
@@ -78,7 +120,67 @@ impl Archive {
             place: format!("{store}/{prefix}"),
             store,
             prefix,
+            folder: None,
+            patience: Duration::ZERO,
+            tracker: Arc::default(),
         }
+    }
+
+    /// How far the backups through this archive and its clones have come.
+    pub fn progress(&self) -> Progress {
+        self.tracker.progress()
+    }
+
+    /// The same archive, which outlasts failures of its store.
+    pub(crate) fn patient(&self) -> Self {
+        Self {
+            patience: FOLLOWER_PATIENCE,
+            ..self.clone()
+        }
+    }
+
+    /// Keeps other users out of the folder of a new archive, unless it has other content.
+    pub(crate) fn make_private(&self, names: &[String]) -> Result<(), BackupError> {
+        let Some(folder) = self.folder.as_ref().filter(|_| names.len() <= 1) else {
+            return Ok(());
+        };
+        FolderDisk::make_private(folder).map_err(|error| {
+            self.failed(object_store::Error::Generic {
+                store: "LocalFileSystem",
+                source: error.into(),
+            })
+        })
+    }
+
+    /// Makes a request until it succeeds, or the patience is over.
+    async fn request<T, F>(&self, request: impl Fn() -> F) -> Result<T, BackupError>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let (began, mut pause) = (Instant::now(), PAUSE_MAX / 32);
+        loop {
+            match request().await {
+                Err(error)
+                    if began.elapsed() < self.patience && !matches!(error, object_store::Error::NotFound { .. }) =>
+                {
+                    tracing::warn!(place = self.place, %error, "the backup store has failed; trying again");
+                    self.tracker.on_store_error();
+                    sleep(pause).await;
+                    pause = PAUSE_MAX.min(2 * pause);
+                }
+                result => return result.map_err(|error| self.failed(error)),
+            }
+        }
+    }
+
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), BackupError> {
+        let path = self.path(name);
+        self.request(|| self.store.delete(&path)).await?;
+        if let (Some(folder), Some((above, _))) = (&self.folder, name.split_once('/')) {
+            // This fails while there are other objects in it.
+            let _ = std::fs::remove_dir(folder.join(above));
+        }
+        Ok(())
     }
 
     pub(crate) fn place(&self) -> String {
@@ -98,18 +200,15 @@ impl Archive {
 
     /// The names of all objects.
     pub(crate) async fn names(&self) -> Result<Vec<String>, BackupError> {
-        let found = self.store.list(Some(&self.prefix));
+        let found = self
+            .request(|| self.store.list(Some(&self.prefix)).try_collect::<Vec<_>>())
+            .await?;
         let name = |object: object_store::ObjectMeta| {
             let parts = object.location.prefix_match(&self.prefix)?;
             let parts: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
             Some(parts.join("/"))
         };
-        let names = found.map_ok(name).try_collect::<Vec<_>>().await;
-        Ok(names
-            .map_err(|error| self.failed(error))?
-            .into_iter()
-            .flatten()
-            .collect())
+        Ok(found.into_iter().filter_map(name).collect())
     }
 
     /// Writes an object, as a whole or not at all. The future can be a task of its own.
@@ -119,15 +218,20 @@ impl Archive {
         bytes: Vec<u8>,
     ) -> impl Future<Output = Result<(), BackupError>> + Send + use<> {
         let (archive, path) = (self.clone(), self.path(name));
+        let bytes = Bytes::from(bytes);
         async move {
-            let written = archive.store.put(&path, Bytes::from(bytes).into()).await;
-            written.map(drop).map_err(|error| archive.failed(error))
+            archive
+                .request(|| archive.store.put(&path, bytes.clone().into()))
+                .await
+                .map(drop)
         }
     }
 
     pub(crate) async fn read<T: Decode<()>>(&self, name: &str) -> Result<T, BackupError> {
-        let read = async { self.store.get(&self.path(name)).await?.bytes().await };
-        let bytes = read.await.map_err(|error| self.failed(error))?;
+        let path = &self.path(name);
+        let bytes = self
+            .request(|| async move { self.store.get(path).await?.bytes().await })
+            .await?;
         codec::decode(Kind::Backup, &bytes).map_err(|error| BackupError::Damaged {
             place: self.place(),
             object: name.to_owned(),
@@ -168,7 +272,11 @@ fn settings() -> impl Iterator<Item = (String, String)> {
         let mut prefixes = ["AWS_", "AZURE_", "GOOGLE_"].into_iter();
         prefixes.any(|prefix| name.starts_with(prefix))
     };
-    std::env::vars_os().filter_map(text).filter(of_stores)
+    let mut all: Vec<_> = std::env::vars_os().filter_map(text).filter(of_stores).collect();
+    // They come first, so that the store's own names count if both are set.
+    let renamed = RENAMED.map(|(name, own)| Some((own.to_owned(), std::env::var(name).ok()?)));
+    all.splice(..0, renamed.into_iter().flatten());
+    all.into_iter()
 }
 
 /// The bytes of an object.

@@ -2,17 +2,21 @@
 
 use std::future::Future;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use plimsoll::Plimsoll;
+use plimsoll::codec::{self, Kind};
 use plimsoll::executor::KeyChange;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::limits::{CHANGES_MAX, VERSION_RETENTION};
 use plimsoll::runtime::{Watch, WatchError};
 use plimsoll::time::{Hlc, Timestamp};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep};
 
-use crate::archive::{Archive, OBJECTS_AT_ONCE, encoded};
+use crate::archive::Archive;
 use crate::coverage::{OBJECT_BYTES, OBJECT_ROWS, Span, bytes_of, last_whole, name_of_changes};
 use crate::error::BackupError;
 use crate::tasks::Tasks;
@@ -20,6 +24,9 @@ use crate::tasks::Tasks;
 /// Changes are written after this time at the latest. If the process is killed, only the changes of
 /// this time are lost.
 const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// How many bytes of changes may wait for a store that is slow or fails.
+const WAITING_BYTES_MAX: usize = 256 << 20;
 
 /// The pause before replicas are asked again that have no answer for now.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -33,6 +40,10 @@ pub(crate) fn changes_of_all(database: &Plimsoll) -> Watch {
 struct Pending<'a> {
     archive: &'a Archive,
     writes: Tasks,
+    /// The bytes that may still wait for the store.
+    room: Arc<Semaphore>,
+    /// Ends when all earlier writes have succeeded.
+    earlier: Option<oneshot::Receiver<()>>,
     changes: Vec<KeyChange>,
     bytes: usize,
     after: Timestamp,
@@ -61,8 +72,29 @@ impl Pending<'_> {
         if span.upto == span.after {
             return Ok(());
         }
-        let write = self.archive.write(&name_of_changes(span), encoded(&changes));
-        self.writes.add(write).await
+        let mut bytes = Vec::new();
+        if codec::encode(Kind::Backup, &changes, &mut bytes).is_err() {
+            // Only the deletion of a large range is so large. A new base is smaller.
+            self.writes.end().await?;
+            return Err(BackupError::Behind);
+        }
+        let held = Arc::clone(&self.room).acquire_many_owned(bytes.len() as u32).await;
+        let (write, tracker) = (
+            self.archive.write(&name_of_changes(span), bytes),
+            Arc::clone(&self.archive.tracker),
+        );
+        let (written, later) = oneshot::channel();
+        let earlier = self.earlier.replace(later);
+        let in_order = async move {
+            write.await?;
+            drop(held);
+            if OptionFuture::from(earlier).await.is_none_or(|earlier| earlier.is_ok()) {
+                tracker.on_written(last_whole(upto));
+                let _ = written.send(());
+            }
+            Ok(())
+        };
+        self.writes.add(in_order).await
     }
 }
 
@@ -76,7 +108,9 @@ pub(crate) async fn write_changes(
     let mut end = pin!(end);
     let mut pending = Pending {
         archive,
-        writes: Tasks::new(OBJECTS_AT_ONCE),
+        writes: Tasks::new(usize::MAX),
+        room: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
+        earlier: None,
         changes: Vec::new(),
         bytes: 0,
         after: watch.begin().await.map_err(BackupError::Watch)?,

@@ -1,6 +1,6 @@
 //! Which moments an archive covers, by the names of its objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::id::NodeId;
 use plimsoll::key::{Key, Value};
@@ -77,7 +77,19 @@ pub(crate) fn name_of_changes(span: Span) -> String {
     format!("changes/{}_{}", span.after, span.upto)
 }
 
-fn span_of(name: &str) -> Option<Span> {
+/// Where the base of an object began, and the rest of its name.
+pub(crate) fn base_of(name: &str) -> Option<(Hlc, &str)> {
+    let (begun, object) = name.strip_prefix("base-")?.split_once('/')?;
+    Some((begun.parse().ok()?, object))
+}
+
+/// The objects of a base.
+pub(crate) fn names_of(base: &Base) -> impl Iterator<Item = String> {
+    let parts = (0..base.parts).map(|number| name_of_part(base.begun, number));
+    parts.chain([name_of_index(base.begun)])
+}
+
+pub(crate) fn span_of(name: &str) -> Option<Span> {
     let (after, upto) = name.strip_prefix("changes/")?.split_once('_')?;
     Some(Span {
         after: after.parse().ok()?,
@@ -86,6 +98,12 @@ fn span_of(name: &str) -> Option<Span> {
 }
 
 impl Covered {
+    /// The objects that it needs.
+    pub(crate) fn names(&self) -> impl Iterator<Item = String> {
+        let changes = self.changes.iter().copied().map(name_of_changes);
+        self.bases.iter().flat_map(names_of).chain(changes)
+    }
+
     /// The last moment that can be restored.
     pub(crate) fn upto(&self) -> Hlc {
         last_whole(self.reached)
@@ -109,6 +127,9 @@ pub(crate) struct Coverage {
     changes: Vec<Span>,
     /// Where the newest base began, whole or not.
     last_begun: Hlc,
+    /// All objects, and why bases are not whole although they have an index.
+    pub(crate) names: Vec<String>,
+    broken: Vec<String>,
 }
 
 impl Coverage {
@@ -117,18 +138,16 @@ impl Coverage {
         let mut changes: Vec<Span> = names.iter().filter_map(|name| span_of(name)).collect();
         changes.sort_unstable();
         let mut parts = BTreeMap::<Hlc, u64>::new();
-        let (mut bases, mut last_begun) = (BTreeMap::new(), Hlc::ZERO);
+        let (mut bases, mut last_begun, mut broken) = (BTreeMap::new(), Hlc::ZERO, Vec::new());
         for name in &names {
-            let Some((begun, object)) = name.strip_prefix("base-").and_then(|name| name.split_once('/')) else {
-                continue;
-            };
-            let Ok(begun) = begun.parse() else { continue };
+            let Some((begun, object)) = base_of(name) else { continue };
             last_begun = last_begun.max(begun);
             match object {
                 "index" => {
                     let (at, parts, previous) = match archive.read(name).await {
                         Err(error @ BackupError::Damaged { .. }) => {
                             tracing::warn!(%error, "ignoring an unusable backup");
+                            broken.push(error.to_string());
                             continue;
                         }
                         index => index?,
@@ -138,8 +157,14 @@ impl Coverage {
                 _ => *parts.entry(begun).or_default() += 1,
             }
         }
-        bases.retain(|begun, index| parts.get(begun).copied().unwrap_or_default() == index.parts);
+        for (begun, index) in bases.extract_if(.., |begun, index| {
+            parts.get(begun).copied().unwrap_or_default() != index.parts
+        }) {
+            broken.push(format!("`base-{begun}` does not have its {} parts", index.parts));
+        }
         Ok(Self {
+            names,
+            broken,
             bases,
             changes,
             last_begun,
@@ -168,25 +193,56 @@ impl Coverage {
         Some(chain)
     }
 
-    /// The newest base that another one can build on.
-    pub(crate) fn previous(&self) -> Option<Hlc> {
+    /// The newest base that another one can build on, and the earlier ones that it needs.
+    pub(crate) fn previous(&self) -> Option<Vec<Base>> {
         let newest = self.bases.keys().rev().find_map(|begun| self.chain(*begun));
-        newest
-            .filter(|chain| chain.len() <= BASES_BEFORE_MAX)
-            .map(|chain| chain[0].begun)
+        newest.filter(|chain| chain.len() <= BASES_BEFORE_MAX)
+    }
+
+    /// The changes that follow a moment without a hole, and how far they reach.
+    fn changes_after(&self, begun: Hlc) -> (Timestamp, Vec<Span>) {
+        let (mut reached, mut changes) = (Timestamp::last_at(begun), Vec::new());
+        for next in &self.changes {
+            if next.after <= reached && next.upto > reached {
+                reached = next.upto;
+                changes.push(*next);
+            }
+        }
+        (reached, changes)
+    }
+
+    /// What is missing, in words. A backup that was never finished is no fault.
+    pub(crate) fn faults(&self) -> Vec<String> {
+        let mut faults = self.broken.clone();
+        let is_needed = |begun: &Hlc| self.bases.values().any(|other| other.previous == Some(*begun));
+        for (begun, index) in &self.bases {
+            if self.chain(*begun).is_none() {
+                faults.push(format!(
+                    "`base-{begun}` needs an earlier backup that is missing or damaged"
+                ));
+            } else if last_whole(self.changes_after(*begun).0) < index.at && !is_needed(begun) {
+                faults.push(format!(
+                    "`base-{begun}` lacks the changes up to {}, or is still being written",
+                    index.at
+                ));
+            }
+        }
+        let begins: BTreeSet<Hlc> = self.names.iter().filter_map(|name| Some(base_of(name)?.0)).collect();
+        let mut reached = None;
+        for span in &self.changes {
+            if let Some(end) = reached.filter(|end| *end < span.after && !begins.contains(&span.after.hlc)) {
+                faults.push(format!("the changes after {end} up to {} are missing", span.after));
+            }
+            reached = reached.max(Some(span.upto));
+        }
+        faults
     }
 
     /// What can be restored, for each base.
     pub(crate) fn covered(&self) -> Vec<Covered> {
         let covered = |(begun, index): (&Hlc, &Index)| {
             let bases = self.chain(*begun)?;
-            let (mut reached, mut changes) = (Timestamp::last_at(*begun), Vec::new());
-            for next in &self.changes {
-                if next.after <= reached && next.upto > reached {
-                    reached = next.upto;
-                    changes.push(*next);
-                }
-            }
+            let (reached, changes) = self.changes_after(*begun);
             let covered = Covered {
                 bases,
                 from: index.at,
@@ -232,7 +288,7 @@ mod tests {
         let coverage = Coverage {
             bases: [base(10, 20, None), base(31, 50, None)].into(),
             changes: vec![changes(5, 15), changes(15, 30), changes(31, 40)],
-            last_begun: hlc(31),
+            ..Coverage::default()
         };
         let covered = coverage.covered();
         let [found] = &covered[..] else { panic!("{covered:?}") };
@@ -245,7 +301,7 @@ mod tests {
         let coverage = Coverage {
             bases: bases.into(),
             changes: vec![changes(1, 40)],
-            last_begun: hlc(30),
+            ..Coverage::default()
         };
         let found: Vec<_> = coverage.covered().into_iter().map(|covered| covered.bases).collect();
         let base = |millis| Base {
@@ -253,14 +309,14 @@ mod tests {
             parts: 1,
         };
         assert_eq!(found, [vec![base(10)], vec![base(20), base(10)]]);
-        assert_eq!(coverage.previous(), Some(hlc(20)), "the last one lacks a base");
+        assert_eq!(coverage.previous().as_ref(), found.last(), "the last one lacks a base");
     }
 
     #[test]
     fn a_restore_reads_a_bounded_number_of_bases() {
         let mut coverage = Coverage::default();
         for number in 0..20 {
-            let previous = coverage.previous();
+            let previous = coverage.previous().map(|chain| chain[0].begun);
             let index = Index {
                 at: hlc(number),
                 parts: 1,

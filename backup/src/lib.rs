@@ -3,7 +3,8 @@
 //!
 //! An [`Archive`] is a folder or an object store. [`Archive::backup`] writes the present state of a
 //! database into it while the database is in use, [`Archive::backup_until`] continues with every
-//! change, and [`Archive::restore`] writes a past state into a new database.
+//! change, and [`Archive::restore`] writes a past state into a new database. [`Archive::list`],
+//! [`Archive::verify`] and [`Archive::prune`] look after the backups.
 //!
 //! ```
 //! use plimsoll::prelude::*;
@@ -50,11 +51,15 @@ mod base;
 mod changes;
 mod coverage;
 mod error;
+mod progress;
 mod restore;
 mod take;
 mod tasks;
+mod upkeep;
 
 pub use archive::Archive;
 pub use error::BackupError;
+pub use progress::Progress;
 pub use restore::Restored;
 pub use take::Backup;
+pub use upkeep::{Keep, Listed, Listing};

@@ -8,8 +8,8 @@ use futures_util::{Stream, TryStreamExt};
 use plimsoll::codec::DecodeError;
 use plimsoll::executor::KeyChange;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::runtime::Plimsoll;
-use plimsoll::thunk::{Delete, Put, Thunk};
+use plimsoll::runtime::{Plimsoll, SubmitError};
+use plimsoll::thunk::{Delete, Put, Restoring, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
 use tokio::time::sleep;
 
@@ -20,7 +20,7 @@ use crate::tasks::Tasks;
 
 /// The key that a database has while it is being restored. Its value says from which base, and to
 /// which moment.
-pub(crate) const RESTORING: &str = "plimsoll.restoring";
+pub(crate) const RESTORING: &str = Restoring::UNFINISHED;
 
 /// How many keys one transaction has at most, and about how many bytes.
 const KEYS: usize = 500;
@@ -50,8 +50,8 @@ impl Archive {
     /// the archive covers, or `at`.
     ///
     /// Until it has ended, other programs see a part of the data. If it is interrupted, run it
-    /// again. Transactions that were submitted to the old database are not known in this one, so
-    /// they must not be submitted again under their ids.
+    /// again. The new database does not know which transactions took effect in the old one, so it
+    /// treats ids that were made before the restore as expired. One with groups does not.
     ///
     /// # Errors
     ///
@@ -81,6 +81,7 @@ impl Archive {
         };
         let mark = |value| write_surely(database.clone(), vec![(Key::from(RESTORING), value)]);
         mark(Some(Value::new(format!("{} {at}", plan.bases[0].begun)))).await?;
+        refuse_earlier_ids(database).await?;
         let mut rows = Rows::new(database);
         let mut base = Reader::new(self, &plan.bases);
         while let Some((key, value)) = base.next().await? {
@@ -97,6 +98,19 @@ impl Archive {
         rows.end().await?;
         mark(None).await?;
         Ok(Restored { at, rows: rows.count })
+    }
+}
+
+async fn refuse_earlier_ids(database: &Plimsoll) -> Result<(), BackupError> {
+    let mark = Restoring {
+        since_ms: Plimsoll::new_id().unix_millis(),
+    };
+    match submit_surely(database, &mark).await {
+        Err(BackupError::Write(SubmitError::Refused(refusal))) => {
+            tracing::warn!(%refusal, "this database cannot refuse ids from before the restore; never submit one again");
+            Ok(())
+        }
+        marked => marked,
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use crate::archive::{Archive, encoded};
 use crate::base::write_base;
 use crate::changes::{changes_of_all, write_changes};
-use crate::coverage::Coverage;
+use crate::coverage::{Coverage, names_of};
 use crate::error::BackupError;
 use crate::restore::RESTORING;
 
@@ -42,7 +42,7 @@ impl Archive {
     /// See [`BackupError`]. Earlier backups in the archive stay as they are.
     pub async fn backup(&self, database: &Plimsoll) -> Result<Backup, BackupError> {
         let coverage = self.coverage_for(database).await?;
-        self.write_backup(database, coverage.previous(), ready(Hlc::ZERO)).await
+        self.write_backup(database, &coverage, ready(Hlc::ZERO)).await
     }
 
     /// Writes a backup, and every change that follows, until `end` is ready and the backup is
@@ -50,7 +50,9 @@ impl Archive {
     ///
     /// If an earlier backup in the archive ended some seconds ago, this one goes on from there. If
     /// changes come faster than they can be written, a new backup of the present state begins, and
-    /// the moments just before it cannot be restored.
+    /// the moments just before it cannot be restored. Each such gap is logged, and counted in the
+    /// [progress](Archive::progress). Once the store has answered, its failures are outlasted for 15
+    /// minutes.
     ///
     /// # Errors
     ///
@@ -68,28 +70,32 @@ impl Archive {
             now.map_or(Hlc::ZERO, |now| now.at())
         };
         let end = end.shared();
-        let mut coverage = self.coverage_for(database).await?;
+        let coverage = self.coverage_for(database).await?;
+        let archive = self.patient();
         let latest = coverage
             .covered()
             .into_iter()
             .max_by_key(|covered| (covered.reached, covered.from));
-        if let Some(latest) = latest {
-            let watch = changes_of_all(database).after(latest.reached);
-            match write_changes(watch, self, end.clone()).await {
-                Err(BackupError::Behind) => coverage = Coverage::read(self).await?,
-                ended => {
-                    let (entries, from, upto) = (0, latest.from, ended?);
-                    return Ok(Backup { entries, from, upto });
-                }
+        let mut written = match latest {
+            Some(latest) => {
+                self.tracker.on_base(Some(latest.from));
+                self.tracker.on_written(latest.upto());
+                let (entries, from, watch) = (0, latest.from, changes_of_all(database).after(latest.reached));
+                write_changes(watch, &archive, end.clone())
+                    .await
+                    .map(|upto| Backup { entries, from, upto })
             }
+            None => archive.write_backup(database, &coverage, end.clone()).await,
+        };
+        while let Err(BackupError::Behind) = written {
+            self.tracker.on_gap();
+            let after = self.progress().upto.unwrap_or_default();
+            tracing::warn!(%after, "gap: the backup fell behind the database's changes; moments from here until a new one is whole cannot be restored");
+            written = archive
+                .write_backup(database, &Coverage::read(&archive).await?, end.clone())
+                .await;
         }
-        loop {
-            match self.write_backup(database, coverage.previous(), end.clone()).await {
-                Err(BackupError::Behind) => coverage = Coverage::read(self).await?,
-                ended => return ended,
-            }
-            tracing::warn!("the backup fell behind the database's changes; starting a new one");
-        }
+        written
     }
 
     /// Reads what the archive covers, after checking that it is of this database's cluster.
@@ -101,7 +107,10 @@ impl Archive {
         let replica = database.replicas().await.into_iter().next();
         let cluster = replica.ok_or(ReadError::from(Unavailable::Stopped))?.genesis;
         match self.find::<Chain>(CLUSTER).await? {
-            None => self.write(CLUSTER, encoded(&cluster)).await?,
+            None => {
+                self.write(CLUSTER, encoded(&cluster)).await?;
+                self.make_private(&self.names().await?)?;
+            }
             Some(found) if found != cluster => {
                 let place = self.place();
                 return Err(BackupError::OtherCluster { place });
@@ -111,18 +120,31 @@ impl Archive {
         Coverage::read(self).await
     }
 
+    /// The base on which the next one builds, unless anything that this needs is damaged.
+    async fn sound_previous(&self, coverage: &Coverage) -> Result<Option<Hlc>, BackupError> {
+        let chain = coverage.previous().unwrap_or_default();
+        if let Some(error) = self.damaged(chain.iter().flat_map(names_of).collect()).await?.pop() {
+            tracing::warn!(%error, "an earlier backup is damaged, so this one is full");
+            return Ok(None);
+        }
+        Ok(chain.first().map(|base| base.begun))
+    }
+
     /// Writes a base, and the changes since its beginning up to the moment that `end` tells.
     async fn write_backup(
         &self,
         database: &Plimsoll,
-        previous: Option<Hlc>,
+        coverage: &Coverage,
         end: impl Future<Output = Hlc>,
     ) -> Result<Backup, BackupError> {
+        self.tracker.on_base(None);
+        let previous = self.sound_previous(coverage).await?;
         let mut watch = changes_of_all(database);
         let begun = watch.begin().await.map_err(BackupError::Watch)?.hlc;
         let (whole, is_whole) = oneshot::channel();
         let base = async {
             let (entries, from) = write_base(self, database, begun, previous).await?;
+            self.tracker.on_base(Some(from));
             let _ = whole.send(from);
             Ok((entries, from))
         };

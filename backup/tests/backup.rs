@@ -20,10 +20,11 @@ use object_store::{
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::VALUE_BYTES_MAX;
-use plimsoll::runtime::Watch;
-use plimsoll::thunk::{Delete, Put};
+use plimsoll::runtime::{SubmitError, Watch};
+use plimsoll::thunk::{Delete, Increment, Put, Resolution};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll_backup::{Archive, Backup, BackupError};
+use plimsoll::transaction::Abort;
+use plimsoll_backup::{Archive, Backup, BackupError, Keep};
 use tokio::time::{sleep, timeout};
 
 const KEYS: u64 = 300;
@@ -311,6 +312,7 @@ async fn a_restore_of_the_latest_moment_fails_at_a_hole_and_names_the_last_whole
         let object = second.find(|object| object.location.as_ref().contains(lost)).unwrap();
         store.delete(&object.location).await.unwrap();
 
+        assert_eq!(archive.list().await.unwrap().faults.len(), 1, "{lost}");
         let again = database().await;
         let refused = archive.restore(&again, None).await;
         let Err(BackupError::Incomplete { last, .. }) = refused else {
@@ -335,21 +337,7 @@ async fn damage_and_other_clusters_are_refused() {
     let refused = archive.backup(&database().await).await.unwrap_err();
     assert!(matches!(refused, BackupError::OtherCluster { .. }), "{refused}");
 
-    let all = store.list(None).try_collect::<Vec<_>>().await.unwrap();
-    let entries = all
-        .iter()
-        .find(|object| object.location.filename() == Some("000000"))
-        .unwrap();
-    let mut bytes = store
-        .get(&entries.location)
-        .await
-        .unwrap()
-        .bytes()
-        .await
-        .unwrap()
-        .to_vec();
-    *bytes.last_mut().unwrap() ^= 1;
-    store.put(&entries.location, bytes.into()).await.unwrap();
+    damage(&store, "000000").await;
     let refused = archive.restore(&database().await, None).await.unwrap_err();
     assert!(matches!(refused, BackupError::Damaged { .. }), "{refused}");
 }
@@ -363,4 +351,157 @@ async fn a_backup_takes_a_database_to_other_groups() {
     archive.restore(&again, None).await.unwrap();
     assert!(state(&shop).await.len() > 50);
     assert_eq!(state(&again).await, state(&shop).await);
+}
+
+/// Flips a bit of the first object whose name ends like this.
+async fn damage(store: &InMemory, end: &str) {
+    let all = store.list(None).try_collect::<Vec<_>>().await.unwrap();
+    let path = &all
+        .iter()
+        .find(|object| object.location.as_ref().ends_with(end))
+        .unwrap()
+        .location;
+    let mut bytes = store.get(path).await.unwrap().bytes().await.unwrap().to_vec();
+    *bytes.last_mut().unwrap() ^= 1;
+    store.put(path, bytes.into()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_base_is_named_and_neither_built_on_nor_kept_by_a_prune() {
+    let (shop, (store, archive), mut random) = (database().await, memory(), 1);
+    write(&shop, &mut random, 20).await;
+    archive.backup(&shop).await.unwrap();
+    assert_eq!(archive.verify().await.unwrap().faults, [""; 0]);
+    damage(&store, "000000").await;
+    let faults = archive.verify().await.unwrap().faults;
+    assert!(
+        matches!(&faults[..], [fault] if fault.contains("000000` is damaged")),
+        "{faults:?}"
+    );
+    assert!(matches!(
+        archive.prune(Keep::Last(1)).await,
+        Err(BackupError::Damaged { .. })
+    ));
+
+    archive.backup(&shop).await.unwrap();
+    archive.prune(Keep::Last(1)).await.unwrap();
+    let listing = archive.verify().await.unwrap();
+    assert!(listing.faults.is_empty() && listing.backups.len() == 1, "{listing:?}");
+    let again = database().await;
+    archive.restore(&again, None).await.unwrap();
+    assert!(state(&again).await == state(&shop).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prune_keeps_every_moment_of_the_backups_that_it_keeps() {
+    let (shop, (_, archive), mut random) = (database().await, memory(), 1);
+    let mut witness = Witness::of(&shop).await;
+    for _ in 0..11 {
+        write(&shop, &mut random, 10).await;
+        archive.backup(&shop).await.unwrap();
+    }
+    let all = archive.list().await.unwrap();
+    assert_eq!(
+        (all.backups.len(), all.gaps().len(), &all.faults[..]),
+        (11, 10, &[][..])
+    );
+    assert_eq!(archive.prune(Keep::For(Duration::from_secs(3_600))).await.unwrap(), 0);
+    for count in [5, 2] {
+        archive.prune(Keep::Last(count)).await.unwrap();
+        let left = archive.verify().await.unwrap();
+        assert!(
+            left.faults.is_empty() && left.backups.ends_with(&all.backups[11 - count..]),
+            "{left:?}"
+        );
+        for backup in &left.backups {
+            let again = database().await;
+            archive.restore(&again, Some(backup.upto)).await.unwrap();
+            assert!(state(&again).await == witness.at(backup.upto).await);
+        }
+    }
+    let left = archive.list().await.unwrap().backups;
+    assert!(
+        left.iter().all(|backup| backup.from >= all.backups[8].from),
+        "the ninth is full: {left:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_outlasts_a_store_that_fails_and_leaves_no_gap() {
+    let (shop, (store, archive), mut random) = (database().await, memory(), 1);
+    let first = archive.backup(&shop).await.unwrap();
+    let failing = Arc::new(Failing {
+        store,
+        writes_left: AtomicI64::new(0),
+    });
+    let follower = Archive::in_store(failing.clone(), Path::from("shop"));
+    write(&shop, &mut random, 20).await;
+    let mending = async {
+        while follower.progress().store_errors < 3 {
+            sleep(Duration::from_millis(10)).await;
+        }
+        assert_eq!(follower.progress().upto, Some(first.upto));
+        failing.writes_left.store(1_000, Ordering::SeqCst);
+    };
+    let taken = tokio::join!(follower.backup_until(&shop, async {}), mending).0.unwrap();
+    assert_eq!(
+        (follower.progress().upto, follower.progress().gaps),
+        (Some(taken.upto), 0)
+    );
+    let again = database().await;
+    archive.restore(&again, None).await.unwrap();
+    assert!(state(&again).await == state(&shop).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_of_before_a_restore_is_refused_also_after_a_restart() {
+    let (shop, (_, archive), folder) = (database().await, memory(), tempfile::tempdir().unwrap());
+    let visit = Increment {
+        key: "visits".into(),
+        amount: 1,
+    };
+    let id = shop.submit(&visit).await.unwrap().id;
+    archive.backup(&shop).await.unwrap();
+    let open = async || {
+        Plimsoll::builder()
+            .folder(folder.path().join("db"))
+            .open()
+            .await
+            .unwrap()
+    };
+    let mut again = open().await;
+    archive.restore(&again, None).await.unwrap();
+    for visits in [2, 3] {
+        let refused = again.submit_as(id, &visit).await;
+        assert!(
+            matches!(
+                refused,
+                Err(SubmitError::Aborted {
+                    abort: Abort::Expired { .. },
+                    ..
+                })
+            ),
+            "{refused:?}"
+        );
+        assert_eq!(again.status(id).await.unwrap().known, plimsoll::Known::Expired);
+        assert_eq!(again.resolve(id).await.unwrap(), Resolution::Expired);
+        assert_eq!(again.submit(&visit).await.unwrap().output, visits);
+        again.shutdown().await;
+        again = open().await;
+    }
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_folder_is_private_and_memory_is_no_place() {
+    use std::os::unix::fs::PermissionsExt;
+    let above = tempfile::tempdir().unwrap();
+    let folder = above.path().join("backup");
+    Archive::open(folder.to_str().unwrap())
+        .unwrap()
+        .backup(&database().await)
+        .await
+        .unwrap();
+    assert_eq!(folder.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+    assert!(matches!(Archive::open("memory:///x"), Err(BackupError::Place { .. })));
 }

@@ -36,3 +36,18 @@ groups:
         expr: sum by (node, cause) (rate(plimsoll_refusals_total{cause!~"too_large|not_allowed|out_of_scope|not_admitted"}[5m])) > 1
         for: 5m
         annotations: { summary: "{{ $labels.node }} keeps refusing requests: {{ $labels.cause }}" }
+      - alert: PlimsollDiskLow
+        expr: plimsoll_disk_low == 1
+        for: 1m
+        annotations: { summary: "The disk of {{ $labels.node }} is full or nearly full" }
+      - alert: PlimsollLinkDead
+        expr: plimsoll_peers_unheard > 0
+        for: 5m
+        annotations: { summary: "{{ $labels.node }} hears nothing from a member: `plimsoll status` names it" }
+      - alert: PlimsollBackupStale
+        expr: time() - max_over_time(plimsoll_backup_restorable_timestamp_seconds[1d]) > 300
+        for: 10m
+        annotations: { summary: "The last minutes cannot be restored from the backup" }
+      - alert: PlimsollBackupGap
+        expr: increase(plimsoll_backup_gaps_total[1h]) > 0
+        annotations: { summary: "The backup has missed changes, so some moments cannot be restored" }

@@ -41,6 +41,7 @@ use command::man::ManArguments;
 use command::members::{MemberArguments, SkipArguments, StatusArguments};
 use command::read::{GetArguments, ScanArguments};
 use command::rebuild::RebuildArguments;
+use command::recover::RecoverArguments;
 use command::repair::RepairArguments;
 use command::serve::ServeArguments;
 use command::trace::TraceArguments;
@@ -74,6 +75,7 @@ enum Command {
     Init(InitArguments),
     Serve(ServeArguments),
     Repair(RepairArguments),
+    Recover(RecoverArguments),
     Rebuild(RebuildArguments),
     Compact(CompactArguments),
     Get(GetArguments),
@@ -127,6 +129,7 @@ pub fn main_with(registry: Registry) -> ExitCode {
         Command::Serve(serve) => command::serve::run(serve, registry),
         Command::Repair(repair) => tell(command::repair::run(repair)),
         Command::Rebuild(rebuild) => tell(command::rebuild::run(rebuild, registry)),
+        Command::Recover(recover) => tell(command::recover::run(recover, registry)),
         Command::Compact(compact) => tell(command::compact::run(compact)),
         Command::Get(get) => tell(ask::run(get, &registry)),
         Command::Put(put) => tell(ask::run(put, &registry)),
@@ -143,7 +146,7 @@ pub fn main_with(registry: Registry) -> ExitCode {
         Command::Skip(skip) => tell(ask::run(skip, &registry)),
         Command::Export(export) => command::transport::export(export, &registry),
         Command::Import(import) => tell(ask::run(import, &registry)),
-        Command::Backup(backup) => tell(ask::run(backup, &registry)),
+        Command::Backup(backup) => tell(backup.run(&registry)),
         Command::Restore(restore) => tell(ask::run(restore, &registry)),
         Command::Bench(bench) => command::bench::run(bench, arguments.json),
         Command::Completions(completions) => command::completions::run(completions, Arguments::command(), &registry),

@@ -16,6 +16,7 @@ mod http;
 mod log;
 mod members;
 mod poison;
+mod recovery;
 mod repair;
 mod serve;
 mod silence;

@@ -17,9 +17,14 @@ use tokio::time::{Instant, sleep};
 const NODES: [u32; 3] = [1, 2, 3];
 
 /// A library that leaves no room on the disk of a process while a file is there.
-fn shim(folder: &Path) -> PathBuf {
-    let library = folder.join("full.so");
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases/full.c");
+pub(crate) fn shim(folder: &Path) -> PathBuf {
+    compiled(folder, "tests/cases/full.c")
+}
+
+/// Compiles a library that is to be preloaded.
+pub(crate) fn compiled(folder: &Path, source: &str) -> PathBuf {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(source);
+    let library = folder.join(source.file_name().unwrap()).with_extension("so");
     let compiled = std::process::Command::new("cc")
         .args(["-shared", "-fPIC", "-O1", "-o"])
         .args([&library, &source])
@@ -31,7 +36,7 @@ fn shim(folder: &Path) -> PathBuf {
 }
 
 /// Writes until there is no room. *Gives* how many large values were acknowledged.
-async fn fill(database: &Plimsoll) -> u32 {
+pub(crate) async fn fill(database: &Plimsoll) -> u32 {
     const BYTES: usize = 400_000;
     for number in 0..200_u32 {
         let value = Value::new(vec![b'a' + number as u8 % 26; BYTES]);

@@ -17,7 +17,7 @@ use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 /// Where a node answers HTTP, as it said.
-fn http(cluster: &Cluster, node: u32) -> String {
+pub(crate) fn http(cluster: &Cluster, node: u32) -> String {
     let log = cluster.log(node);
     let said = log.split("it answers ").nth(1).expect("it says so when it serves");
     said.lines().next().unwrap().to_owned()

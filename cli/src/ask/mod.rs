@@ -4,6 +4,7 @@
 pub(crate) mod access;
 pub(crate) mod script;
 pub(crate) mod shown;
+pub(crate) mod source;
 pub(crate) mod submit;
 
 use plimsoll::Plimsoll;
@@ -32,10 +33,15 @@ pub(crate) fn with_database<T>(
     thunks: &Registry,
     work: impl AsyncFnOnce(&Plimsoll) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
+    on_runtime(async { work(&connect(access, thunks).await?).await })
+}
+
+/// Runs a command that waits for the network or a store.
+pub(crate) fn on_runtime<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     // One thread is enough: a command makes few calls at a time.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::Failed(format!("cannot start the runtime: {error}")))?;
-    runtime.block_on(async { work(&connect(access, thunks).await?).await })
+    runtime.block_on(work)
 }

@@ -1,17 +1,24 @@
 //! `backup` and `restore`.
 
+mod metrics;
+mod upkeep;
+
+use std::net::SocketAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
+use chrono::DateTime;
 use clap::Args;
-use humantime::{format_rfc3339_millis, parse_rfc3339};
+use humantime::format_rfc3339_millis;
 use plimsoll::Plimsoll;
+use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
 use plimsoll_backup::{Archive, Backup, BackupError, Restored};
 use serde_json::json;
 
 use super::{Answer, FAILED, Failure};
-use crate::ask::Ask;
-use crate::ask::access::Access;
+use crate::ask::access::{Access, socket};
+use crate::ask::source::Source;
+use crate::ask::{Ask, on_runtime};
 use crate::serve::log::{self, LogFilter, LogForm};
 use crate::signals::End;
 
@@ -19,7 +26,7 @@ const BACKUP: &str = "\
 The database stays available during a backup. The first backup in a location is full. Most later
 ones are incremental and need the earlier ones. With --follow, the database can be restored to any
 point in time until the command exits; if it is killed, at most the last 10 s are lost. Restarted
-within a few seconds, it continues without a gap.
+within a few seconds, it continues without a gap. It outlasts 15 minutes of store errors.
 
 Object stores are s3://BUCKET/PREFIX, gs://BUCKET/PREFIX and az://CONTAINER/PREFIX. They are
 configured by their usual environment variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
@@ -32,7 +39,7 @@ Exit status:
 
 const RESTORE: &str = "\
 The cluster must be new and empty, as `plimsoll init` creates it. If the command is interrupted, run
-it again. A backup does not include transaction ids, so never resubmit an id from before the restore.
+it again. The new cluster refuses transaction ids from before the restore as expired.
 
 Exit status:
   0  the database was restored to that point in time
@@ -41,16 +48,21 @@ Exit status:
 
 /// Back up a running database to a directory or an object store.
 #[derive(Args)]
-#[command(after_help = BACKUP)]
+#[command(after_help = BACKUP, subcommand_negates_reqs = true, disable_help_subcommand = true)]
 pub(crate) struct BackupArguments {
+    #[command(subcommand)]
+    upkeep: Option<upkeep::Upkeep>,
     /// A directory, created if missing, or an object store such as s3://bucket/shop; see below.
-    #[arg(value_name = "PLACE")]
-    place: String,
+    #[arg(value_name = "PLACE", required = true)]
+    place: Option<String>,
     /// Keep backing up changes until SIGINT or SIGTERM, for point-in-time recovery.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "stopped")]
     follow: bool,
+    /// With --follow, serve Prometheus metrics at http://ADDRESS:PORT/metrics.
+    #[arg(long, value_name = "ADDRESS:PORT", requires = "follow", value_parser = socket)]
+    metrics: Option<SocketAddr>,
     #[command(flatten)]
-    access: Access,
+    source: Source,
 }
 
 /// Restore a backup into a new cluster.
@@ -60,7 +72,7 @@ pub(crate) struct RestoreArguments {
     /// The directory or object store that holds the backup.
     #[arg(value_name = "PLACE")]
     place: String,
-    /// The point in time to restore: a time such as 2026-12-24T18:00:00Z, or a snapshot bound
+    /// The point in time to restore: a time such as 2026-12-24T18:00:00+01:00, or a snapshot bound
     /// printed by `backup` or a read. Default: the latest available.
     #[arg(long, value_name = "TIME", value_parser = moment)]
     at: Option<Hlc>,
@@ -70,16 +82,16 @@ pub(crate) struct RestoreArguments {
 
 fn moment(text: &str) -> Result<Hlc, String> {
     text.parse().or_else(|_| {
-        let time = parse_rfc3339(text)
+        let time = DateTime::parse_from_rfc3339(text)
             .ok()
-            .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        let time =
-            time.ok_or("expected a UTC time such as 2026-12-24T18:00:00Z, or a snapshot bound such as 58912345678.3")?;
-        Ok(Hlc::from_unix_millis(time.as_millis() as u64))
+            .and_then(|time| u64::try_from(time.timestamp_millis()).ok());
+        let expected = "expected a time such as 2026-12-24T18:00:00Z or 2026-12-24T19:00:00+01:00, or a snapshot bound \
+                        such as 58912345678.3";
+        Ok(Hlc::from_unix_millis(time.ok_or(expected)?))
     })
 }
 
-fn shown(moment: Hlc) -> String {
+pub(super) fn shown(moment: Hlc) -> String {
     format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(moment.unix_millis())).to_string()
 }
 
@@ -113,19 +125,24 @@ fn failure(error: BackupError) -> Failure {
     }
 }
 
-impl Ask for BackupArguments {
-    fn access(&self) -> &Access {
-        &self.access
+impl BackupArguments {
+    pub(crate) fn run(&self, thunks: &Registry) -> Result<Answer, Failure> {
+        // Gaps, damaged objects and ignored settings are logged.
+        log::begin(&LogFilter::warnings(), LogForm::Human)?;
+        if let Some(upkeep) = &self.upkeep {
+            return on_runtime(upkeep.run());
+        }
+        let archive = Archive::open(self.place.as_deref().unwrap_or_default()).map_err(failure)?;
+        self.source
+            .with(thunks, async |database| self.back_up(database, &archive).await)
     }
 
-    async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
-        let archive = Archive::open(&self.place).map_err(failure)?;
+    async fn back_up(&self, database: &Plimsoll, archive: &Archive) -> Result<Answer, Failure> {
+        if let Some(address) = self.metrics {
+            metrics::serve(address, archive.clone()).await?;
+        }
         let taken = match self.follow {
-            true => {
-                // It runs as a service, and says there when moments are missing.
-                log::begin(&LogFilter::warnings(), LogForm::Human)?;
-                archive.backup_until(database, signalled()?).await
-            }
+            true => archive.backup_until(database, signalled()?).await,
             false => archive.backup(database).await,
         };
         let Backup { entries, from, upto } = taken.map_err(failure)?;
@@ -157,6 +174,7 @@ impl Ask for RestoreArguments {
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
+        log::begin(&LogFilter::warnings(), LogForm::Human)?;
         let archive = Archive::open(&self.place).map_err(failure)?;
         let Restored { at, rows } = archive.restore(database, self.at).await.map_err(failure)?;
         let text = format!("restored as it was at {} ({at}): {rows} rows written\n", shown(at));

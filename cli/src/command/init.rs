@@ -47,6 +47,10 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<Answer, Failure> {
         OpenError::Twice(_) | OpenError::Replicas { .. } => Failure::Usage(error.to_string()),
         error => Failure::Failed(error.to_string()),
     })?;
+    if folders.len().is_multiple_of(2) {
+        let (count, fewer) = (folders.len(), folders.len() - 1);
+        eprintln!("warning: {count} members survive no more failures than {fewer}; an odd number is best");
+    }
     let shown: Vec<String> = folders.iter().map(|(_, folder)| folder.display().to_string()).collect();
     Ok(Answer::new(shown.join("\n") + "\n", json!({ "folders": shown })))
 }

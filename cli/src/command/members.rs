@@ -9,7 +9,7 @@ use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 use plimsoll::protocol::node::Rest;
 use plimsoll::protocol::{Change, Placement};
-use plimsoll::runtime::{ChangeMembersError, CodeStatus, Distant, ReplicaStatus};
+use plimsoll::runtime::{ChangeMembersError, CodeStatus, Distant, Health, ReplicaStatus};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_http::shown::{self, Standing, silent, word};
 use serde_json::{Value, json};
@@ -27,7 +27,8 @@ Columns:
   coordinators the nodes that issue timestamps in that epoch
   watermark    the watermark's lag behind cluster time; newer transactions are not final yet
   evaluated    the lag of evaluation behind cluster time
-  state        `sound` if healthy, or the problem and what to do; rejected peers; clock offset
+  state        `sound` if healthy, or the problem and what to do; rejected and unheard peers,
+               clock offsets, and a disk that is nearly full
 
 Below the table, standard error shows the release and commit of each node, the level of the
 cluster, thunks whose code differs among the nodes, and old versions that may be removed.
@@ -168,7 +169,10 @@ impl Ask for StatusArguments {
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
-        let found = all(database).await;
+        let mut found = all(database).await;
+        found.health = database
+            .health_of(found.answered.iter().map(|status| status.node).collect::<Vec<_>>())
+            .await;
         // The nodes that were given, those that were learnt, and members that are in neither list.
         let given = self.access.nodes.iter().map(|place| place.number);
         let members = newest(&found.answered)
@@ -190,6 +194,8 @@ const LEARNING: Duration = Duration::from_millis(500);
 struct Found {
     answered: Vec<ReplicaStatus>,
     silent: BTreeMap<NodeId, String>,
+    /// Only `status` asks for this.
+    health: BTreeMap<NodeId, Health>,
 }
 
 impl Found {
@@ -201,7 +207,11 @@ impl Found {
                 Err(why) => drop(silent.insert(node, why)),
             }
         }
-        Self { answered, silent }
+        Self {
+            answered,
+            silent,
+            health: BTreeMap::new(),
+        }
     }
 
     /// The error if no node has answered that could. It includes the reason of one of them.
@@ -275,7 +285,8 @@ fn report(asked: &BTreeSet<u32>, found: &Found) -> Answer {
             _ => format!("{} ms", status.now.unix_millis() as i64 - bound.unix_millis() as i64),
         };
         let far = distant.iter().find(|distant| distant.node == status.node);
-        let Standing { words, is_sound, json } = Standing::of(status, rest(status, &found.answered), far);
+        let Standing { words, is_sound, json } =
+            Standing::of(status, rest(status, &found.answered), far).with(found.health.get(&status.node));
         if !is_sound {
             unsound.push(match status.standing.is_sound() {
                 true => {
@@ -558,7 +569,16 @@ mod tests {
     fn told(answered: Vec<ReplicaStatus>) -> Value {
         let asked = answered.iter().map(|status| status.node.number()).collect();
         let silent = BTreeMap::new();
-        report(&asked, &Found { answered, silent }).json
+        let health = BTreeMap::new();
+        report(
+            &asked,
+            &Found {
+                answered,
+                silent,
+                health,
+            },
+        )
+        .json
     }
 
     #[test]

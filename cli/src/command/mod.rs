@@ -13,6 +13,7 @@ pub(crate) mod man;
 pub(crate) mod members;
 pub(crate) mod read;
 pub(crate) mod rebuild;
+pub(crate) mod recover;
 pub(crate) mod repair;
 pub(crate) mod serve;
 pub(crate) mod trace;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 use plimsoll::Plimsoll;
 use plimsoll::key::Key;
-use plimsoll::runtime::OpenError;
+use plimsoll::runtime::{OpenError, Rebuilt};
 use plimsoll::thunk::Registry;
 use serde_json::json;
 
@@ -72,16 +72,21 @@ pub(crate) fn run(arguments: &RebuildArguments, thunks: Registry) -> Result<Answ
         OpenError::Twice(_) | OpenError::Replicas { .. } => Failure::Usage(error.to_string()),
         error => Failure::Failed(error.to_string()),
     })?;
-    if !rebuilt.missing.is_empty() {
+    warn_of_missing(&rebuilt);
+    let folders: Vec<String> = folders.iter().map(|folder| folder.display().to_string()).collect();
+    let missing: Vec<u32> = rebuilt.missing.iter().map(|node| node.number()).collect();
+    let json =
+        json!({ "folders": folders, "at": rebuilt.at.to_string(), "replayed": rebuilt.replayed, "missing": missing });
+    Ok(Answer::new(folders.join("\n") + "\n", json))
+}
+
+/// Warns unless the directories of a majority were read. Those hold every acknowledged transaction.
+pub(crate) fn warn_of_missing(rebuilt: &Rebuilt) {
+    if 2 * rebuilt.missing.len() >= rebuilt.members.len() && !rebuilt.missing.is_empty() {
         eprintln!(
             "warning: the directories of {:?} were not given; unless the database was idle when it stopped, its last \
              transactions may be missing",
             rebuilt.missing
         );
     }
-    let folders: Vec<String> = folders.iter().map(|folder| folder.display().to_string()).collect();
-    let missing: Vec<u32> = rebuilt.missing.iter().map(|node| node.number()).collect();
-    let json =
-        json!({ "folders": folders, "at": rebuilt.at.to_string(), "replayed": rebuilt.replayed, "missing": missing });
-    Ok(Answer::new(folders.join("\n") + "\n", json))
 }

@@ -16,9 +16,10 @@ use tokio::task::JoinSet;
 
 use super::read::Span;
 use super::{Answer, Failure, print};
+use crate::ask::Ask;
 use crate::ask::access::Access;
 use crate::ask::shown::Form;
-use crate::ask::{Ask, with_database};
+use crate::ask::source::Source;
 
 const EXPORT: &str = "\
 Each line is an object: {\"key\": \"a\", \"value\": \"1\"}. Bytes that are not text are written as
@@ -49,7 +50,7 @@ pub(crate) struct ExportArguments {
     #[command(flatten)]
     form: Form,
     #[command(flatten)]
-    access: Access,
+    source: Source,
 }
 
 /// Write keys and values from JSON Lines on standard input.
@@ -70,7 +71,7 @@ struct Row {
 /// Prints all rows of the range.
 pub(crate) fn export(arguments: &ExportArguments, thunks: &Registry) -> Result<(), Failure> {
     let range = arguments.span.range(arguments.form).map_err(Failure::Usage)?;
-    with_database(&arguments.access, thunks, async |database| {
+    arguments.source.with(thunks, async |database| {
         let failed = |error: ReadError| Failure::Failed(error.to_string());
         let snapshot = database.snapshot(ReadMode::Strict).await.map_err(failed)?;
         let mut entries = snapshot.scan(Scan::forward(range, usize::MAX));

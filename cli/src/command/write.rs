@@ -8,9 +8,10 @@ use clap::Args;
 use plimsoll::Plimsoll;
 use plimsoll::limits::{EVALUATION_COST_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 use plimsoll::runtime::Committed;
-use plimsoll::thunk::{Delete, Gave, Operation, Operations, Operator, Put, Written};
+use plimsoll::thunk::{Delete, DeleteRange, Gave, Operation, Operations, Operator, Put, Written};
 use serde_json::{Map, Value, json};
 
+use super::read::Span;
 use super::{Answer, Failure};
 use crate::ask::Ask;
 use crate::ask::access::Access;
@@ -65,12 +66,15 @@ pub(crate) struct PutArguments {
     access: Access,
 }
 
-/// Remove one key.
+/// Remove one key, or all keys of a range.
 #[derive(Args)]
 #[command(after_help = EXIT_STATUS)]
 pub(crate) struct DeleteArguments {
-    /// The key.
-    key: String,
+    /// The key. Without it, --prefix, --from or --to name a range of any size.
+    #[arg(required_unless_present_any = ["prefix", "from", "to"], conflicts_with_all = ["prefix", "from", "to"])]
+    key: Option<String>,
+    #[command(flatten)]
+    span: Span,
     #[command(flatten)]
     form: Form,
     #[command(flatten)]
@@ -146,7 +150,16 @@ impl Ask for DeleteArguments {
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
-        let keys = vec![self.form.key(&self.key).map_err(Failure::Usage)?];
+        let Some(key) = &self.key else {
+            let range = self.span.range(self.form).map_err(Failure::Usage)?;
+            if range.start().as_bytes().is_empty() && range.end().is_none() {
+                let why = "an empty --prefix or --from would delete every key; to do that, pass --hex --to ffff";
+                return Err(Failure::Usage(why.to_owned()));
+            }
+            let tell = |committed: &Committed<()>| (place(committed), Map::new());
+            return Ok(submit(database, self.identity, &DeleteRange { range }, tell).await);
+        };
+        let keys = vec![self.form.key(key).map_err(Failure::Usage)?];
         let tell = |committed: &Committed<u64>| {
             let was = committed.output > 0;
             let text = if was { "removed" } else { "there was nothing" };

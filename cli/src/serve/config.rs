@@ -18,6 +18,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::keys::KEYS;
 use super::log::{LogFilter, LogForm};
+use super::size::Size;
 use super::span::Span;
 use crate::ask::access::{Place, node_number, socket};
 use crate::command::Failure;
@@ -72,7 +73,11 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "MS", env = "PLIMSOLL_DEADLINE_MS", hide_env_values = true)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     deadline_ms: Option<u64>,
-    /// Size of the read cache, in MiB. Default: an eighth of the machine's memory
+    /// Memory budget of the node, such as 512MiB or 4GiB; at least 128MiB. Default: half of the
+    /// machine's memory, or of its container's
+    #[arg(long, value_name = "SIZE", env = "PLIMSOLL_MEMORY", hide_env_values = true)]
+    memory: Option<Size>,
+    /// Size of the read cache, in MiB. Default: about a quarter of the memory budget
     #[arg(long, value_name = "MB", env = "PLIMSOLL_CACHE_MB", hide_env_values = true)]
     cache_mb: Option<u32>,
     /// Maximum number of evaluation threads. Default: the number of processors, from 2 to 8
@@ -113,6 +118,7 @@ struct File {
     suspect_after: Option<Parsed<Span>>,
     clock_offset_max: Option<Parsed<Span>>,
     deadline_ms: Option<std::num::NonZeroU64>,
+    memory: Option<Parsed<Size>>,
     cache_mb: Option<u32>,
     evaluation_threads: Option<NonZeroUsize>,
     http: Option<SocketAddr>,
@@ -187,6 +193,7 @@ pub(crate) struct Settings {
     suspect_after: Option<Span>,
     clock_offset_max: Option<Span>,
     deadline_ms: u64,
+    memory: Option<Size>,
     cache_mb: Option<u32>,
     evaluation_threads: Option<NonZeroUsize>,
     http: Option<SocketAddr>,
@@ -216,6 +223,7 @@ pub(crate) struct Config {
     pub(crate) members: Vec<u32>,
     pub(crate) profile: Profile,
     pub(crate) deadline: Duration,
+    pub(crate) memory_bytes: Option<usize>,
     pub(crate) cache_bytes: Option<usize>,
     pub(crate) evaluation_threads: Option<NonZeroUsize>,
     pub(crate) http: Vec<HttpEnd>,
@@ -265,6 +273,7 @@ impl Settings {
             suspect_after: span(flags.suspect_after, file.suspect_after),
             clock_offset_max: span(flags.clock_offset_max, file.clock_offset_max),
             deadline_ms: flags.deadline_ms.or(file.deadline_ms.map(u64::from)).unwrap_or(10_000),
+            memory: flags.memory.or(file.memory.map(|Parsed(size)| size)),
             cache_mb: flags.cache_mb.or(file.cache_mb),
             evaluation_threads: flags.evaluation_threads.or(file.evaluation_threads),
             http: flags.http.or(file.http),
@@ -327,6 +336,7 @@ impl Settings {
             "suspect_after" => span(self.suspect_after),
             "clock_offset_max" => span(self.clock_offset_max),
             "deadline_ms" => Some(self.deadline_ms.to_string()),
+            "memory" => self.memory.map(|size| string(size.to_string())),
             "cache_mb" => self.cache_mb.map(|mb| mb.to_string()),
             "evaluation_threads" => self.evaluation_threads.map(|count| count.to_string()),
             "http" => self.http.map(|address| string(address.to_string())),
@@ -417,6 +427,7 @@ impl Settings {
             members: self.members,
             profile,
             deadline: Duration::from_millis(self.deadline_ms),
+            memory_bytes: self.memory.map(Size::bytes),
             cache_bytes: self.cache_mb.map(|mb| (mb as usize) << 20),
             evaluation_threads: self.evaluation_threads,
             http,
@@ -481,7 +492,7 @@ mod tests {
     fn what_is_printed_is_a_file_that_says_the_same() {
         let text = "folder = '/var/lib/\"p\"'\ncredentials = '/etc/p'\nlisten = '[::1]:7401'\nadvertise = 'db1:7401'\n\
                     peers = { 2 = 'db2:7400', 3 = '10.0.0.3:7400' }\nmembers = [1, 2, 3]\nprofile = 'wan'\ntick = '2ms'\nidle_tick = '50ms'\n\
-                    suspect_after = '1500ms'\nclock_offset_max = '1s'\ndeadline_ms = 5\ncache_mb = 64\nevaluation_threads = 3\nhttp = '127.0.0.1:7480'\nhttps = '127.0.0.1:7443'\nhttp_tokens = '/etc/t'\nlog = 'json'\nlog_level = 'off'\n";
+                    suspect_after = '1500ms'\nclock_offset_max = '1s'\ndeadline_ms = 5\nmemory = '1536MiB'\ncache_mb = 64\nevaluation_threads = 3\nhttp = '127.0.0.1:7480'\nhttps = '127.0.0.1:7443'\nhttp_tokens = '/etc/t'\nlog = 'json'\nlog_level = 'off'\n";
         let printed = settings(text, Flags::default()).unwrap().file();
         let again = settings(&printed, Flags::default()).unwrap();
         assert_eq!(again.file(), printed);

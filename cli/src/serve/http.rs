@@ -3,12 +3,14 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 
 use futures_util::future::{pending, select_all};
 use plimsoll::Plimsoll;
-use plimsoll::net::Certificate;
-use plimsoll_http::{Access, router, serve, serve_tls};
+use plimsoll::net::{Certificate, Credentials};
+use plimsoll_http::{Access, router, serve, serve_tls, while_opening};
 use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 
 use super::config::{Config, HttpEnd};
 use crate::command::Failure;
@@ -64,6 +66,32 @@ pub(super) async fn listen(config: &Config, certificate: &Certificate) -> Result
         });
     }
     Ok(open)
+}
+
+/// The servers that say that the node is alive while its data directory is opened.
+pub(super) struct Interim(JoinSet<io::Result<()>>);
+
+impl Interim {
+    pub(super) async fn end(mut self) {
+        self.0.shutdown().await;
+    }
+}
+
+pub(super) fn answer_while_opening(ends: &[Open], credentials: &Credentials) -> Result<Interim, Failure> {
+    let mut servers = JoinSet::new();
+    for end in ends {
+        let socket = end.listener.as_fd().try_clone_to_owned();
+        let listener = socket.and_then(|socket| TcpListener::from_std(socket.into()));
+        let listener =
+            listener.map_err(|error| Failure::Failed(format!("cannot serve HTTP at {}: {error}", end.address)))?;
+        match end.is_tls.then(|| credentials.tls()) {
+            None => drop(servers.spawn(serve(listener, while_opening()))),
+            Some(Some(tls)) => drop(servers.spawn(serve_tls(listener, tls, while_opening()))),
+            // Opening the node says what is wrong with the credentials.
+            Some(None) => {}
+        }
+    }
+    Ok(Interim(servers))
 }
 
 /// Answers requests for ever. Ends if that fails at one of the addresses.

@@ -1,7 +1,7 @@
 //! The keys of a configuration file, as `--print-config` describes them.
 
 /// The name, the default and the description of each key.
-pub(super) const KEYS: [(&str, &str, &str); 19] = [
+pub(super) const KEYS: [(&str, &str, &str); 20] = [
     (
         "folder",
         "none, required",
@@ -64,8 +64,13 @@ pub(super) const KEYS: [(&str, &str, &str); 19] = [
         "The timeout for calls within this process, in milliseconds.",
     ),
     (
+        "memory",
+        "half of the machine's memory, or of its container's",
+        "The memory budget, such as \"4GiB\".",
+    ),
+    (
         "cache_mb",
-        "an eighth of the machine's memory",
+        "about a quarter of the memory budget",
         "The size of the read cache, in MiB.",
     ),
     (

@@ -4,6 +4,7 @@ pub(crate) mod config;
 mod http;
 mod keys;
 pub(crate) mod log;
+mod size;
 mod span;
 mod tended;
 
@@ -69,6 +70,7 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
         )));
     }
     let ends = http::listen(&config, credentials.certificate()).await?;
+    let interim = http::answer_while_opening(&ends, &credentials)?;
     let mut node = Plimsoll::node(credentials)
         .folder(&config.folder)
         .listen(config.listen)
@@ -79,6 +81,9 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
         .registry(thunks);
     if let Some(advertise) = &config.advertise {
         node = node.advertise(advertise.clone());
+    }
+    if let Some(bytes) = config.memory_bytes {
+        node = node.memory(bytes);
     }
     if let Some(bytes) = config.cache_bytes {
         node = node.cache(bytes);
@@ -102,6 +107,7 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
     let members = members
         .transpose()
         .map_err(|error| Failure::Failed(format!("{own} stopped without a clean shutdown: {error}")))?;
+    interim.end().await;
     say_that_it_serves(members.as_ref(), own, &config, &urls);
     tokio::select! {
         ended = http::answer(ends, &database) => {

@@ -30,6 +30,8 @@ pub(crate) enum Shim {
     Clock,
     /// Makes every sync of the disk longer.
     Disk,
+    /// Moves the clock too, and takes the space of the disk. The file says in which way.
+    Outage,
 }
 
 impl Shim {
@@ -38,6 +40,7 @@ impl Shim {
         match self {
             Self::Clock => "clock",
             Self::Disk => "disk",
+            Self::Outage => "outage",
         }
     }
 
@@ -45,6 +48,16 @@ impl Shim {
         match self {
             Self::Clock => include_str!("clock.c"),
             Self::Disk => include_str!("disk.c"),
+            Self::Outage => concat!(include_str!("clock.c"), include_str!("outage.c")),
+        }
+    }
+
+    /// The shims whose files it reads.
+    fn parts(self) -> &'static [Self] {
+        match self {
+            Self::Clock => &[Self::Clock],
+            Self::Disk => &[Self::Disk],
+            Self::Outage => &[Self::Clock, Self::Outage],
         }
     }
 
@@ -53,6 +66,7 @@ impl Shim {
         match self {
             Self::Clock => "NEMESIS_CLOCK",
             Self::Disk => "NEMESIS_DISK",
+            Self::Outage => "NEMESIS_OUTAGE",
         }
     }
 }
@@ -181,7 +195,11 @@ impl Cluster {
         let mut variables = Vec::new();
         if let Some((shim, library)) = &self.shim {
             variables.push(("LD_PRELOAD", library.clone()));
-            variables.push((shim.variable(), self.said_to(*shim, host)));
+            variables.extend(
+                shim.parts()
+                    .iter()
+                    .map(|part| (part.variable(), self.said_to(*part, host))),
+            );
         }
         Process::start(Launch {
             name: format!("n{node} on machine {host}"),
@@ -303,8 +321,11 @@ impl Cluster {
 
     /// Harms a part of a machine by so many milliseconds from now on.
     pub(crate) fn harm(&self, shim: Shim, host: Host, ms: i64) -> Result<(), Trouble> {
-        let preloaded = self.shim.as_ref().map(|(shim, _)| *shim);
-        assert_eq!(preloaded, Some(shim), "what the nodes were started with");
+        let is_preloaded = self
+            .shim
+            .as_ref()
+            .is_some_and(|(preloaded, _)| preloaded.parts().contains(&shim));
+        assert!(is_preloaded, "the nodes were not started with {shim:?}");
         // In one step: who reads half a file would see another number for a moment.
         let path = self.said_to(shim, host);
         let new = path.with_extension("new");

@@ -16,6 +16,7 @@
 //! | `storm`, `observer` | the plan carried out, and whether nodes have recovered |
 //! | `load`, `judge` | the clients, what they saw, and whether that is right |
 //! | `clocks` | one wrong clock after the other, and what the others keep of their throughput |
+//! | `outages` | faults that hit all nodes alike, and a lost majority |
 //! | `losses` | what a commit takes while the links lose something |
 //! | `gaps`, `limp` | what a node that dies or limps costs the clients of the others, and its own |
 //! | `trial`, `usage`, `probes` | measurements from which the simulator takes its costs |
@@ -38,6 +39,7 @@ mod links;
 mod load;
 mod losses;
 mod observer;
+mod outages;
 mod plan;
 mod probes;
 mod process;
@@ -54,6 +56,7 @@ pub use fault::Class;
 pub use gaps::{Cost, GapSettings, Kind, gaps, summary};
 pub use judge::{Bounds, Judgement, Tally};
 pub use losses::{LossSettings, Waited, losses};
+pub use outages::outages;
 pub use probes::probes;
 pub use run::{Report, Settings, run};
 pub use trial::trial;

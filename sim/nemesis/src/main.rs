@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use plimsoll_nemesis::{
-    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, gaps, losses, probes,
-    run, summary, trial,
+    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, gaps, losses, outages,
+    probes, run, summary, trial,
 };
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
@@ -75,6 +75,12 @@ enum Command {
     /// Kill, stop or slow down one node after the other, and see how long clients wait.
     #[command(after_help = GAP_EXAMPLES)]
     Gaps(GapArguments),
+    /// Harm all nodes alike, lose a majority and recover, and judge what the clients saw.
+    Outages {
+        /// The binary of the product. Default: `plimsoll` beside this program.
+        #[arg(long, value_name = "FILE", env = "PLIMSOLL_BINARY")]
+        program: Option<PathBuf>,
+    },
     /// Measure this machine or a trial for `plimsoll-sim calibrate`, and print JSON.
     Measure(MeasureArguments),
 }
@@ -209,6 +215,7 @@ async fn main() -> ExitCode {
             Command::Clocks(arguments) => run_clocks(&arguments).await,
             Command::Losses(arguments) => run_losses(arguments).await,
             Command::Gaps(arguments) => run_gaps(arguments).await,
+            Command::Outages { program } => run_outages(program.as_deref()).await,
             Command::Measure(arguments) => run_measure(&arguments).await,
         }
     };
@@ -292,6 +299,22 @@ async fn run_clocks(arguments: &ClockArguments) -> Result<bool, String> {
         share: arguments.share,
     };
     match clocks(&settings, |kept| println!("{kept}")).await {
+        Ok(()) => {
+            println!("passed");
+            Ok(true)
+        }
+        Err(trouble) => judged(trouble, folder),
+    }
+}
+
+/// Causes the outages. Returns whether the cluster has outlived them.
+///
+/// # Errors
+///
+/// Why they could not be caused.
+async fn run_outages(program: Option<&Path>) -> Result<bool, String> {
+    let folder = folder()?;
+    match outages(&product(program)?, folder.path(), |what| println!("outlived: {what}")).await {
         Ok(()) => {
             println!("passed");
             Ok(true)

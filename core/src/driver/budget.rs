@@ -71,9 +71,10 @@ impl Budget {
         self.0 / 128
     }
 
-    /// All records, with those that other members may still need.
+    /// Beyond this, records that only other members need are dropped. If as many wait for evaluation,
+    /// further ones are not taken in.
     pub(super) fn records_bytes(self) -> usize {
-        self.0 / 16 * 3
+        self.0 / 8
     }
 
     /// The last changes, for watches.

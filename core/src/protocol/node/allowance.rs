@@ -73,9 +73,18 @@ impl GroupState {
     /// Whether records of `coordinator` must be dropped for now. The node gets them again later, or
     /// a snapshot. It still takes those of a stream for which evaluation waits.
     pub(super) fn is_swamped_by(&self, coordinator: NodeId) -> bool {
+        if !self.period.is_open() {
+            return self.is_swamped();
+        }
         self.has_above(self.evaluated(), self.allowance.records_bytes)
-            && self.period.is_open()
             && self.period.streams()[&coordinator].received() > self.evaluation.bound_out()
+    }
+
+    /// The same for the records of an epoch that ends or has ended. Votes and later epochs wait for
+    /// those, so they are dropped only while evaluation is about to make room.
+    pub(super) fn is_swamped(&self) -> bool {
+        (self.allowance.is_paused || self.evaluation.bound_out() > self.evaluated())
+            && self.has_above(self.evaluated(), self.allowance.records_bytes)
     }
 
     /// How many bytes of the records that are kept should be dropped.

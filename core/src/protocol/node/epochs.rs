@@ -240,6 +240,9 @@ impl GroupState {
         {
             return self.say(from, Message::Gone(gone));
         }
+        if matches!(&message, Message::Append(append) if !append.records.is_empty()) && self.is_swamped() {
+            return;
+        }
         let ended = self.ended.iter_mut().find(|period| period.membership().epoch == epoch);
         match (message, ended) {
             (Message::Append(append), Some(period)) => {

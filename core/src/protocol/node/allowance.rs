@@ -81,10 +81,11 @@ impl GroupState {
     }
 
     /// The same for the records of an epoch that ends or has ended. Votes and later epochs wait for
-    /// those, so they are dropped only while evaluation is about to make room.
+    /// those, so they are dropped only while evaluation or a snapshot is about to make room.
     pub(super) fn is_swamped(&self) -> bool {
-        (self.allowance.is_paused || self.evaluation.bound_out() > self.evaluated())
-            && self.has_above(self.evaluated(), self.allowance.records_bytes)
+        let makes_room =
+            self.allowance.is_paused || self.transfer.is_pending() || self.evaluation.bound_out() > self.evaluated();
+        makes_room && self.has_above(self.evaluated(), self.allowance.records_bytes)
     }
 
     /// How many bytes of the records that are kept should be dropped.

@@ -56,11 +56,11 @@ fn faults(seed: u64) -> String {
         ),
         // Only 1 and 3 have the last writes, and 1 is down while the copy of 3 tries to join 2.
         OLDER_COPY => {
-            let starts: String = (0..40)
+            let starts: String = (0..90)
                 .map(|start| {
                     format!(
                         "{{ place = 3, at_s = {}, restart_after_s = 0.02 }},",
-                        4.0 + 0.1 * f64::from(start)
+                        4.0 + 0.05 * f64::from(start)
                     )
                 })
                 .collect();
@@ -69,7 +69,7 @@ fn faults(seed: u64) -> String {
                         {{ from = 3, to = 2, from_s = 2.6, until_s = 4 }}]
                 crash = [{{ place = 1, at_s = 4, restart_after_s = 5 }}, {starts}]
                 lose_disk = [{{ place = 3, at_s = 4.01, copied_s = {} }}]",
-                between(0.5, 1.2)
+                between(1.6, 2.4)
             )
         }
         5 => format!(
@@ -168,5 +168,7 @@ fn two_thousand_seeds() {
 #[test]
 fn a_refusal_that_restarts_wear_down_is_caught() {
     let mut seeds = (0..10).map(|round| OLDER_COPY + round * KINDS.len() as u64);
-    assert!(seeds.any(|seed| finish(seed, "bug = 'refusal-worn-down'").report.judgement() == Judgement::Fail));
+    let fails = |seed, bug| finish(seed, bug).report.judgement() == Judgement::Fail;
+    let caught = seeds.find(|seed| fails(*seed, "bug = 'refusal-worn-down'"));
+    assert!(!fails(caught.expect("no seed shows the bug"), ""));
 }

@@ -70,7 +70,7 @@ struct Writers {
     /// By client: how long each transaction took, in microseconds.
     commit_us: Vec<Vec<u64>>,
     refusals: Vec<String>,
-        strict_reads: u64,
+    strict_reads: u64,
     /// Until when a node may leave a call in doubt.
     doubts_until_us: u64,
 }
@@ -87,9 +87,8 @@ impl Writers {
             is_stopped: false,
             commit_us: vec![Vec::new(); clients],
             refusals: Vec::new(),
-                        strict_reads: 0,
+            strict_reads: 0,
             doubts_until_us: 0,
-
         }
     }
 
@@ -176,7 +175,7 @@ impl Clients for Writers {
                 self.last_ids[client] = None;
                 self.refusals.push(why);
             }
-                        ResponseBody::Unknown(why) => {
+            ResponseBody::Unknown(why) => {
                 assert!(now_us < self.doubts_until_us, "unknown at {now_us} us: {why}");
                 self.last_ids[client] = None;
             }
@@ -344,7 +343,7 @@ fn a_lossy_network_with_wrong_clocks_settles() {
 #[test]
 fn two_nodes_that_reach_each_other_only_through_a_third_settle() {
     let scenario = scenario(&["faults.cut=[{from=\"us-east-1\",to=\"eu-west-1\",both=true}]"]);
-        // Until the detour is found, the two send their callers to the third.
+    // Until the detour is found, the two send their callers to the third.
     let writers = Writers {
         doubts_until_us: 2_000_000,
         ..Writers::new(3, 3, 5_000)

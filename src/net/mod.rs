@@ -54,6 +54,7 @@ pub use certificates::{Authority, IssueError, Issued};
 pub use credentials::{Certificate, Credentials, CredentialsError, CredentialsFiles, Part, REVOKED, Serial};
 pub use endpoint::{ConnectError, Endpoint, EndpointError, Load, RenewError};
 pub use name::Caller;
+pub(crate) use peers::weight;
 pub use peers::{PeerStatus, Peers};
 pub use refused::Refused;
 pub use requests::{ClientConnection, RequestError};

@@ -63,7 +63,7 @@ impl Budget {
 
     /// Records that wait for a flush. One begins at half of this, and new transactions wait at all.
     pub(super) fn unflushed_records_bytes(self) -> usize {
-        self.0 / 8
+        self.0 / 16
     }
 
     /// The records of one coordinator that are being evaluated.
@@ -71,10 +71,11 @@ impl Budget {
         self.0 / 128
     }
 
-    /// Beyond this, records that only other members need are dropped. If as many wait for evaluation,
-    /// further ones are not taken in.
+    /// Beyond this, records that only other members need are dropped. If as many wait for
+    /// evaluation, further ones are not taken in. The end of an epoch can make a node take all that
+    /// its peers keep on top of its own, so the share is small.
     pub(super) fn records_bytes(self) -> usize {
-        self.0 / 8
+        self.0 / 16
     }
 
     /// The last changes, for watches.

@@ -179,8 +179,8 @@ pub enum Input {
         /// What to read.
         query: Query,
     },
-    /// The versions are durable up to this bound. The next [`Input::Evaluated`] would tell that too,
-    /// but none may come while memory or disk space is short.
+    /// The versions are durable up to this bound. The next [`Input::Evaluated`] would tell that
+    /// too, but none may come while memory or disk space is short.
     Flushed(Hlc),
 }
 

@@ -18,6 +18,8 @@ mod lane;
 mod queue;
 mod way;
 
+pub(crate) use queue::weight;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

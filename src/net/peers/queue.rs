@@ -23,7 +23,7 @@ impl Waiting {
 
 /// The approximate size of a message in bytes. Messages without records or pieces of snapshots are
 /// small.
-fn weight(message: &Message) -> usize {
+pub(crate) fn weight(message: &Message) -> usize {
     const SMALL_BYTES: usize = 256;
     SMALL_BYTES
         + match message {

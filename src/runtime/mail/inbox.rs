@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread;
 
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
@@ -22,6 +23,8 @@ pub(crate) enum Event {
     Frame {
         from: NodeId,
         messages: Vec<Message>,
+        /// Its share of the memory for frames that wait, if it came over the network.
+        held: Option<OwnedSemaphorePermit>,
     },
     /// A node has answered.
     Reachable(NodeId),

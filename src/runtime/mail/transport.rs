@@ -38,6 +38,7 @@ impl Transport for Channels {
         let frame = Event::Frame {
             from: self.own,
             messages,
+            held: None,
         };
         match inbox.try_send(frame) {
             Ok(()) => {}

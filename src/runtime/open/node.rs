@@ -256,7 +256,13 @@ impl NodeBuilder {
         let (handle, inbox) = inbox(own, self.profile.submissions_max);
         let neighbours = Neighbours::new(&endpoint, &folder, (advertise, &self.peers), &handle);
         let clocks = Clocks::start();
-        let served = Served::new(handle.clone(), Arc::clone(&code), Arc::clone(&neighbours), clocks);
+        let served = Served::new(
+            handle.clone(),
+            Arc::clone(&code),
+            Arc::clone(&neighbours),
+            clocks,
+            budget,
+        );
         let tasks = Arc::new(Tasks::default());
         let network = Box::new(Connected {
             endpoint: Arc::clone(&endpoint),

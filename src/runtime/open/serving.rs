@@ -3,15 +3,16 @@
 use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
 use super::neighbours::Neighbours;
 use super::shares::{Client, Door, Shares};
-use crate::driver::{Answer, Call};
+use crate::driver::{Answer, Budget, Call};
 use crate::executor::{Changes, Journal, JournalCursor, JournalPage, WeakJournal};
 use crate::id::NodeId;
-use crate::net::{AnswerBytes, Caller, Endpoint, Service};
+use crate::net::{AnswerBytes, Caller, Endpoint, Service, weight};
+use crate::protocol::message::Message;
 use crate::protocol::{Refusal, Reply};
 use crate::replica::Genesis;
 use crate::runtime::elsewhere::allowed::{
@@ -31,12 +32,17 @@ const CHANGES_PATIENCE: Duration = Duration::from_secs(4);
 /// About how many bytes of journalled results go into one answer.
 const RESULTS_BYTES: usize = 1 << 20;
 
+/// Bytes of frames that may wait for a replica, however large its budget.
+const FRAMES_BYTES_MAX: usize = 256 << 20;
+
 /// What the endpoint of a node serves.
 pub(super) struct Served {
     pub(super) replica: ReplicaHandle,
     pub(super) code: Arc<Code>,
     pub(super) neighbours: Arc<Neighbours>,
     pub(super) clocks: Clocks,
+    /// Bytes of frames that may wait for the replica.
+    frames_bytes: u32,
     /// Set once the replica has started.
     started: OnceLock<(Genesis, WeakJournal)>,
     /// The first members that the node proposes until then.
@@ -50,12 +56,14 @@ impl Served {
         code: Arc<Code>,
         neighbours: Arc<Neighbours>,
         clocks: Clocks,
+        budget: Budget,
     ) -> Arc<Self> {
         Arc::new(Self {
             replica,
             code,
             neighbours,
             clocks,
+            frames_bytes: (2 * budget.in_flight_bytes()).min(FRAMES_BYTES_MAX) as u32,
             started: OnceLock::new(),
             proposed: OnceLock::new(),
             serving: Once::new(),
@@ -95,7 +103,14 @@ impl Served {
 
 fn service(served: Arc<Served>) -> Service {
     let frames = served.replica.inbox.clone();
-    let take = move |from, messages| frames.try_send(Event::Frame { from, messages }).is_ok();
+    let room = Arc::new(Semaphore::new(served.frames_bytes as usize));
+    let most = served.frames_bytes;
+    // While the replica's thread is held up, peers send their unacknowledged records again and again.
+    let take = move |from, messages: Vec<Message>| {
+        let bytes = messages.iter().map(weight).sum::<usize>().min(most as usize);
+        let held = Arc::clone(&room).try_acquire_many_owned(bytes as u32).ok();
+        held.is_some() && frames.try_send(Event::Frame { from, messages, held }).is_ok()
+    };
     let shares = Shares::default();
     Service::for_connections(take, move |caller| {
         let client = shares.of(&caller);

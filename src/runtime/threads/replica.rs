@@ -323,7 +323,10 @@ impl<T: Transport> Replica<T> {
 
     fn on_event(&mut self, event: Event) {
         match event {
-            Event::Frame { from, messages } => self.step(Input::Frame { from, messages }),
+            Event::Frame { from, messages, held } => {
+                drop(held);
+                self.step(Input::Frame { from, messages })
+            }
             Event::Reachable(node) => self.step(Input::Reachable(node)),
             Event::Gone(node) => self.step(Input::Gone(node)),
             Event::Resign(caller) => self.step(Input::Call(caller, Call::Resign)),

@@ -105,7 +105,7 @@ fn service(served: Arc<Served>) -> Service {
     let frames = served.replica.inbox.clone();
     let room = Arc::new(Semaphore::new(served.frames_bytes as usize));
     let most = served.frames_bytes;
-    // While the replica's thread is held up, peers send their unacknowledged records again and again.
+    // While the replica's thread is held up, peers keep resending their unacknowledged records.
     let take = move |from, messages: Vec<Message>| {
         let bytes = messages.iter().map(weight).sum::<usize>().min(most as usize);
         let held = Arc::clone(&room).try_acquire_many_owned(bytes as u32).ok();

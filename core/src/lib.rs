@@ -22,6 +22,7 @@ pub mod quorum;
 // -- floor 2: transactions
 pub mod groups;
 pub mod handoff;
+pub mod schedule;
 pub mod table;
 pub mod thunk;
 pub mod transaction;

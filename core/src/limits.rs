@@ -391,6 +391,15 @@ pub const CONTRIBUTIONS_KEPT_FOR: Duration = Duration::from_secs(30);
 
 const _: () = assert!(APPEND_BYTES_MAX + CONTRIBUTION_BYTES_MAX < FRAME_BYTES_MAX);
 
+/// Bytes of the encoded thunk of a scheduled transaction. Beyond that, scheduling it fails.
+pub const JOB_ARGUMENTS_BYTES_MAX: usize = VALUE_BYTES_MAX / 4;
+
+/// Scheduled transactions that a node submits at a time. Further ones wait until those have ended.
+pub const JOBS_IN_ROUND_MAX: usize = 512;
+
+/// Bytes of scheduled transactions at which a node stops adding to those that it submits at a time.
+pub const JOBS_IN_ROUND_BYTES_MAX: usize = 1 << 20;
+
 /// How many requests that come together share a task, at either end of a connection. Their answers
 /// mostly come together too, and wake it once. Further ones may run on other processors.
 #[doc(hidden)]

@@ -46,9 +46,10 @@ impl Hlc {
         self.0
     }
 
-    /// The first value of a millisecond since the Unix epoch; [`Hlc::ZERO`] before 2024.
+    /// The first value of a millisecond since the Unix epoch; [`Hlc::ZERO`] before 2024, and
+    /// [`Hlc::MAX`] from the spring of 2163 on.
     pub const fn from_unix_millis(millis: u64) -> Self {
-        Self(millis.saturating_sub(HLC_EPOCH_UNIX_MILLIS) << COUNTER_BITS)
+        Self(bits_of_millis(millis.saturating_sub(HLC_EPOCH_UNIX_MILLIS) as u128))
     }
 
     /// Milliseconds since the Unix epoch.
@@ -84,12 +85,20 @@ impl Hlc {
 
     /// The value this much later, with the same counter; at most [`Hlc::MAX`].
     pub const fn plus(self, duration: Duration) -> Self {
-        Self(self.0.saturating_add((duration.as_millis() as u64) << COUNTER_BITS))
+        Self(self.0.saturating_add(bits_of_millis(duration.as_millis())))
     }
 
     /// The value this much earlier, with the same counter; at least [`Hlc::ZERO`].
     pub const fn minus(self, duration: Duration) -> Self {
-        Self(self.0.saturating_sub((duration.as_millis() as u64) << COUNTER_BITS))
+        Self(self.0.saturating_sub(bits_of_millis(duration.as_millis())))
+    }
+}
+
+/// So many milliseconds in the bits of an [`Hlc`]; all ones if they do not fit.
+const fn bits_of_millis(millis: u128) -> u64 {
+    match millis >> (u64::BITS - COUNTER_BITS) {
+        0 => (millis as u64) << COUNTER_BITS,
+        _ => u64::MAX,
     }
 }
 

@@ -56,6 +56,10 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
                 // in the bytes.
                 ::core::result::Result::Ok(Self { #(#members: ::plimsoll::table::TableKey::decode(bytes)?,)* })
             }
+
+            fn describe(out: &mut ::std::vec::Vec<u8>) {
+                #(<#types as ::plimsoll::table::TableKey>::describe(out);)*
+            }
         }
 
         #(#prefixes)*

@@ -2,6 +2,7 @@
 
 mod arguments;
 mod hash;
+mod indexes;
 mod key;
 mod keys;
 mod row;

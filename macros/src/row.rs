@@ -6,6 +6,8 @@ use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
 use syn::{Data, DeriveInput, Error, Ident, LitStr, Token, Type, parenthesized, token};
 
+use crate::indexes::Indexes;
+
 /// The arguments of `#[row(..)]`.
 struct Place {
     table: LitStr,
@@ -13,11 +15,13 @@ struct Place {
     key: Vec<Ident>,
     /// Whether the fields are in parentheses: then the key is a tuple.
     is_tuple: bool,
+    /// The earlier types of the row, the oldest first.
+    older: Vec<Type>,
 }
 
 impl Parse for Place {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
-        let (mut table, mut key) = (None, None);
+        let (mut table, mut key, mut older) = (None, None, Vec::new());
         while !input.is_empty() {
             let word: Ident = input.parse()?;
             input.parse::<Token![=]>()?;
@@ -30,8 +34,11 @@ impl Parse for Place {
                     key = Some((fields.into_iter().collect(), true));
                 }
                 "key" => key = Some((vec![input.parse()?], false)),
+                "evolved_from" => older.push(input.parse()?),
                 other => {
-                    let message = format!("unknown row option `{other}`; expected `table = \"..\"` or `key = ..`");
+                    let message = format!(
+                        "unknown row option `{other}`; expected `table = \"..\"`, `key = ..` or `evolved_from = ..`"
+                    );
                     return Err(Error::new(word.span(), message));
                 }
             }
@@ -45,6 +52,7 @@ impl Parse for Place {
             table: table.ok_or_else(missing)?,
             key,
             is_tuple,
+            older,
         })
     }
 }
@@ -58,7 +66,12 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
         let message = "a row needs a table and a key, as in `#[row(table = \"orders\", key = number)]`";
         Error::new(name.span(), message)
     })?;
-    let Place { table, key, is_tuple } = attribute.parse_args()?;
+    let Place {
+        table,
+        key,
+        is_tuple,
+        older,
+    } = attribute.parse_args()?;
     let Data::Struct(data) = &input.data else {
         return Err(Error::new(
             name.span(),
@@ -81,11 +94,23 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
             quote!(#(::plimsoll::table::TableKey::borrowed(&self.#key))*),
         ),
     };
+    let Indexes {
+        tables,
+        rules,
+        declared,
+    } = Indexes::of(&input, data, &table, &kind)?;
+    let with_rule =
+        (!rules.is_empty()).then(|| quote!(.with_own_rule(|row: &Self, entries| { #(#rules)* }, &[#(#declared),*])));
+    let tables = (!tables.is_empty()).then(|| quote!(impl #name { #(#tables)* }));
     Ok(quote! {
+        #tables
+
         impl ::plimsoll::table::Row for #name {
             type Key = #kind;
 
-            const TABLE: ::plimsoll::table::Table<Self::Key, Self> = ::plimsoll::table::Table::new(#table);
+            const TABLE: ::plimsoll::table::Table<Self::Key, Self> = ::plimsoll::table::Table::new(#table)
+                #(.evolved_from::<#older>())*
+                #with_rule;
 
             fn key(&self) -> <Self::Key as ::plimsoll::table::TableKey>::Borrowed<'_> {
                 #value

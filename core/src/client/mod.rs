@@ -45,6 +45,14 @@ pub enum NotSubmitted {
         /// Its first bytes.
         begins: Key,
     },
+    /// A built-in thunk would write to a table without maintaining its indexes.
+    #[error("thunk {thunk} would bypass the indexes of table {table}; write its rows in a thunk of your own")]
+    BypassesIndexes {
+        /// The thunk.
+        thunk: ThunkId,
+        /// The table.
+        table: &'static str,
+    },
     /// The record is too large.
     #[error("the record of thunk {thunk} has {bytes} bytes, more than {RECORD_BYTES_MAX}: split the transaction")]
     RecordTooLarge {
@@ -106,7 +114,7 @@ pub fn admit(
 ///
 /// Returns `None` if the registry lacks the wrapper, if the keys must be
 /// [discovered](staged::start_alone), or if the wrapper would change nothing: built-in thunks
-/// neither scan nor give typed reasons.
+/// neither scan nor give typed reasons, and need it only for the rows of tables.
 ///
 /// # Errors
 ///
@@ -147,7 +155,9 @@ fn wrap(
     (thunk, arguments): (&ThunkId, &Value),
     keys: Keys,
 ) -> Result<Option<Transaction>, NotSubmitted> {
-    if !registry.wraps() || thunk.name.starts_with(RESERVED_PREFIX) {
+    // A cluster with a member of the release before must refuse rows with an annex, as it does the wrapper.
+    let is_plain = || keys == Keys::Declared && !codec::holds_annex(arguments.as_bytes());
+    if !registry.wraps() || thunk.name.starts_with(RESERVED_PREFIX) && is_plain() {
         return Ok(None);
     }
     let wrapped = Wrapped::new(thunk.clone(), arguments.clone(), keys);

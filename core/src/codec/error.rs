@@ -107,6 +107,16 @@ pub enum DecodeError {
         /// The type that was expected.
         expected: &'static str,
     },
+    /// A row was written as a type that cannot be read as that of its table.
+    #[error(
+        "{row} cannot be read: {error}; undo the change of the type, or convert from the earlier one with `evolved_from`"
+    )]
+    Row {
+        /// The row, as `table[key]`.
+        row: String,
+        /// What is wrong with its value.
+        error: Box<DecodeError>,
+    },
     /// Further bytes follow the end.
     #[error("{bytes} bytes follow the end")]
     TrailingBytes {

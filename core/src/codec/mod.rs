@@ -15,12 +15,18 @@ mod value;
 
 pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
+pub(crate) use value::annex::holds_annex;
+#[doc(hidden)]
+pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};
+#[doc(hidden)]
+pub use value::datum::Datum;
 pub(crate) use value::dialect::of_first_format;
 #[doc(hidden)]
 pub use value::dialect::{Dialect, Spoken, marked_as_first_format};
 pub(crate) use value::label::{has_other_label, labelled, unlabelled};
+pub(crate) use value::sample::samples;
+pub(crate) use value::{decode_row, encode_row, encode_trusted, encode_value_within};
 pub use value::{decode_value, encode_value};
-pub(crate) use value::{encode_trusted, encode_value_within};
 
 pub use crate::encoding::{Decode, Encode};
 

@@ -4,14 +4,20 @@
 //! values that a user's type consists of lie one after the other, in the same format as the rest of
 //! the codec. Behind them lies the hash of their [`shape`]. This module writes and reads the format
 //! without another crate: only so do both sides see its depth, its lists and its shape.
+//! The row of a table also has an [`annex`], by which it is read by name.
 //! `docs/internals/decisions.md#the-codec` gives the reasons; tests: `tests/codec.rs`,
 //! `tests/values/`.
 
+pub(super) mod annex;
+pub(super) mod datum;
+mod description;
 pub(super) mod dialect;
 mod fault;
 pub(super) mod label;
+mod named;
 mod order;
 mod read;
+pub(super) mod sample;
 mod shape;
 mod write;
 
@@ -22,7 +28,9 @@ use super::{DecodeError, EncodeError};
 use crate::key::Value;
 use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 
+use annex::Annexed;
 use dialect::Dialect;
+use named::NamedReader;
 use read::ValueReader;
 use write::ValueWriter;
 
@@ -47,8 +55,8 @@ const _: () = assert!(
 /// - [`EncodeError::TooDeep`]: the value is nested deeper than
 ///   [`VALUE_NESTING_MAX`](crate::limits::VALUE_NESTING_MAX).
 /// - [`EncodeError::Unsupported`], [`EncodeError::Unreadable`]: the `Deserialize` of the type
-///   cannot read what its `Serialize` writes. The format does not describe itself, so the
-///   attributes `skip_serializing_if`, `untagged`, `tag` and `flatten` do not work.
+///   cannot read what its `Serialize` writes. Unlike the row of a table, such a value does not
+///   describe itself, so `skip_serializing_if`, `untagged`, `tag` and `flatten` do not work.
 pub fn encode_value<T: Serialize + DeserializeOwned>(value: &T) -> Result<Value, EncodeError> {
     encode_value_within(value, VALUE_BYTES_MAX)
 }
@@ -59,7 +67,7 @@ pub(crate) fn encode_value_within<T: Serialize + DeserializeOwned>(
     limit: usize,
 ) -> Result<Value, EncodeError> {
     let encoded = encode_trusted(value, limit)?;
-    match decode_value::<T>(&encoded) {
+    match decode_plain::<T>(&encoded) {
         Ok(_) => Ok(encoded),
         Err(error) => Err(EncodeError::Unreadable(Box::new(error))),
     }
@@ -82,7 +90,54 @@ pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Va
     Ok(Value::new(writer.written.bytes()))
 }
 
-/// Decodes a user's value that [`encode_value`] encoded.
+/// Encodes the row of a table: like [`encode_value`], with an annex that describes the value and
+/// names the type of its key. So the value may be of any type that serde can read back.
+pub(crate) fn encode_row<T: Serialize + DeserializeOwned>(value: &T, key_type: &[u8]) -> Result<Value, EncodeError> {
+    let mut writer = ValueWriter::new();
+    writer.description = Some(Default::default());
+    value.serialize(&mut writer).map_err(fault::Fault::into_encode_error)?;
+    let description = writer.description.take().unwrap_or_default();
+    // Merge operators work on the bytes of a bare value. And a value that fits only without an annex
+    // has always been stored.
+    if writer.is_bare || writer.written.len() > VALUE_BYTES_MAX {
+        return encode_value(value);
+    }
+    writer.check_elements().map_err(fault::Fault::into_encode_error)?;
+    if writer.written.len() > 0 {
+        let shape = if description.is_reordered {
+            Default::default()
+        } else {
+            writer.shape
+        };
+        writer.written.push(&shape.to_bytes());
+    }
+    let annexed = Annexed::new(writer.written.bytes(), key_type, &description.bytes);
+    let encoded = annexed.to_value();
+    if encoded.as_bytes().len() > VALUE_BYTES_MAX {
+        return encode_value(value);
+    }
+    match decode_annexed::<T>(annexed) {
+        Ok(_) => Ok(encoded),
+        // The `Deserialize` may be one that reads only by position.
+        Err(error) => encode_value(value).map_err(|_| EncodeError::Unreadable(Box::new(error))),
+    }
+}
+
+/// Decodes a value like [`decode_value`]. Returns also whether it had every field of the type.
+pub(crate) fn decode_row<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<(T, bool), DecodeError> {
+    match Annexed::of(value.as_bytes()) {
+        Some(annexed) => decode_annexed(annexed),
+        None => Ok((decode_plain(value)?, true)),
+    }
+}
+
+fn decode_annexed<'a, T: Deserialize<'a>>(annexed: Annexed<'a>) -> Result<(T, bool), DecodeError> {
+    let mut reader = NamedReader::new(annexed);
+    let decoded = T::deserialize(&mut reader).and_then(|decoded| reader.check_end().map(|()| decoded));
+    Ok((decoded.map_err(fault::Fault::into_decode_error::<T>)?, reader.is_exact))
+}
+
+/// Decodes a user's value that [`encode_value`] encoded, or the row of a table.
 ///
 /// *Cost*: in proportion to the number of bytes, whatever they say. Neither a list nor the room
 /// made for it is longer than the bytes allow.
@@ -98,6 +153,10 @@ pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Va
 /// - [`DecodeError::Malformed`], [`DecodeError::TrailingBytes`]: the bytes are no encoding of a
 ///   `T`.
 pub fn decode_value<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
+    decode_row(value).map(|(decoded, _)| decoded)
+}
+
+fn decode_plain<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
     if let Some(bytes) = dialect::of_first_format(value)
         && let Ok(decoded) = decode_bytes(bytes, false)
     {

@@ -2,7 +2,7 @@
 //! that are no longer needed, and the suspects of a divergence.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use crate::encoding::{Decode, Encode};
 use crate::handoff::Batch;
 use crate::id::NodeId;
 use crate::names::tracing;
+use crate::thunk::job::Outlook;
 use crate::thunk::{Level, RESERVED_PREFIX, Registry};
 use crate::time::{Hlc, Monotonic};
 use crate::transaction::ThunkId;
@@ -35,8 +36,8 @@ pub struct CodeStatus {
     pub hashes: BTreeMap<ThunkId, u64>,
     /// The thunks that other nodes have with another source, and these nodes.
     pub edited: BTreeMap<ThunkId, Vec<NodeId>>,
-    /// Thunks of which a later version is registered, and that no member has to evaluate any more.
-    /// Each comes with the seconds for which no client has submitted it.
+    /// Thunks of which a later version is registered, that no member has to evaluate any more, and
+    /// for which no job waits. Each comes with the seconds for which no client has submitted it.
     pub removable: BTreeMap<ThunkId, u64>,
     /// If all replicas have diverged from each other: the thunks that were evaluated at that time.
     pub suspects: Option<Vec<ThunkId>>,
@@ -48,6 +49,10 @@ pub(super) struct Findings {
     /// Whether the cluster has the level of this release.
     is_current: AtomicBool,
     suspects: Mutex<BTreeSet<ThunkId>>,
+    /// The inverted bits of the time at which the next job is due, so that 0 means never.
+    next_job: AtomicU64,
+    /// The thunks for which jobs wait.
+    needed: Mutex<BTreeSet<ThunkId>>,
 }
 
 impl Findings {
@@ -57,6 +62,19 @@ impl Findings {
 
     pub(super) fn set_current(&self) {
         self.is_current.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn next_job(&self) -> Option<Hlc> {
+        Some(Hlc::from_bits(!self.next_job.load(Ordering::Relaxed))).filter(|due| *due != Hlc::MAX)
+    }
+
+    pub(super) fn set_outlook(&self, Outlook { next, needed }: Outlook) {
+        self.next_job.store(!next.unwrap_or(Hlc::MAX).bits(), Ordering::Relaxed);
+        *self.needed() = needed;
+    }
+
+    fn needed(&self) -> MutexGuard<'_, BTreeSet<ThunkId>> {
+        self.needed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn suspects(&self) -> MutexGuard<'_, BTreeSet<ThunkId>> {
@@ -137,7 +155,8 @@ impl CodeWatch {
         let unused = self
             .superseded
             .iter()
-            .filter(|(_, (at, moment))| *at <= floor && now.since(*moment) >= UNUSED_MIN);
+            .filter(|(_, (at, moment))| *at <= floor && now.since(*moment) >= UNUSED_MIN)
+            .filter(|(thunk, _)| !self.findings.needed().contains(thunk));
         CodeStatus {
             node,
             release: env!("CARGO_PKG_VERSION").to_owned(),

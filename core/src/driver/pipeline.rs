@@ -21,6 +21,7 @@ use crate::limits::AHEAD_BYTES_MAX;
 use crate::query::Query;
 use crate::replica::Notes;
 use crate::store::Portion;
+use crate::thunk::job::OWN_PREFIX;
 use crate::thunk::{Order, Registry, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Record, Settlement, Versioned};
@@ -516,7 +517,12 @@ impl Line {
     /// not known, or it is speculated already.
     fn is_barrier(&self, (at, record): &Stamped) -> bool {
         let transaction = &record.transaction;
-        Wrapped::is_open(transaction) || Order::is_given_by(&transaction.thunk) || self.speculations.get(*at).is_some()
+        // Any transaction may read the catalog without declaring it.
+        let is_own = |key: &Key| key.as_bytes().starts_with(OWN_PREFIX.as_bytes());
+        transaction.footprint.writes.iter().any(is_own)
+            || Wrapped::is_open(transaction)
+            || Order::is_given_by(&transaction.thunk)
+            || self.speculations.get(*at).is_some()
     }
 
     /// Whether the schedule has come to a barrier. It takes all records of one time or none.

@@ -7,6 +7,7 @@
 mod calls;
 mod closing;
 mod groups;
+mod jobs;
 mod levels;
 mod room;
 mod vitals;
@@ -45,6 +46,7 @@ use crate::protocol::{self, Query, Reply, SyncMark};
 use crate::replica::ReplicaState;
 use crate::store::TableSizes;
 use crate::store::versions::Flush;
+use crate::thunk::job::Run;
 use crate::thunk::{Level, Registry};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Outcome, Settlement, ThunkId, Transaction};
@@ -144,6 +146,7 @@ pub struct Driver<C> {
     durable: SyncMark,
     room: room::Room<C>,
     vitals: vitals::Vitals,
+    jobs: jobs::Jobs,
     watchdog: Watchdog,
     code: CodeWatch,
     /// From when on to try to raise the level; never while an attempt is under way.
@@ -183,6 +186,8 @@ enum Waiting<C> {
     DryRun(C, Transaction),
     /// The record that raises the level, which has no caller.
     Raise,
+    /// The run of a job, or another transaction of the same round.
+    Job(Option<Run>),
     /// A request whose caller was sent to another replica.
     Abandoned,
 }
@@ -225,6 +230,7 @@ impl<C: Caller> Driver<C> {
             durable: SyncMark::default(),
             room: room::Room::new(Default::default()),
             vitals: vitals::Vitals::default(),
+            jobs: jobs::Jobs::default(),
             watchdog: Watchdog::default(),
             code,
             raise_at: Monotonic(0),
@@ -278,7 +284,10 @@ impl<C: Caller> Driver<C> {
         let of_core = self
             .host()
             .map_or_else(|| self.node.wake_at(), |host| host.wake_at(&self.node));
-        of_core.min(self.watchdog.wake_at()).min(self.room.wake_at())
+        of_core
+            .min(self.watchdog.wake_at())
+            .min(self.room.wake_at())
+            .min(self.jobs.wake_at)
     }
 
     /// The protocol core, for inspection.
@@ -293,7 +302,7 @@ impl<C: Caller> Driver<C> {
 
     /// How many calls the core has accepted and not answered.
     pub fn calls_open(&self) -> usize {
-        self.waiting.len() - usize::from(self.raise_at == Monotonic::NEVER)
+        self.waiting.len() - self.jobs.open - usize::from(self.raise_at == Monotonic::NEVER)
     }
 
     /// Processes an input, and adds the effects to `effects`, in order. Call [`Driver::write_out`]
@@ -314,6 +323,7 @@ impl<C: Caller> Driver<C> {
         self.tend_room(observer, now, effects);
         self.tend_vitals(now, effects);
         self.raise_level(observer, now, effects);
+        self.tend_jobs(observer, now, effects);
         self.look_for_disputes(effects);
         // This happens before the effects are carried out. So a caller that is told of a commit
         // finds it in every snapshot that is read here.
@@ -499,10 +509,15 @@ impl<C: Caller> Driver<C> {
                 }
                 self.prices = prices;
                 self.watchdog.on_evaluated();
+                self.jobs.on_evaluated(&evaluated.settlements);
                 Some(protocol::Input::Evaluated(evaluated))
             }
             Report::Groups(_) => unreachable!("the host has taken it"),
             Report::Closed => None,
+            Report::Agenda(agenda) => {
+                self.jobs.on_agenda(agenda, now.monotonic);
+                None
+            }
             Report::Pressure(pressure) => self.on_pressure(pressure, now),
             Report::ChunkTaken(taken) => Some(protocol::Input::ChunkTaken(taken)),
             Report::Restored(bound) => Some(protocol::Input::Restored { bound }),
@@ -584,7 +599,8 @@ impl<C: Caller> Driver<C> {
                     transaction,
                     caller,
                 }),
-                Some(Waiting::Abandoned) => return, _ => self.halt(format!("the node reads for {request:?}, which is no open read")),
+                Some(Waiting::Abandoned) => return,
+_ => self.halt(format!("the node reads for {request:?}, which is no open read")),
             },
             protocol::Effect::Reply { request, reply } => match self.waiting.remove(&request) {
                 Some(Waiting::Submit(caller, ticket, since)) => {
@@ -597,7 +613,9 @@ impl<C: Caller> Driver<C> {
                 Some(Waiting::Change(caller) | Waiting::Read(caller, _) | Waiting::DryRun(caller, _)) => {
                     Effect::Answer(caller, Answer::Reply(reply))
                 }
-                Some(Waiting::Abandoned) => return, Some(Waiting::Raise) => {
+                Some(Waiting::Job(run)) => return self.jobs.on_reply(run, reply, now.monotonic),
+Some(Waiting::Abandoned) => return,
+Some(Waiting::Raise) => {
                     self.raise_at = now.monotonic.plus(levels::RAISE_AGAIN);
                     return;
                 }

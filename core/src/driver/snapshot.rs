@@ -9,6 +9,7 @@ use std::cell::Cell;
 use super::call::Page;
 use super::shared::Shared;
 use super::sync::RwLockReadGuard;
+use crate::codec::has_expired;
 use crate::executor::{Answer, DryRun, SnapshotError};
 use crate::key::{Direction, Key, KeyRange};
 use crate::limits::ENTRY_BYTES;
@@ -147,6 +148,11 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         Ok(portion.of_unordered(found, direction))
     }
 
+    /// Whether clients see a stored value.
+    fn is_live(&self, found: &Versioned) -> bool {
+        !has_expired(&found.value, self.at) || self.shared.has_groups()
+    }
+
     /// Reads keys and ranges, as far as there is room in one slice. If the result ends where it
     /// began, there was no room at all.
     pub(super) fn read(&self, query: &Query, room: &mut Room) -> Result<Page, SnapshotError> {
@@ -166,7 +172,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
             if room.is_spent() {
                 return Ok(Some(end));
             }
-            let value = self.value(key)?;
+            let value = self.value(key)?.filter(|found| self.is_live(found));
             if !room.take(value.as_ref().map_or(0, |found| found.value.as_bytes().len())) {
                 return Ok(Some(end));
             }
@@ -208,7 +214,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
             if let Some((last, _)) = step.last() {
                 rest.range = rest.range.beyond(last, scan.direction);
             }
-            for (key, value) in step {
+            for (key, value) in step.into_iter().filter(|(_, found)| self.is_live(found)) {
                 if !room.take(key.as_bytes().len() + value.value.as_bytes().len()) {
                     return Ok(false);
                 }
@@ -266,6 +272,10 @@ pub(super) fn read_by_dry_run(transaction: &Transaction, registry: &Registry) ->
 }
 
 impl<S: ReplicaState> View for Snapshot<'_, S> {
+    fn has_groups(&self) -> bool {
+        self.shared.has_groups()
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
         self.found(|| self.value(key))
     }

@@ -12,7 +12,7 @@ use crate::protocol::{Divergence, SyncMark};
 use crate::query::Query;
 use crate::store::Space;
 use crate::store::versions::{Flush, Flushed};
-use crate::thunk::Registry;
+use crate::thunk::{Agenda, Registry};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Transaction;
 
@@ -57,6 +57,8 @@ pub enum Work {
     Close,
     /// Begin a flush unless one is under way, and report [`Report::Pressure`] now and after it.
     Relieve,
+    /// Report the first jobs that are due before this time.
+    Agenda(Hlc),
 }
 
 /// A question for a reader.
@@ -155,6 +157,8 @@ pub enum Report {
     Closed,
     /// Memory or disk space has become short or ceased to be, or the driver has asked.
     Pressure(Pressure),
+    /// Jobs that are due.
+    Agenda(Agenda),
 }
 
 /// How short of memory and of disk space the versions of a replica are.

@@ -7,6 +7,7 @@
 //! entries before it are durable, and evaluation continues meanwhile.
 
 mod groups;
+mod jobs;
 mod pressure;
 
 use std::collections::BTreeMap;
@@ -61,6 +62,8 @@ pub struct Worker<S> {
     gauge: pressure::Gauge,
     /// Whether the last flush found no room. The next one then waits for its time.
     was_full: bool,
+    /// The count of changes of the schedule at the last look; `None` if the next look is due anyway.
+    schedule_seen: Option<u64>,
 }
 
 /// What has changed in a step.
@@ -87,7 +90,7 @@ impl<S: ReplicaState> Worker<S> {
     /// not evaluated.
     pub fn noting(node: NodeId, state: S, policy: Policy, notes: Notes) -> Self {
         let pipeline = Pipeline::new(state.executor().shared_registry(), notes);
-        let worker = Self {
+        let mut worker = Self {
             shared: Shared::new(state, Arc::new(pipeline)),
             node,
             policy,
@@ -104,9 +107,11 @@ impl<S: ReplicaState> Worker<S> {
             findings: Arc::default(),
             gauge: pressure::Gauge::default(),
             was_full: false,
+            schedule_seen: None,
         };
         worker.note_table_sizes();
         worker.look_for_level();
+        worker.look_at_schedule();
         worker
     }
 
@@ -188,6 +193,7 @@ impl<S: ReplicaState> Worker<S> {
                 );
                 self.recent.note(&batch, evaluated.upto);
                 self.look_for_level();
+                self.look_at_schedule();
                 (self.news, self.behind) = (News::Evaluated, behind);
                 done.push(Done::Report(Report::Evaluated(evaluated, prices)));
             }
@@ -203,6 +209,8 @@ impl<S: ReplicaState> Worker<S> {
                 self.gauge.on_flushed();
                 self.limit_changes();
                 self.look_for_level();
+                self.schedule_seen = None;
+                self.look_at_schedule();
                 self.note_table_sizes();
                 done.push(Done::Report(Report::Restored(bound)));
             }
@@ -230,6 +238,7 @@ impl<S: ReplicaState> Worker<S> {
                 self.gauge.on_asked();
                 self.news = News::Urged;
             }
+            Work::Agenda(time) => done.push(Done::Report(Report::Agenda(self.agenda(time)))),
             Work::Suspect { group, between } => {
                 let recent = self.parts.get(&group).map_or(&self.recent, |part| &part.worker.recent);
                 *self.findings.suspects() = recent.thunks_between(between);

@@ -37,6 +37,8 @@ pub struct SerialExecutor<V> {
     /// The last changes, if a watch asks for them. A watch changes this state when it asks, while
     /// others read the versions.
     recent: Mutex<Recent>,
+    /// How many transactions may have changed the schedule since this executor began.
+    pub(super) schedule_changes: u64,
 }
 
 /// What a read found.
@@ -142,6 +144,7 @@ impl<V: Versions> SerialExecutor<V> {
             last,
             leases: Leases::default(),
             recent: Mutex::default(),
+            schedule_changes: 0,
         };
         if let Some(mark) = executor.versions.get(&Restoring::key(), executor.applied()) {
             executor.obey(mark.timestamp, &Restoring::key(), &mark.value);
@@ -297,7 +300,12 @@ impl<V: Versions> SerialExecutor<V> {
         self.unless_failed(tried.map(DryRun::from))
     }
 
-    pub(super) fn unless_failed<T>(&self, found: T) -> Result<T, SnapshotError> {
+    /// A count that rises whenever the schedule may have changed.
+    pub(crate) fn schedule_changes(&self) -> u64 {
+        self.schedule_changes
+    }
+
+    pub(crate) fn unless_failed<T>(&self, found: T) -> Result<T, SnapshotError> {
         match self.versions.failure() {
             None => Ok(found),
             Some(_) => Err(SnapshotError::Failed),

@@ -16,10 +16,13 @@ use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
 use crate::handoff::{Batch, Evaluated};
 use crate::id::TransactionId;
-use crate::key::{Key, Value};
+use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::VERSION_RETENTION;
 use crate::store::Versions;
-use crate::thunk::{Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, Wrapped, required};
+use crate::thunk::job::OWN_PREFIX;
+use crate::thunk::{
+    Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, Wrapped, expiry, required,
+};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Content, Ended, Outcome, Record, Settlement, ThunkId, Transaction};
 
@@ -295,22 +298,48 @@ impl<V: Versions> SerialExecutor<V> {
         if let Some((key, Some(value))) = writes.last_key_value() {
             self.obey(at, key, value);
         }
+        let prefix = OWN_PREFIX.as_bytes();
+        let mut last_keys = writes.keys().rev().map(Key::as_bytes).take_while(|key| *key >= prefix);
+        self.schedule_changes += u64::from(last_keys.any(|key| key.starts_with(prefix)));
         let recent = self.recent_mut();
         for (key, value) in &writes {
             recent.note(at, key, value.as_ref());
         }
         for (key, value) in writes {
+            if let Some(place) = value.as_ref().and_then(|value| expiry::place_of(&key, value, at.hlc)) {
+                self.enqueue(&key, place, at);
+            }
             self.versions.put(key, at, value);
         }
         self.last = at;
         run.settled.push((settlement, cost));
     }
 
+    /// Gives a key that is about to be written its place in the queue of expiries, instead of the one
+    /// that it has.
+    fn enqueue(&mut self, key: &Key, place: Key, at: Timestamp) {
+        let before = self.versions.get(key, at);
+        let before = before.and_then(|before| expiry::place_of(key, &before.value, before.timestamp.hlc));
+        if let Some(before) = before.filter(|before| *before != place) {
+            self.versions.put(before, at, None);
+        }
+        self.versions.put(place, at, Some(Value::new(key.as_bytes())));
+        self.schedule_changes += 1;
+    }
+
     /// Carries out the order in a write, if it is one.
     pub(super) fn obey(&mut self, at: Timestamp, key: &Key, value: &Value) {
         match Order::of(key, value) {
-            Some(Order::Delete(range)) => {
-                self.versions.delete_range(&range, at);
+            Some(Order::Dequeue(last)) => {
+                let head = KeyRange::new(expiry::queue().start().clone(), last.next());
+                for (place, _) in self.versions.scan(&head, at, usize::MAX, Direction::Forward) {
+                    self.versions.put(place, at, None);
+                }
+                self.schedule_changes += 1;
+            }
+            Some(Order::Delete(ranges)) => {
+                ranges.iter().for_each(|range| self.versions.delete_range(range, at));
+                self.schedule_changes += 1;
                 // Watches find the deleted keys in the versions.
                 self.recent_mut().clear();
             }

@@ -132,6 +132,13 @@ pub trait TableKey: Sized + 'static {
     /// The bytes do not begin with the encoding of a key of this type. What is left in `bytes` then
     /// has no meaning.
     fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError>;
+
+    /// Appends a description of the encoding, by which tools show keys and a change of the type is
+    /// noticed. A type that is encoded like others appends their descriptions, in order. The default
+    /// says that the encoding is not known.
+    fn describe(out: &mut Vec<u8>) {
+        out.push(b'?');
+    }
 }
 
 /// Why bytes are no key of a type.
@@ -222,6 +229,11 @@ macro_rules! integers {
                 let from: fn($unsigned) -> $integer = $from;
                 Ok(from(<$unsigned>::from_be_bytes(take(bytes)?)))
             }
+
+            fn describe(out: &mut Vec<u8>) {
+                let letters = if <$integer>::MIN == 0 { b"BHIQO" } else { b"bhiqo" };
+                out.push(letters[size_of::<Self>().ilog2() as usize]);
+            }
         }
     )*};
 }
@@ -275,6 +287,10 @@ macro_rules! floats {
                 out.extend(ordered.to_be_bytes());
             }
 
+            fn describe(out: &mut Vec<u8>) {
+                out.push(if size_of::<Self>() == 4 { b'f' } else { b'd' });
+            }
+
             fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError> {
                 const HIGHEST: $bits = 1 << (<$bits>::BITS - 1);
                 let taken = take(bytes)?;
@@ -311,6 +327,10 @@ impl TableKey for Hlc {
     fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError> {
         u64::decode(bytes).map(Self::from_bits)
     }
+
+    fn describe(out: &mut Vec<u8>) {
+        out.push(b't');
+    }
 }
 
 /// The id of a transaction as its sixteen bytes, which begin with its time.
@@ -328,6 +348,10 @@ impl TableKey for TransactionId {
     fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError> {
         u128::decode(bytes).map(Self::from_u128)
     }
+
+    fn describe(out: &mut Vec<u8>) {
+        out.push(b'u');
+    }
 }
 
 /// A table with this key holds at most one row.
@@ -341,6 +365,8 @@ impl TableKey for () {
     fn decode(_: &mut &[u8]) -> Result<Self, KeyError> {
         Ok(())
     }
+
+    fn describe(_: &mut Vec<u8>) {}
 }
 
 impl TableKey for bool {
@@ -356,6 +382,10 @@ impl TableKey for bool {
 
     fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError> {
         take_mark(bytes)
+    }
+
+    fn describe(out: &mut Vec<u8>) {
+        out.push(b'!');
     }
 }
 
@@ -373,6 +403,10 @@ impl<const N: usize> TableKey for [u8; N] {
     fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError> {
         take(bytes)
     }
+
+    fn describe(out: &mut Vec<u8>) {
+        out.extend(format!("a{N};").bytes());
+    }
 }
 
 impl TableKey for Uuid {
@@ -388,6 +422,10 @@ impl TableKey for Uuid {
 
     fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError> {
         Ok(Self::from_bytes(take(bytes)?))
+    }
+
+    fn describe(out: &mut Vec<u8>) {
+        out.push(b'u');
     }
 }
 
@@ -408,6 +446,12 @@ impl<K: TableKey> TableKey for Option<K> {
     fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError> {
         take_mark(bytes)?.then(|| K::decode(bytes)).transpose()
     }
+
+    fn describe(out: &mut Vec<u8>) {
+        out.push(b'[');
+        K::describe(out);
+        out.push(b']');
+    }
 }
 
 impl TableKey for String {
@@ -427,6 +471,10 @@ impl TableKey for String {
             valid: error.utf8_error().valid_up_to(),
         })
     }
+
+    fn describe(out: &mut Vec<u8>) {
+        out.push(b's');
+    }
 }
 
 impl TableKey for Vec<u8> {
@@ -443,6 +491,10 @@ impl TableKey for Vec<u8> {
     fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError> {
         decode_string(bytes)
     }
+
+    fn describe(out: &mut Vec<u8>) {
+        out.push(b'y');
+    }
 }
 
 impl TableKey for Key {
@@ -458,6 +510,10 @@ impl TableKey for Key {
 
     fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError> {
         decode_string(bytes).map(Self::new)
+    }
+
+    fn describe(out: &mut Vec<u8>) {
+        out.push(b'y');
     }
 }
 

@@ -2,8 +2,9 @@
 //!
 //! A [`Table`] is a constant: a name, a type of keys, a type of values. It converts typed keys into
 //! [keys](crate::key::Key) with the same order, so that a range of a table is a range of keys. It
-//! encodes typed values by [`codec::encode_value`]. A `Table` holds no data, and the database does
-//! not know of it: a program can use raw keys beside tables, and they stay as they are.
+//! stores typed values with the names of their fields. A `Table` holds no data, and the database
+//! knows it only if it is registered: see [`Definition`] and [`catalog`]. A program can use raw keys
+//! beside tables, and they stay as they are.
 //!
 //! **Format**, of disk and wire: the key of a row is the table's name, the byte `00`, and the
 //! encoding of its key ([`key`] lists all encodings). A name holds no zero byte, so the rows of one
@@ -63,15 +64,28 @@
 //! }
 //! ```
 
+pub mod catalog;
+mod definition;
+mod entries;
 pub mod index;
 pub mod key;
+mod key_type;
+mod lookup;
+mod maintenance;
 mod named;
 pub mod number;
+mod remembered;
 pub mod rows;
 pub mod tuple;
+mod writing;
 
-pub use index::{IndexEntries, IndexedTable, Indexes, Indexing, Taken};
+pub use definition::{Definition, Migration};
+pub use index::{Index, IndexEntries, IndexedTable, Indexes, Indexing, Taken};
 pub use key::{KeyError, TableKey};
+#[doc(hidden)]
+pub use key_type::KeyType;
+#[doc(hidden)]
+pub use lookup::Lookup;
 pub use named::Row;
 pub use number::Number;
 #[cfg(feature = "macros")]
@@ -86,12 +100,15 @@ use std::ops::{Bound, RangeBounds};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec::{self, DecodeError, EncodeError};
+use crate::codec::{self, Annexed, DecodeError, Dialect, EncodeError};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::{KEY_BYTES_MAX, TABLE_NAME_BYTES_MAX};
 
 /// The byte between a table's name and the keys of its rows.
 const NAME_END: u8 = 0;
+
+/// How many earlier types of its values a table can read.
+const OLDER_TYPES_MAX: usize = 8;
 
 /// A table: rows of type `V` under keys of type `K`, in the order of the keys.
 ///
@@ -100,14 +117,19 @@ const NAME_END: u8 = 0;
 pub struct Table<K, V, I = ()> {
     name: &'static str,
     indexes: I,
-    /// Reads values that were written before the type of the values changed.
-    older: Option<Older<V>>,
+    /// The rule of a derived row, whose table has no other type for having one.
+    own_rule: Option<fn(&V, &mut IndexEntries)>,
+    /// The tables in which the rule keeps entries, if they are declared.
+    declared: &'static [Index],
+    key_type: fn(&mut Vec<u8>),
+    /// Read values that were written before the type of the values changed, the latest type first.
+    older: [Option<Older<V>>; OLDER_TYPES_MAX],
     /// The table takes keys and returns values, and holds neither.
     types: PhantomData<fn(K) -> V>,
 }
 
-/// Reads a value of an older type.
-type Older<V> = fn(&Value) -> Result<V, DecodeError>;
+/// Reads a value of an older type, and says whether it had every field of that type.
+type Older<V> = fn(&Value) -> Result<(V, bool), DecodeError>;
 
 /// Why a stored row does not belong to a table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -136,11 +158,7 @@ pub enum RowError {
         error: KeyError,
     },
     /// The value is not of the table's value type.
-    // prose: keep, because this text is part of logged outcomes.
-    #[error(
-        "the value at {key} is none of its type: {error}; the type of a table's values never changes: use the one that wrote it, or \
-         another table"
-    )]
+    #[error("{}", unreadable(key, error))]
     Value {
         /// The table.
         table: &'static str,
@@ -149,6 +167,57 @@ pub enum RowError {
         /// What is wrong with the value.
         error: DecodeError,
     },
+    /// The table's rows were written under another key type.
+    #[error("table {table} has keys of type {stored}, not {own}; a new key type needs a new table")]
+    KeyType {
+        /// The table.
+        table: &'static str,
+        /// The type of the stored keys.
+        stored: String,
+        /// The type of this table's keys.
+        own: String,
+    },
+    /// Rows cannot be looked up through this index.
+    #[error("index {index} of table {table} cannot be read: {why}")]
+    Index {
+        /// The table.
+        table: &'static str,
+        /// The index.
+        index: String,
+        /// Why not.
+        why: &'static str,
+    },
+}
+
+fn unreadable(key: &Key, error: &DecodeError) -> String {
+    match error {
+        DecodeError::Row { .. } => error.to_string(),
+        // prose: keep, because this text is part of logged outcomes.
+        _ => format!(
+            "the value at {key} is none of its type: {error}; the type of a table's values never changes: use the one that wrote it, or \
+             another table"
+        ),
+    }
+}
+
+/// Lends an empty buffer that is used again. Most keys are short and need no allocation of their own.
+fn with_buffer<T>(work: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+    thread_local! {
+        static BYTES: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    }
+    let mut bytes = BYTES.take();
+    bytes.clear();
+    let result = work(&mut bytes);
+    if bytes.capacity() <= KEY_BYTES_MAX {
+        BYTES.set(bytes);
+    }
+    result
+}
+
+/// The range of all keys of the table with this name.
+#[doc(hidden)]
+pub fn range_of(table: &str) -> KeyRange {
+    KeyRange::prefix(Key::new([table.as_bytes(), &[NAME_END]].concat()))
 }
 
 /// Whether a key has the form of a row's key.
@@ -158,7 +227,8 @@ pub fn is_row(key: &Key) -> bool {
 }
 
 /// The name of the table to which a row with this key belongs. None if it is no key of a table.
-pub(crate) fn name_in(key: &[u8]) -> Option<&str> {
+#[doc(hidden)]
+pub fn name_in(key: &[u8]) -> Option<&str> {
     let end = key
         .iter()
         .take(TABLE_NAME_BYTES_MAX + 1)
@@ -202,7 +272,10 @@ impl<K, V> Table<K, V> {
         Self {
             name,
             indexes: (),
-            older: None,
+            own_rule: None,
+            declared: &[],
+            key_type: K::describe,
+            older: [None; OLDER_TYPES_MAX],
             types: PhantomData,
         }
     }
@@ -242,24 +315,60 @@ impl<K, V, I> Table<K, V, I> {
     /// assert_eq!(ann, User { name: "Ann".into(), city: None });
     /// ```
     ///
-    /// The two types must differ in their [shape](codec::encode_value). Every member must run the
-    /// new code before the first row of the new type is written.
+    /// Call it once for each earlier type, the oldest first. A row is read as the latest type
+    /// that has exactly its fields, or else as the latest one that can read it.
+    ///
+    /// # Panics
+    ///
+    /// The table has eight earlier types already. For a constant this is an error of compilation.
     #[must_use]
     pub const fn evolved_from<Old: DeserializeOwned + Into<V>>(self) -> Self
     where
         I: Copy,
     {
-        Self {
-            name: self.name,
-            indexes: self.indexes,
-            older: Some(|value| codec::decode_value::<Old>(value).map(Into::into)),
-            types: PhantomData,
+        let mut older = self.older;
+        assert!(
+            older[OLDER_TYPES_MAX - 1].is_none(),
+            "a table has at most eight earlier types"
+        );
+        let mut place = OLDER_TYPES_MAX - 1;
+        while place > 0 {
+            older[place] = older[place - 1];
+            place -= 1;
         }
+        older[0] = Some(|value| codec::decode_row::<Old>(value).map(|(old, is_exact)| (old.into(), is_exact)));
+        Self { older, ..self }
     }
 
     /// The name of the table.
     pub const fn name(&self) -> &'static str {
         self.name
+    }
+
+    /// The description of the type of its keys.
+    pub(crate) fn key_type(&self) -> Vec<u8> {
+        let mut described = Vec::new();
+        (self.key_type)(&mut described);
+        described
+    }
+
+    /// Fails if a stored value was written under another key type.
+    #[doc(hidden)]
+    pub fn check_key_type(&self, value: &Value) -> Result<(), RowError> {
+        let Some(stored) = Annexed::of(value.as_bytes()).map(|annexed| KeyType(annexed.key_type)) else {
+            return Ok(());
+        };
+        with_buffer(|own| {
+            (self.key_type)(own);
+            stored
+                .may_be(KeyType(own))
+                .then_some(())
+                .ok_or_else(|| RowError::KeyType {
+                    table: self.name,
+                    stored: stored.to_string(),
+                    own: KeyType(own).to_string(),
+                })
+        })
     }
 
     /// The range of all keys of the table.
@@ -285,20 +394,11 @@ impl<K: TableKey, V, I> Table<K, V, I> {
     /// The key of a row. A transaction with a key of more than [`KEY_BYTES_MAX`] bytes is refused
     /// when it is submitted.
     pub fn key(&self, key: K::Borrowed<'_>) -> Key {
-        thread_local! {
-            /// A buffer that is used again for each key. Most keys are short and need no allocation
-            /// of their own.
-            static BYTES: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-        }
-        let mut bytes = BYTES.take();
-        bytes.clear();
-        self.begin(&mut bytes);
-        K::encode(key, &mut bytes);
-        let key = Key::new(&bytes);
-        if bytes.capacity() <= KEY_BYTES_MAX {
-            BYTES.set(bytes);
-        }
-        key
+        with_buffer(|bytes| {
+            self.begin(bytes);
+            K::encode(key, bytes);
+            Key::new(bytes)
+        })
     }
 
     /// The rows whose keys lie within these bounds. Any kind of bounds works: `3..7`, `"a"..="c"`,
@@ -370,7 +470,18 @@ impl<K, V: Serialize + DeserializeOwned, I> Table<K, V, I> {
     /// The value is larger than [`VALUE_BYTES_MAX`](crate::limits::VALUE_BYTES_MAX), or could not
     /// be read back; see [`encode_value`](codec::encode_value).
     pub fn encode_value(&self, value: &V) -> Result<Value, EncodeError> {
-        codec::encode_value(value)
+        match Dialect::spoken() {
+            Dialect::Current => self.encode_row(value),
+            _ => codec::encode_value(value),
+        }
+    }
+
+    /// The value with its annex, in any dialect.
+    fn encode_row(&self, value: &V) -> Result<Value, EncodeError> {
+        with_buffer(|key_type| {
+            (self.key_type)(key_type);
+            codec::encode_row(value, key_type)
+        })
     }
 }
 
@@ -381,14 +492,37 @@ impl<K, V: DeserializeOwned, I> Table<K, V, I> {
     ///
     /// The bytes are not of the table's value type.
     pub fn decode_value(&self, key: &Key, value: &Value) -> Result<V, RowError> {
-        let decoded = codec::decode_value(value).or_else(|error| match self.older {
-            Some(older) => older(value).map_err(|_| error),
-            None => Err(error),
-        });
-        decoded.map_err(|error| {
+        self.check_key_type(value)?;
+        self.convert(value).map_err(|error| {
             let (table, key) = (self.name, key.clone());
+            let error = match Annexed::of(value.as_bytes()) {
+                Some(annexed) => DecodeError::Row {
+                    row: KeyType(annexed.key_type).show(&key),
+                    error: Box::new(error),
+                },
+                None => error,
+            };
             RowError::Value { table, key, error }
         })
+    }
+
+    /// Reads a value as the table's type, or as an earlier one. A type that has exactly the stored
+    /// fields comes first, so that a conversion is not passed over for a field's default.
+    fn convert(&self, value: &Value) -> Result<V, DecodeError> {
+        let mut found = codec::decode_row(value);
+        // The release before kept only the latest of the earlier types.
+        let knows_all = || Dialect::spoken() == Dialect::Current || Annexed::of(value.as_bytes()).is_some();
+        for (place, older) in self.older.iter().map_while(|older| *older).enumerate() {
+            if matches!(found, Ok((_, true))) || place > 0 && !knows_all() {
+                break;
+            }
+            if let Ok((converted, is_exact)) = older(value)
+                && (is_exact || found.is_err())
+            {
+                found = Ok((converted, is_exact));
+            }
+        }
+        found.map(|(value, _)| value)
     }
 }
 

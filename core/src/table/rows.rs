@@ -3,6 +3,8 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::remembered::Remembered;
+use super::writing::{self, Rule, Writer};
 use super::{IndexEntries, Indexing, RowError, Table, TableKey};
 use crate::codec::EncodeError;
 use crate::key::{Key, KeyRange, Value};
@@ -55,12 +57,19 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     where
         V: Serialize,
     {
-        if I::HAS_ENTRIES {
-            let before = self.entries_before(evaluation, key)?;
-            let entries = self.indexes.entries(key, value);
-            entries.take_place_of(&before, evaluation)?;
+        let row = self.key(key);
+        let before = self.replaced(evaluation, &row)?;
+        if writing::is_legacy(evaluation, before.as_ref()) {
+            self.write_as_before(evaluation, &row, before, self.entries(key, value))?;
+            return evaluation.put_as(&row, value);
         }
-        evaluation.put_as(&self.key(key), value)
+        let encoded = evaluation.encoded(&row, self.encode_row(value))?;
+        let writer = self.writer(evaluation);
+        let entries = match &writer.rule {
+            Some(remembered) if !self.has_rule() => remembered(&row, &encoded)?,
+            _ => self.entries(key, value),
+        };
+        writer.write(evaluation, &row, before.as_ref(), Some((encoded, entries)))
     }
 
     /// Removes the row at `key`.
@@ -69,11 +78,13 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     ///
     /// The footprint does not declare [`key`](Table::key) as written.
     pub fn delete(&self, evaluation: &mut Evaluation<'_>, key: K::Borrowed<'_>) -> Result<(), Abort> {
-        if I::HAS_ENTRIES {
-            let before = self.entries_before(evaluation, key)?;
-            IndexEntries::default().take_place_of(&before, evaluation)?;
+        let row = self.key(key);
+        let before = self.replaced(evaluation, &row)?;
+        if writing::is_legacy(evaluation, before.as_ref()) {
+            self.write_as_before(evaluation, &row, before, IndexEntries::default())?;
+            return evaluation.delete(&row);
         }
-        evaluation.delete(&self.key(key))
+        self.writer(evaluation).write(evaluation, &row, before.as_ref(), None)
     }
 
     /// The first `limit` rows of `range` in this direction, including writes of this transaction.
@@ -115,19 +126,80 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     /// Whether reads show a stored row at `now`.
     #[doc(hidden)]
     pub fn is_seen(&self, key: K::Borrowed<'_>, value: &V, now: Hlc) -> bool {
-        !I::HAS_ENTRIES || self.indexes.entries(key, value).is_seen(now)
+        self.end_of(key, value).is_none_or(|end| now < end)
     }
 
-    /// The row at `key`, even if it has ended.
-    pub(super) fn stored(&self, evaluation: &mut Evaluation<'_>, key: K::Borrowed<'_>) -> Result<Option<V>, Abort> {
+    /// When a row ends, if it does.
+    pub(crate) fn end_of(&self, key: K::Borrowed<'_>, value: &V) -> Option<Hlc> {
+        self.has_rule()
+            .then(|| self.added_to(IndexEntries::end_only(), key, value).end())?
+    }
+
+    /// The row at `key`, even if the rule says that it has ended.
+    fn stored(&self, evaluation: &mut Evaluation<'_>, key: K::Borrowed<'_>) -> Result<Option<V>, Abort> {
         let key = self.key(key);
         let found = evaluation.get(&key)?;
         Ok(found.map(|value| self.decode_value(&key, &value)).transpose()?)
     }
 
-    fn entries_before(&self, evaluation: &mut Evaluation<'_>, key: K::Borrowed<'_>) -> Result<IndexEntries, Abort> {
-        let before = self.stored(evaluation, key)?;
-        Ok(before.map_or_else(IndexEntries::default, |before| self.indexes.entries(key, &before)))
+    /// The value that a write replaces. Only a table with a rule pays for reading it.
+    fn replaced(&self, evaluation: &mut Evaluation<'_>, row: &Key) -> Result<Option<Value>, Abort> {
+        match self.has_rule() {
+            true => evaluation.get(row),
+            false => Ok(evaluation.may_write(row).then(|| evaluation.peek(row)).flatten()),
+        }
+    }
+
+    /// Writes the entries of a row as the release before did.
+    fn write_as_before(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        row: &Key,
+        before: Option<Value>,
+        entries: IndexEntries,
+    ) -> Result<(), Abort> {
+        let before = before.filter(|_| self.has_rule());
+        let before = before.map(|before| self.entries_of_stored(row, &before)).transpose()?;
+        entries.write_blindly(&before.unwrap_or_default(), evaluation)
+    }
+
+    pub(super) fn entries_of_stored(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError> {
+        let (key, value) = self.decode_row(row, stored)?;
+        Ok(self.entries(key.borrowed(), &value))
+    }
+
+    /// What writes the rows. A table without a rule has that of an indexed table of its name, if this
+    /// transaction has written through one: so it may `save` a row whose table it has indexed.
+    pub(super) fn writer(&self, evaluation: &mut Evaluation<'_>) -> Writer<'_> {
+        let (table, mut declared) = (self.name, self.declared);
+        let rule: Option<Rule<'_>> = if self.has_rule() {
+            if let Some(rule) = self.indexes.rule() {
+                Remembered::note::<K, V>(evaluation, (table, declared), rule);
+            }
+            Some(Box::new(|row, stored| self.entries_of_stored(row, stored)))
+        } else if let Some(remembered) = Remembered::of(evaluation, table) {
+            declared = remembered.declared;
+            Some(Box::new(move |row, stored| remembered.entries(row, stored)))
+        } else {
+            None
+        };
+        Writer { table, declared, rule }
+    }
+}
+
+impl<K: TableKey, V, I: Indexing<K, V>> Table<K, V, I> {
+    pub(super) fn has_rule(&self) -> bool {
+        I::HAS_ENTRIES || self.own_rule.is_some()
+    }
+
+    pub(super) fn entries(&self, key: K::Borrowed<'_>, value: &V) -> IndexEntries {
+        self.added_to(IndexEntries::default(), key, value)
+    }
+
+    fn added_to(&self, mut entries: IndexEntries, key: K::Borrowed<'_>, value: &V) -> IndexEntries {
+        self.own_rule.inspect(|rule| rule(value, &mut entries));
+        self.indexes.rule().inspect(|rule| rule(key, value, &mut entries));
+        entries
     }
 }
 
@@ -145,6 +217,13 @@ impl<K: TableKey, V> Table<K, V> {
     where
         V: Serialize + DeserializeOwned,
     {
+        if self.has_rule() {
+            let reason = format!(
+                "table {} has indexes, so its rows must be written in a thunk",
+                self.name
+            );
+            return Err(EncodeError::Unsupported { reason });
+        }
         Ok((self.key(key), self.encode_value(value)?))
     }
 

@@ -56,6 +56,10 @@ macro_rules! tuple {
                 // Operands are evaluated from left to right, which is the order of the components.
                 Ok(($($K::decode(bytes)?,)+))
             }
+
+            fn describe(out: &mut Vec<u8>) {
+                $($K::describe(out);)+
+            }
         }
     };
 }

@@ -42,7 +42,7 @@ impl Effects {
 
 /// A snapshot that counts the bytes that are read from it.
 pub(super) struct Metered<'a> {
-    view: &'a dyn View,
+    pub(super) view: &'a dyn View,
     cost: u64,
 }
 

@@ -3,6 +3,8 @@
 //! A thunk can touch declared keys only, and sees its own writes. Time and randomness come from the
 //! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
 
+use std::any::Any;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use rand::{Rng, SeedableRng};
@@ -39,6 +41,15 @@ pub struct Evaluation<'a> {
     /// earlier write of this transaction if there was one.
     undo: Vec<(Key, Option<Option<Value>>)>,
     rng: Option<Xoshiro256PlusPlus>,
+    /// How many jobs were scheduled so far.
+    jobs: u32,
+    /// What the tables remember during this evaluation.
+    pub(crate) tables: Option<Box<dyn Any>>,
+    /// The last table that was found to have no indexes in the catalog.
+    pub(crate) unindexed: Cell<&'static str>,
+    /// The last stored values that were read. A write looks at the row that it replaces, which is mostly
+    /// one of these.
+    last_read: [Option<(Key, Option<Value>)>; 2],
     /// The first undeclared access, oversized value, call that was too deep, or cost above the
     /// bound. The transaction aborts with it, whatever the thunk returns.
     fault: Option<Abort>,
@@ -88,6 +99,10 @@ impl<'a> Evaluation<'a> {
             calls: 0,
             undo: Vec::new(),
             rng: None,
+            jobs: 0,
+            tables: None,
+            unindexed: Cell::new(""),
+            last_read: [None, None],
             fault: None,
         }
     }
@@ -138,9 +153,14 @@ impl<'a> Evaluation<'a> {
             Some(written) => {
                 let bytes = written.as_ref().map_or(0, |value| value.as_bytes().len());
                 self.charge(ACCESS_COST + bytes)?;
-                Ok(written)
+                Ok(written.filter(|value| !self.hides(value)))
             }
-            None => Ok(self.stored(key)?.map(|versioned| versioned.value)),
+            None => {
+                let found = self.stored(key)?.map(|versioned| versioned.value);
+                self.last_read.swap(0, 1);
+                self.last_read[0] = Some((key.clone(), found.clone()));
+                Ok(found)
+            }
         }
     }
 
@@ -236,8 +256,14 @@ impl<'a> Evaluation<'a> {
         key: &Key,
         value: &T,
     ) -> Result<(), Abort> {
-        match codec::encode_value(value) {
-            Ok(value) => self.put(key, value),
+        self.encoded(key, codec::encode_value(value))
+            .and_then(|value| self.put(key, value))
+    }
+
+    /// The encoding of the value for `key`, or the abort for the lack of one.
+    pub(crate) fn encoded(&mut self, key: &Key, encoded: Result<Value, EncodeError>) -> Result<Value, Abort> {
+        match encoded {
+            Ok(value) => Ok(value),
             Err(EncodeError::Oversized { bytes, .. }) => Err(self.too_large(key, bytes)),
             Err(error) => Err(Abort::Malformed(format!("the value for {key}: {error}"))),
         }
@@ -288,6 +314,69 @@ impl<'a> Evaluation<'a> {
         }
     }
 
+    /// Whether this record is evaluated as the release before did.
+    pub(crate) fn is_bare(&self) -> bool {
+        self.rules == Rules::Bare
+    }
+
+    /// Whether the thunk may write `key`. Unlike an access, asking does not abort the transaction.
+    pub(crate) fn may_write(&self, key: &Key) -> bool {
+        match &self.access {
+            Access::Declared(footprint) => footprint.may_write(key),
+            Access::Within(ranges) => ranges.iter().any(|allowed| allowed.contains(key)),
+            Access::Noted(_) => true,
+        }
+    }
+
+    /// Whether the database has groups.
+    pub(crate) fn has_groups(&self) -> bool {
+        self.view.view.has_groups()
+    }
+
+    /// The value at `key`, at no cost and whatever the thunk has declared. So `key` must be one that it
+    /// may write, or one whose writers all later transactions wait for.
+    pub(crate) fn peek(&self, key: &Key) -> Option<Value> {
+        match self.writes.get(key) {
+            Some(written) => written.clone().filter(|value| !self.hides(value)),
+            None => match self.last_read.iter().flatten().find(|(read, _)| read == key) {
+                Some((_, found)) => found.clone(),
+                None => self.view.view.get(key).map(|found| found.value),
+            },
+        }
+    }
+
+    /// Does something that sees expired values too.
+    pub(crate) fn with_expired<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        let live = self.view.view;
+        (self.view.view, self.last_read) = (live.with_expired().unwrap_or(live), [None, None]);
+        let result = work(self);
+        (self.view.view, self.last_read) = (live, [None, None]);
+        result
+    }
+
+    fn hides(&self, value: &Value) -> bool {
+        codec::has_expired(value, self.now.hlc) && self.view.view.with_expired().is_some() && !self.has_groups()
+    }
+
+    /// Fails unless this is an open transaction, or the dry run of one.
+    pub(super) fn check_open(&mut self, doing: &str) -> Result<(), Abort> {
+        if !self.is_bare() && !matches!(self.access, Access::Declared(_)) {
+            return Ok(());
+        }
+        let text = format!(
+            "thunk {} {doing}, which only an open transaction can: it must declare no keys, and the database must \
+             have no groups and no member or client of an earlier release",
+            self.thunk
+        );
+        Err(self.fail(Abort::Malformed(text)))
+    }
+
+    /// Counts one more scheduled job, and returns how many there were before.
+    pub(super) fn count_job(&mut self) -> u32 {
+        self.jobs += 1;
+        self.jobs - 1
+    }
+
     /// The keys that were noted, if any. A written key is not also listed as read.
     pub(super) fn take_found(&mut self) -> Footprint {
         let Access::Noted(found) = &mut self.access else {
@@ -311,7 +400,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// The bytes that the evaluation has touched so far.
-    pub(super) fn cost(&self) -> u64 {
+    pub(crate) fn cost(&self) -> u64 {
         self.view.cost()
     }
 

@@ -148,6 +148,7 @@ impl Guarded {
             now,
             rules: Rules::Bare,
             cost: metered.cost(),
+            run: None,
         };
         let mut effects = registry.invoke(&invocation, &Access::Declared(&footprint), view)?;
         if let Outcome::Aborted(Abort::Undeclared { key, .. }) = &effects.outcome

@@ -1,5 +1,6 @@
 //! One evaluation of a thunk, apart from the record that it came in.
 
+use super::job::Run;
 use crate::id::TransactionId;
 use crate::key::Value;
 use crate::time::Timestamp;
@@ -26,6 +27,8 @@ pub(super) struct Invocation<'a> {
     pub(super) rules: Rules,
     /// What the guards before the thunk have cost.
     pub(super) cost: u64,
+    /// The run of a job that this is.
+    pub(super) run: Option<Run>,
 }
 
 impl<'a> Invocation<'a> {
@@ -37,6 +40,7 @@ impl<'a> Invocation<'a> {
             now,
             rules,
             cost: 0,
+            run: None,
         }
     }
 }

@@ -20,17 +20,21 @@ pub mod arrow;
 mod builtin;
 mod cost;
 mod evaluation;
+pub(crate) mod expiry;
 mod footprint;
 mod formats;
 mod guarded;
 mod guards;
 mod invocation;
+pub(crate) mod job;
 mod level;
+mod live;
 mod operator;
 mod registry;
 mod required;
 mod reservation;
 mod resolve;
+mod schedule;
 mod shown;
 mod skipped;
 mod twice;
@@ -39,13 +43,13 @@ mod view;
 mod wrapped;
 mod writes;
 
-pub(crate) use builtin::Order;
-#[doc(hidden)]
-pub use builtin::Restoring;
 pub use builtin::{
     Append, CompareAndSet, Delete, DeleteRange, Entry, Expected, Gave, Get, Increment, Intent, Merge, Operation,
     Operations, Put, PutIfAbsent, Write, Written, register_builtins,
 };
+pub(crate) use builtin::{Collect, Order};
+#[doc(hidden)]
+pub use builtin::{DeleteRanges, Restoring};
 pub use cost::Effects;
 pub use evaluation::Evaluation;
 pub(crate) use evaluation::other_type;
@@ -54,6 +58,8 @@ pub use crate::key::Direction;
 pub use formats::FormatError;
 pub use guarded::{Guarded, Refuse};
 pub use guards::{Guards, Seen};
+#[doc(hidden)]
+pub use job::Agenda;
 pub use level::Level;
 pub(crate) use level::Raise;
 pub use operator::{Operator, OperatorError};
@@ -64,12 +70,14 @@ pub use rand::{
     Rng, RngExt,
     seq::{IndexedRandom, SliceRandom},
 };
+pub(crate) use registry::Maintenance;
 pub use registry::{FootprintError, RESERVED_PREFIX, Registry, RegistryError, ThunkList, UnknownThunk};
 pub use required::required;
 #[doc(hidden)]
-pub use required::unwrapped;
+pub use required::{is_submitted_by_nodes, unwrapped};
 pub use reservation::{Reservation, Reservations, Reserve};
 pub use resolve::{Resolution, Resolve};
+pub(crate) use schedule::RunFailed;
 pub use skipped::Skipped;
 pub(crate) use unwind::catch;
 pub use view::{Portion, View};

@@ -1,6 +1,9 @@
 //! The thunks that a node knows, by name and version.
 
+mod tables;
 mod wrapped;
+
+pub(crate) use tables::Maintenance;
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -12,12 +15,15 @@ use indexmap::IndexMap;
 use super::cost::{Effects, Metered};
 use super::evaluation::Access;
 use super::invocation::{Invocation, Rules};
+use super::live::Live;
 use super::twice;
 use super::unwind::catch;
-use super::{Evaluation, Guarded, Order, Raise, Reserve, Resolve, Skipped, Thunk, View, Wrapped, register_builtins};
+use super::{
+    Evaluation, Guarded, Order, Raise, Reserve, Resolve, RunFailed, Skipped, Thunk, View, Wrapped, register_builtins,
+};
 use crate::codec::{self, DecodeError, Dialect, EncodeError};
 use crate::key::{Key, Value};
-use crate::limits::{OUTPUT_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
+use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 
@@ -34,6 +40,8 @@ pub struct Registry {
     discovers_keys: bool,
     /// Whether the wrapper is among the thunks, which nearly every transaction asks.
     wraps: bool,
+    /// The registered tables, whose maintenance is among the thunks.
+    tables: Vec<Arc<dyn Maintenance>>,
 }
 
 /// Why a thunk was not registered.
@@ -63,6 +71,14 @@ pub enum RegistryError {
     /// The registry has [`THUNKS_MAX`] thunks, which is as many as nodes can tell each other of.
     #[error("the limit of {THUNKS_MAX} registered thunks is reached; drop versions that no client submits any more")]
     TooMany,
+    /// A table cannot be registered as it is defined.
+    #[error("table {table} cannot be registered: {why}")]
+    Table {
+        /// The table.
+        table: &'static str,
+        /// What is wrong, and what to do.
+        why: String,
+    },
 }
 
 /// No such thunk is registered.
@@ -175,7 +191,10 @@ impl Registry {
                 bytes: T::NAME.len(),
             });
         }
-        let id = ThunkId::of::<T>();
+        self.add_code(ThunkId::of::<T>(), Arc::new(CodeOf::<T>(PhantomData)))
+    }
+
+    fn add_code(&mut self, id: ThunkId, code: Arc<dyn Code>) -> Result<&mut Self, RegistryError> {
         if self.thunks.contains_key(&id) {
             return Err(RegistryError::Twice(id));
         }
@@ -183,7 +202,7 @@ impl Registry {
             return Err(RegistryError::TooMany);
         }
         self.wraps |= Wrapped::is(&id);
-        self.thunks.insert_sorted(id, Arc::new(CodeOf::<T>(PhantomData)));
+        self.thunks.insert_sorted(id, code);
         Ok(self)
     }
 
@@ -219,6 +238,7 @@ impl Registry {
     pub fn without_wrapper(mut self) -> Self {
         self.thunks.shift_remove(&Wrapped::id());
         self.thunks.shift_remove(&ThunkId::of::<Raise>());
+        self.thunks.shift_remove(&ThunkId::of::<RunFailed>());
         self.thunks.retain(|thunk, _| !Order::is_given_by(thunk));
         self.wraps = false;
         self
@@ -321,6 +341,10 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<Effects, UnknownThunk> {
+        let view = &Live {
+            stored: view,
+            now: now.hlc,
+        };
         match &transaction.thunk {
             thunk if Skipped::is(thunk) => Ok(Effects::aborted(Abort::Skipped, 0)),
             thunk if Guarded::is(thunk) => Guarded::evaluate_in(self, transaction, now, view),
@@ -364,7 +388,13 @@ impl Registry {
             }
             None => Invocation::of(transaction, now, Rules::Bare),
         };
-        let thunk = invocation.thunk;
+        let (thunk, view) = (
+            invocation.thunk,
+            &Live {
+                stored: view,
+                now: now.hlc,
+            },
+        );
         Ok(match self.finds_keys(thunk) {
             true => evaluate_once(self.code(thunk)?, &invocation, Access::Noted(footprint.clone()), view),
             false => (
@@ -383,6 +413,19 @@ impl Registry {
     /// The [hash of this thunk's source](Thunk::BODY_HASH), if it is registered and has one.
     pub fn body_hash(&self, thunk: &ThunkId) -> Option<u64> {
         self.thunks.get(thunk)?.body_hash()
+    }
+
+    /// The arguments for a record without the wrapper, which a node of the release before may
+    /// evaluate: rows among them lose their annex.
+    #[doc(hidden)]
+    pub fn bare_arguments(&self, thunk: &ThunkId, arguments: &Value) -> Value {
+        let code = self
+            .thunks
+            .get(thunk)
+            .filter(|_| codec::holds_annex(arguments.as_bytes()));
+        let _dialect = Dialect::AnyNan.enter();
+        let encoded = code.and_then(|code| catch(|| code.encoded_again(arguments)).ok()?);
+        encoded.unwrap_or_else(|| arguments.clone())
     }
 
     /// Evaluates a thunk that is no wrapper.
@@ -420,7 +463,13 @@ fn evaluate_once(
 ) -> (Effects, Footprint) {
     let _dialect = (invocation.rules == Rules::Bare).then(|| Dialect::AnyNan.enter());
     let mut evaluation = Evaluation::of(invocation, access, Metered::new(view, invocation.cost));
-    let result = catch(|| code.evaluate(invocation.arguments, &mut evaluation)).unwrap_or_else(|message| {
+    let evaluate = || {
+        if let Some(run) = invocation.run {
+            evaluation.begin_run(run, invocation.thunk, invocation.arguments)?;
+        }
+        code.evaluate(invocation.arguments, &mut evaluation)
+    };
+    let result = catch(evaluate).unwrap_or_else(|message| {
         let thunk = invocation.thunk.clone();
         Err(Abort::Panicked { thunk, message })
     });
@@ -443,6 +492,8 @@ pub(super) trait Code: Send + Sync {
     fn finds_keys(&self) -> bool;
 
     fn body_hash(&self) -> Option<u64>;
+    /// Decodes arguments, and encodes them in the dialect of this thread.
+    fn encoded_again(&self, arguments: &Value) -> Option<Value>;
     fn footprint(&self, arguments: &Value) -> Result<Footprint, DecodeError>;
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort>;
     /// Encodes the arguments. The error says what is wrong with them.
@@ -463,6 +514,10 @@ impl<T: Thunk> Code for CodeOf<T> {
 
     fn body_hash(&self) -> Option<u64> {
         T::BODY_HASH
+    }
+
+    fn encoded_again(&self, arguments: &Value) -> Option<Value> {
+        codec::encode_trusted(&codec::decode_value::<T>(arguments).ok()?, RECORD_BYTES_MAX).ok()
     }
 
     fn footprint(&self, arguments: &Value) -> Result<Footprint, DecodeError> {

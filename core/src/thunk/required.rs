@@ -1,6 +1,6 @@
 //! The code that a transaction needs on the nodes that evaluate it.
 
-use super::{Guarded, Wrapped};
+use super::{Collect, Guarded, Keys, RunFailed, Wrapped};
 use crate::key::Value;
 use crate::transaction::{ThunkId, Transaction};
 
@@ -25,6 +25,14 @@ pub fn unwrapped(thunk: &ThunkId, arguments: &Value) -> (ThunkId, Value) {
     } else {
         (thunk.clone(), arguments.clone())
     }
+}
+
+/// Whether nodes submit such a transaction themselves, for the schedule or for what has expired.
+pub fn is_submitted_by_nodes(transaction: &Transaction) -> bool {
+    let wrapped = Wrapped::of(&transaction.thunk, &transaction.arguments);
+    let own = [ThunkId::of::<RunFailed>(), ThunkId::of::<Collect>()];
+    wrapped.is_some_and(|wrapped| matches!(wrapped.keys, Keys::Scheduled(_)))
+        || own.contains(&transaction.submitted_thunk())
 }
 
 impl Transaction {

@@ -18,6 +18,18 @@ pub trait View {
     fn is_abandoned(&self) -> bool {
         false
     }
+
+    /// Whether the database has groups. It then has no catalog, and collects nothing that expires.
+    #[doc(hidden)]
+    fn has_groups(&self) -> bool {
+        false
+    }
+
+    /// The same snapshot with the values that have expired, if this one hides them.
+    #[doc(hidden)]
+    fn with_expired(&self) -> Option<&dyn View> {
+        None
+    }
 }
 
 /// How much a scan returns at most.

@@ -10,12 +10,14 @@ mod plain;
 use serde::{Deserialize, Serialize};
 
 use self::plain::Plain;
+use super::cost::Metered;
+use super::job::Run;
 use super::{Evaluation, Guards, Thunk};
 use crate::codec::{self, DecodeError};
 use crate::encoding::{Decode, Encode};
 use crate::id::TransactionId;
 use crate::key::{Key, KeyRange, Value};
-use crate::time::Timestamp;
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Content, Footprint, ThunkId, Transaction};
 
 /// A thunk with its arguments, and the terms on which it is evaluated.
@@ -47,6 +49,8 @@ pub(crate) enum Keys {
     OpenWithin(Vec<KeyRange>),
     /// Its footprint, and what it touched in a dry run.
     Discovered(Footprint),
+    /// Any key of users, if this run of a job is due.
+    Scheduled(Run),
 }
 
 /// What the stages before the thunk came to.
@@ -55,6 +59,22 @@ pub(crate) struct Stages {
     pub(crate) guards: Guards,
     /// The encoded reason, if the stages [declined](Abort::Declined).
     pub(crate) reason: Option<Value>,
+    /// The first row to expire among those that the stages saw, and when it does.
+    pub(crate) expiry: Option<(Hlc, Key)>,
+}
+
+impl Stages {
+    /// Checks that the state just below `now` is as the stages saw it.
+    pub(super) fn check(&self, view: &mut Metered<'_>, now: Timestamp) -> Result<(), Abort> {
+        self.guards.check(view, now)?;
+        match &self.expiry {
+            Some((end, key)) if *end <= now.hlc => Err(Abort::Stale {
+                at: self.guards.at(),
+                keys: vec![key.clone()],
+            }),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Links a later attempt to the first one.
@@ -124,7 +144,7 @@ impl Wrapped {
     /// Whether this is an open transaction, whose footprint does not say what it may write.
     pub fn is_open(transaction: &Transaction) -> bool {
         let Transaction { thunk, arguments, .. } = transaction;
-        let is_open = |wrapped: Self| matches!(wrapped.keys, Keys::Open | Keys::OpenWithin(_));
+        let is_open = |wrapped: Self| matches!(wrapped.keys, Keys::Open | Keys::OpenWithin(_) | Keys::Scheduled(_));
         Self::is(thunk)
             && Plain::parse(arguments).map_or_else(|| Self::decode(arguments).is_ok_and(is_open), |plain| plain.is_open)
     }
@@ -168,7 +188,7 @@ impl Wrapped {
                 let shared = |prefix| before.iter().filter_map(move |range| narrower(range, &prefix));
                 scope.flat_map(shared).collect()
             }
-            Keys::Declared | Keys::Discovered(_) => return None,
+            Keys::Declared | Keys::Discovered(_) | Keys::Scheduled(_) => return None,
         };
         let keys = Keys::OpenWithin(ranges);
         Some(Self { keys, ..self })

@@ -13,6 +13,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use crate::executor::Answer;
+use crate::key::Key;
 use crate::protocol::{Query, ReadMode};
 use crate::thunk::{Guards, Seen};
 use crate::time::Hlc;
@@ -76,6 +77,8 @@ struct Run {
     mode: Option<ReadMode>,
     at: Option<Hlc>,
     seen: Seen,
+    /// The first row to expire among those that were seen.
+    expiry: Option<(Hlc, Key)>,
     /// The snapshot is no longer kept. The stages wait for answers that will not come.
     is_gone: bool,
 }
@@ -151,6 +154,19 @@ impl Mailbox {
             }
         })
         .await
+    }
+
+    /// Notes that the present run has seen a row that expires at `end`.
+    pub(super) fn note_expiry(&self, end: Hlc, key: &Key) {
+        let expiry = &mut self.lock().run.expiry;
+        if expiry.as_ref().is_none_or(|(first, _)| end < *first) {
+            *expiry = Some((end, key.clone()));
+        }
+    }
+
+    /// The first row to expire among those that the present run has seen.
+    pub(super) fn expiry(&self) -> Option<(Hlc, Key)> {
+        self.lock().run.expiry.clone()
     }
 
     /// The guards over everything that the present run has seen.

@@ -190,6 +190,8 @@ struct Last {
     is_staged: bool,
     /// The encoded reason, if the stages [declined](Abort::Declined).
     reason: Option<Value>,
+    /// The first row to expire among those that the stages saw.
+    expiry: Option<(Hlc, Key)>,
 }
 
 impl Last {
@@ -199,11 +201,12 @@ impl Last {
             arguments,
             is_staged: false,
             reason: None,
+            expiry: None,
         }
     }
 
     /// The last stage for this result of the stages. Fails if the arguments have no encoding.
-    fn of<T: Thunk>(decided: Result<T, Abort>) -> Result<Self, EncodeError> {
+    fn of<T: Thunk>(decided: Result<T, Abort>, expiry: Option<(Hlc, Key)>) -> Result<Self, EncodeError> {
         let (thunk, arguments, reason) = match decided {
             Ok(thunk) => (ThunkId::of::<T>(), arguments(&thunk)?, None),
             Err(abort) => {
@@ -219,6 +222,7 @@ impl Last {
             arguments,
             is_staged: true,
             reason,
+            expiry,
         })
     }
 
@@ -266,7 +270,7 @@ impl Course {
                 self.mode = ReadMode::Strict;
                 continue;
             };
-            let ended = match Last::of(decided) {
+            let ended = match Last::of(decided, self.mailbox.expiry()) {
                 Ok(last) => self.end_run(&last).await,
                 Err(error) => Some(End::Invalid(error.into())),
             };
@@ -380,7 +384,12 @@ impl Course {
     fn last_stage(&self, last: &Last, guards: Guards) -> Result<Transaction, Invalid> {
         let (id, holder) = (self.id.attempt(self.attempts), self.has_reserved.then_some(self.holder));
         if !self.wraps {
-            let guarded = Guarded::new(&last.thunk, last.arguments.clone(), guards, holder);
+            let guarded = Guarded::new(
+                &last.thunk,
+                self.registry.bare_arguments(&last.thunk, &last.arguments),
+                guards,
+                holder,
+            );
             let encoded = arguments(&guarded.touching(self.discovered()))?;
             return Ok(admit(&self.registry, id, ThunkId::of::<Guarded>(), encoded)?);
         }
@@ -389,9 +398,9 @@ impl Course {
             true if self.is_open(last) => Keys::Open,
             true => Keys::Discovered(self.discovered()),
         };
-        let reason = last.reason.clone();
+        let (reason, expiry) = (last.reason.clone(), last.expiry.clone());
         let wrapped = Wrapped {
-            stages: last.is_staged.then_some(Stages { guards, reason }),
+            stages: last.is_staged.then_some(Stages { guards, reason, expiry }),
             holder,
             retry: self.since.map(|since| Retry {
                 id: self.id,

@@ -25,6 +25,16 @@ impl Stage {
         Self { mailbox, run }
     }
 
+    /// Whether a row that expires at `end` is seen. If so, the transaction must commit before then.
+    pub(super) fn sees(&self, key: &Key, end: Option<Hlc>) -> bool {
+        let Some(end) = end else { return true };
+        let is_seen = self.at() < end;
+        if is_seen {
+            self.mailbox.note_expiry(end, key);
+        }
+        is_seen
+    }
+
     /// The number of this run of the stages, from 1.
     pub fn run(&self) -> u32 {
         self.run

@@ -22,7 +22,7 @@ impl Stage {
         let stored = table.key(key);
         let found = self.get(stored.clone()).await;
         let row = found.map(|value| table.decode_value(&stored, &value)).transpose()?;
-        Ok(row.filter(|row| table.is_seen(key, row, self.at())))
+        Ok(row.filter(|row| self.sees(&stored, table.end_of(key, row))))
     }
 
     /// The rows of `table` that a scan finds. The range of `scan` is one of this table:
@@ -39,9 +39,9 @@ impl Stage {
         let (limit, mut rows) = (scan.limit, Vec::new());
         loop {
             let found = self.scan(scan.range.clone(), scan.limit, scan.direction).await;
-            for (key, value) in &found {
-                let (key, value) = table.decode_row(key, value)?;
-                if table.is_seen(key.borrowed(), &value, self.at()) {
+            for (stored, value) in &found {
+                let (key, value) = table.decode_row(stored, value)?;
+                if self.sees(stored, table.end_of(key.borrowed(), &value)) {
                     rows.push((key, value));
                 }
             }

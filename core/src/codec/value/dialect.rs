@@ -34,7 +34,7 @@ impl Dialect {
         Spoken(SPOKEN.replace(self.max(SPOKEN.get())))
     }
 
-    pub(super) fn spoken() -> Self {
+    pub(crate) fn spoken() -> Self {
         SPOKEN.get()
     }
 }

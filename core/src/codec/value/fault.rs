@@ -33,6 +33,15 @@ impl Fault {
         Self(Box::new(Cause::TooLong { elements }))
     }
 
+    /// The same fault, in the field of this name unless that is empty.
+    #[cold]
+    pub(super) fn in_field(self, name: &str) -> Self {
+        match &*self.0 {
+            Cause::Other(reason) if !name.is_empty() => Self::new(format!("field `{}`: {reason}", name.escape_debug())),
+            _ => self,
+        }
+    }
+
     pub(super) fn into_encode_error(self) -> EncodeError {
         match *self.0 {
             Cause::TooDeep => EncodeError::TooDeep {

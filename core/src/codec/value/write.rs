@@ -6,6 +6,8 @@ use serde::ser::{
 };
 
 use super::VALUE_ENCODING_BYTES_MAX;
+use super::annex::without_annex;
+use super::description::{Description, Tag};
 use super::dialect::Dialect;
 use super::fault::Fault;
 use super::order;
@@ -41,6 +43,13 @@ impl Written {
         }
     }
 
+    fn bytes_mut(&mut self) -> &mut [u8] {
+        match self.len <= SHORT_BYTES {
+            true => &mut self.short[..self.len],
+            false => &mut self.long,
+        }
+    }
+
     #[inline]
     pub(super) fn push(&mut self, bytes: &[u8]) {
         let end = self.len + bytes.len();
@@ -69,6 +78,8 @@ pub(super) struct ValueWriter {
     pub(super) shape: Shape,
     /// Whether no shape stands behind the value, see [`BARE`].
     pub(super) is_bare: bool,
+    /// `None` if only the plain encoding is written.
+    pub(super) description: Option<Description>,
     depth: usize,
     /// The elements of all lists and maps so far.
     elements: u64,
@@ -85,6 +96,7 @@ impl ValueWriter {
             written,
             shape: Shape::default(),
             is_bare: false,
+            description: None,
             depth: 0,
             elements: 0,
         }
@@ -96,6 +108,62 @@ impl ValueWriter {
         match self.elements > self.written.len() as u64 + EMPTY_ELEMENTS_MAX {
             true => Err(Fault::too_long(self.elements)),
             false => Ok(()),
+        }
+    }
+
+    #[inline]
+    fn tag(&mut self, tag: Tag) {
+        if let Some(description) = &mut self.description {
+            description.bytes.push(tag as u8);
+        }
+    }
+
+    /// Notes a plain value.
+    #[inline]
+    fn kind(&mut self, kind: Kind, tag: Tag) {
+        self.shape.add(kind);
+        self.tag(tag);
+    }
+
+    #[inline]
+    fn name(&mut self, tag: Tag, name: &'static str) {
+        if let Some(description) = &mut self.description {
+            description.bytes.push(tag as u8);
+            description.name(name);
+        }
+    }
+
+    /// Begins a value of several parts.
+    #[inline]
+    fn open(&mut self, tag: Tag) -> Result<&mut Self, Fault> {
+        if let Some(description) = &mut self.description {
+            description.open(tag);
+        }
+        self.enter()
+    }
+
+    #[inline]
+    fn close(&mut self) -> Result<(), Fault> {
+        if let Some(description) = &mut self.description {
+            description.close(self.written.bytes_mut());
+        }
+        self.depth -= 1;
+        Ok(())
+    }
+
+    /// Writes an element, or the key of an entry.
+    #[inline]
+    fn begin_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault> {
+        if let Some(description) = &mut self.description {
+            description.begin_element(self.written.len());
+        }
+        value.serialize(self)
+    }
+
+    #[inline]
+    fn end_element(&mut self) {
+        if let Some(description) = &mut self.description {
+            description.end_element();
         }
     }
 
@@ -124,11 +192,12 @@ impl ValueWriter {
 
     /// Signed numbers alternate, so that those near zero are short: 0, -1, 1, -2.
     fn signed(&mut self, number: i64) {
-        self.shape.add(Kind::Signed);
+        self.kind(Kind::Signed, Tag::Signed);
         self.unsigned(((number << 1) ^ (number >> 63)) as u64);
     }
 
-    fn variant(&mut self, index: u32) {
+    fn variant(&mut self, index: u32, name: &'static str) {
+        self.name(Tag::Variant, name);
         self.shape.add(Kind::Variant);
         self.unsigned(index.into());
     }
@@ -147,7 +216,10 @@ impl ValueWriter {
         Ok(())
     }
 
-    fn list(&mut self, length: Option<usize>) -> Result<&mut Self, Fault> {
+    fn list(&mut self, length: Option<usize>, tag: Tag) -> Result<&mut Self, Fault> {
+        if length.is_none() && self.description.is_some() {
+            return self.open(if tag == Tag::Map { Tag::OpenMap } else { Tag::Tuple });
+        }
         let length = length.ok_or_else(|| {
             Fault::new(
                 "a list or map does not say its length before its elements, as with the attribute `flatten`: name the fields \
@@ -157,24 +229,30 @@ impl ValueWriter {
         self.shape.add(Kind::Length);
         self.unsigned(length as u64);
         self.elements = self.elements.saturating_add(length as u64);
-        self.enter()
+        self.open(tag)
     }
 
     /// Writes a map, or a list as a map whose values have no bytes.
     fn collection<K: Serialize, V: Serialize>(
         &mut self,
         mut entries: impl Iterator<Item = (K, V)>,
-        is_random: bool,
+        (is_random, tag): (bool, Tag),
     ) -> Result<(), Fault> {
         let (least, most) = entries.size_hint();
-        self.list(most.filter(|most| *most == least))?;
-        let write = |(key, value): (K, V)| key.serialize(&mut *self).and_then(|()| value.serialize(&mut *self));
+        self.list(most.filter(|most| *most == least), tag)?;
+        let write = |(key, value): (K, V)| {
+            self.begin_element(&key)?;
+            if tag == Tag::Map {
+                value.serialize(&mut *self)?;
+            }
+            self.end_element();
+            Ok(())
+        };
         match is_random {
             true => sorted(entries)?.into_iter().try_for_each(write)?,
             false => entries.try_for_each(write)?,
         }
-        self.depth -= 1;
-        Ok(())
+        self.close()
     }
 }
 
@@ -206,13 +284,13 @@ impl Serializer for &mut ValueWriter {
     }
 
     fn serialize_bool(self, value: bool) -> Result<(), Fault> {
-        self.shape.add(Kind::Bool);
+        self.kind(Kind::Bool, Tag::Bool);
         self.written.push(&[value.into()]);
         Ok(())
     }
 
     fn serialize_i8(self, value: i8) -> Result<(), Fault> {
-        self.shape.add(Kind::SignedByte);
+        self.kind(Kind::SignedByte, Tag::SignedByte);
         self.written.push(&value.to_le_bytes());
         Ok(())
     }
@@ -233,13 +311,13 @@ impl Serializer for &mut ValueWriter {
     }
 
     fn serialize_i128(self, value: i128) -> Result<(), Fault> {
-        self.shape.add(Kind::Signed);
+        self.kind(Kind::Signed, Tag::Signed);
         self.unsigned_wide(((value << 1) ^ (value >> 127)) as u128);
         Ok(())
     }
 
     fn serialize_u8(self, value: u8) -> Result<(), Fault> {
-        self.shape.add(Kind::Byte);
+        self.kind(Kind::Byte, Tag::Byte);
         self.written.push(&[value]);
         Ok(())
     }
@@ -253,13 +331,13 @@ impl Serializer for &mut ValueWriter {
     }
 
     fn serialize_u64(self, value: u64) -> Result<(), Fault> {
-        self.shape.add(Kind::Unsigned);
+        self.kind(Kind::Unsigned, Tag::Unsigned);
         self.unsigned(value);
         Ok(())
     }
 
     fn serialize_u128(self, value: u128) -> Result<(), Fault> {
-        self.shape.add(Kind::Unsigned);
+        self.kind(Kind::Unsigned, Tag::Unsigned);
         self.unsigned_wide(value);
         Ok(())
     }
@@ -267,7 +345,7 @@ impl Serializer for &mut ValueWriter {
     fn serialize_f32(self, value: f32) -> Result<(), Fault> {
         let is_replaced = value.is_nan() && Dialect::spoken() == Dialect::Current;
         let value = if is_replaced { f32::from_bits(NAN_32) } else { value };
-        self.shape.add(Kind::Float32);
+        self.kind(Kind::Float32, Tag::Float32);
         self.written.push(&value.to_le_bytes());
         Ok(())
     }
@@ -275,25 +353,32 @@ impl Serializer for &mut ValueWriter {
     fn serialize_f64(self, value: f64) -> Result<(), Fault> {
         let is_replaced = value.is_nan() && Dialect::spoken() == Dialect::Current;
         let value = if is_replaced { f64::from_bits(NAN_64) } else { value };
-        self.shape.add(Kind::Float64);
+        self.kind(Kind::Float64, Tag::Float64);
         self.written.push(&value.to_le_bytes());
         Ok(())
     }
 
     fn serialize_char(self, value: char) -> Result<(), Fault> {
-        self.shape.add(Kind::Char);
+        self.kind(Kind::Char, Tag::Char);
         self.written.push(value.encode_utf8(&mut [0; 4]).as_bytes());
         Ok(())
     }
 
     fn serialize_str(self, value: &str) -> Result<(), Fault> {
-        self.shape.add(Kind::Text);
+        self.kind(Kind::Text, Tag::Text);
         self.unsigned(value.len() as u64);
         self.written.push(value.as_bytes());
         Ok(())
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Result<(), Fault> {
+        // The release before cannot read a row with an annex, so its records and clients get none.
+        let value = if Dialect::spoken() == Dialect::Current {
+            value
+        } else {
+            without_annex(value)
+        };
+        self.tag(Tag::Bytes);
         self.shape.add_bytes(value.len());
         self.unsigned(value.len() as u64);
         self.written.push(value);
@@ -301,28 +386,29 @@ impl Serializer for &mut ValueWriter {
     }
 
     fn serialize_none(self) -> Result<(), Fault> {
-        self.shape.add(Kind::Option);
+        self.kind(Kind::Option, Tag::None);
         self.written.push(&[0]);
         Ok(())
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Fault> {
-        self.shape.add(Kind::Option);
+        self.kind(Kind::Option, Tag::Some);
         self.written.push(&[1]);
         self.within(value)
     }
 
     fn serialize_unit(self) -> Result<(), Fault> {
+        self.tag(Tag::Unit);
         Ok(())
     }
 
     fn serialize_unit_struct(self, _: &'static str) -> Result<(), Fault> {
-        Ok(())
+        self.serialize_unit()
     }
 
-    fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> Result<(), Fault> {
-        self.variant(index);
-        Ok(())
+    fn serialize_unit_variant(self, _: &'static str, index: u32, name: &'static str) -> Result<(), Fault> {
+        self.variant(index, name);
+        self.serialize_unit()
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Result<(), Fault> {
@@ -334,50 +420,56 @@ impl Serializer for &mut ValueWriter {
         self,
         _: &'static str,
         index: u32,
-        _: &'static str,
+        name: &'static str,
         value: &T,
     ) -> Result<(), Fault> {
-        self.variant(index);
+        self.variant(index, name);
         self.within(value)
     }
 
     fn serialize_seq(self, length: Option<usize>) -> Result<Self, Fault> {
-        self.list(length)
+        self.list(length, Tag::List)
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Self, Fault> {
-        self.enter()
+        self.open(Tag::Tuple)
     }
 
     fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Self, Fault> {
-        self.enter()
+        self.open(Tag::Tuple)
     }
 
-    fn serialize_tuple_variant(self, _: &'static str, index: u32, _: &'static str, _: usize) -> Result<Self, Fault> {
-        self.variant(index);
-        self.enter()
+    fn serialize_tuple_variant(self, _: &'static str, index: u32, name: &'static str, _: usize) -> Result<Self, Fault> {
+        self.variant(index, name);
+        self.open(Tag::Tuple)
     }
 
     fn serialize_map(self, length: Option<usize>) -> Result<Self, Fault> {
-        self.list(length)
+        self.list(length, Tag::Map)
     }
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Result<(), Fault> {
         let entries = elements.into_iter().map(|element| (element, ()));
-        self.collection(entries, order::is_random::<I>())
+        self.collection(entries, (order::is_random::<I>(), Tag::List))
     }
 
     fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(self, entries: I) -> Result<(), Fault> {
-        self.collection(entries.into_iter(), order::is_random::<I>())
+        self.collection(entries.into_iter(), (order::is_random::<I>(), Tag::Map))
     }
 
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, Fault> {
-        self.enter()
+        self.open(Tag::Struct)
     }
 
-    fn serialize_struct_variant(self, _: &'static str, index: u32, _: &'static str, _: usize) -> Result<Self, Fault> {
-        self.variant(index);
-        self.enter()
+    fn serialize_struct_variant(
+        self,
+        _: &'static str,
+        index: u32,
+        name: &'static str,
+        _: usize,
+    ) -> Result<Self, Fault> {
+        self.variant(index, name);
+        self.open(Tag::Struct)
     }
 }
 
@@ -398,12 +490,13 @@ macro_rules! parts {
             type Error = Fault;
 
             fn $write<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault> {
-                value.serialize(&mut **self)
+                self.begin_element(value)?;
+                self.end_element();
+                Ok(())
             }
 
             fn end(self) -> Result<(), Fault> {
-                self.depth -= 1;
-                Ok(())
+                self.close()
             }
         }
     )*};
@@ -416,24 +509,24 @@ parts!(
     SerializeTupleVariant::serialize_field
 );
 
-/// The same for values that name their parts. The names are not written.
+/// The same for values that name their parts. Only a description has the names.
 macro_rules! named_parts {
     ($($part:ident),*) => {$(
         impl $part for &mut ValueWriter {
             type Ok = ();
             type Error = Fault;
 
-            fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> Result<(), Fault> {
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), Fault> {
+                self.name(Tag::Field, name);
                 value.serialize(&mut **self)
             }
 
             fn skip_field(&mut self, field: &'static str) -> Result<(), Fault> {
-                Err(left_out(field))
+                self.description.as_ref().map(drop).ok_or_else(|| left_out(field))
             }
 
             fn end(self) -> Result<(), Fault> {
-                self.depth -= 1;
-                Ok(())
+                self.close()
             }
         }
     )*};
@@ -446,15 +539,16 @@ impl SerializeMap for &mut ValueWriter {
     type Error = Fault;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Fault> {
-        key.serialize(&mut **self)
+        self.begin_element(key)
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault> {
-        value.serialize(&mut **self)
+        value.serialize(&mut **self)?;
+        self.end_element();
+        Ok(())
     }
 
     fn end(self) -> Result<(), Fault> {
-        self.depth -= 1;
-        Ok(())
+        self.close()
     }
 }

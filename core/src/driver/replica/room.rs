@@ -15,7 +15,7 @@ use super::{Driver, Effect};
 use crate::codec::decode_value;
 use crate::names::tracing;
 use crate::protocol::{self, Refusal, Reply};
-use crate::thunk::{Delete, DeleteRange, Operation, Operations, Resolve};
+use crate::thunk::{Delete, DeleteRange, DeleteRanges, Operation, Operations, Resolve};
 use crate::time::{Monotonic, Now};
 use crate::transaction::{ThunkId, Transaction};
 
@@ -107,7 +107,13 @@ fn only_deletes(transaction: &Transaction) -> bool {
         return decode_value(&transaction.arguments)
             .is_ok_and(|Operations { operations }| !operations.iter().any(writes));
     }
-    *thunk == ThunkId::of::<Delete>() || *thunk == ThunkId::of::<DeleteRange>() || Resolve::is(thunk)
+    [
+        ThunkId::of::<Delete>(),
+        ThunkId::of::<DeleteRange>(),
+        ThunkId::of::<DeleteRanges>(),
+    ]
+    .contains(thunk)
+        || Resolve::is(thunk)
 }
 
 impl<C: Caller> Driver<C> {

@@ -100,6 +100,10 @@ impl<V> Whole<'_, V> {
 }
 
 impl<V: Versions> View for Whole<'_, V> {
+    fn has_groups(&self) -> bool {
+        true
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
         if !self.footprint.may_read(key) {
             None

@@ -21,13 +21,13 @@ mod write;
 pub use conditional::{CompareAndSet, PutIfAbsent};
 pub use merge::{Append, Increment, Merge};
 pub use operations::{Gave, Operation, Operations};
-pub(crate) use orders::Order;
-pub use orders::{DeleteRange, Restoring};
+pub(crate) use orders::{Collect, Order};
+pub use orders::{DeleteRange, DeleteRanges, Restoring};
 pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
 use super::wrapped::Declaration;
-use super::{Guarded, Raise, Refuse, Registry, RegistryError, Reserve, Resolve};
+use super::{Guarded, Raise, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
 
 /// Adds every thunk of this module, [`Resolve`], and the thunks of staged transactions to
 /// `registry`.
@@ -46,6 +46,7 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<Resolve>()?;
     registry.add::<Guarded>()?.add::<Refuse>()?.add::<Reserve>()?;
     registry.add::<Declaration>()?.add::<Raise>()?;
-    registry.add::<DeleteRange>()?.add::<Restoring>()?;
+    registry.add::<DeleteRange>()?.add::<Restoring>()?.add::<RunFailed>()?;
+    registry.add::<DeleteRanges>()?.add::<Collect>()?;
     Ok(())
 }

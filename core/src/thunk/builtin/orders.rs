@@ -5,9 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{decode_plain, encode_plain};
+use crate::codec::{decode_plain, encode_plain, has_expired};
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
-use crate::thunk::{Evaluation, Thunk};
+use crate::thunk::{Evaluation, Thunk, expiry};
 use crate::transaction::{Abort, Footprint, ThunkId};
 
 /// Removes all keys of a range, however many there are.
@@ -24,7 +24,7 @@ pub struct DeleteRange {
 }
 
 impl DeleteRange {
-    /// The key that holds the last range that was deleted.
+    /// The key that holds the last ranges that were deleted.
     #[doc(hidden)]
     pub fn key() -> Key {
         Key::new([&SYSTEM_PREFIX[..], b"deleted"].concat())
@@ -41,9 +41,72 @@ impl Thunk for DeleteRange {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
-        let mut range = Vec::new();
-        encode_plain(&self.range.of_users(), &mut range);
-        evaluation.put(&Self::key(), Value::new(range))
+        let ranges = vec![self.range.clone()];
+        DeleteRanges { ranges }.evaluate(evaluation)
+    }
+}
+
+/// Like [`DeleteRange`], for several ranges at one timestamp.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteRanges {
+    /// The keys to remove.
+    pub ranges: Vec<KeyRange>,
+}
+
+impl Thunk for DeleteRanges {
+    const NAME: &'static str = "plimsoll.delete_ranges";
+    const VERSION: u32 = 1;
+    type Output = ();
+
+    fn footprint(&self) -> Footprint {
+        let ranges = self.ranges.iter().map(KeyRange::of_users);
+        Footprint::new().scan_all(ranges).write(DeleteRange::key())
+    }
+
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        let mut ranges = Vec::new();
+        encode_plain(&self.footprint().ranges, &mut ranges);
+        evaluation.put(&DeleteRange::key(), Value::new(ranges))
+    }
+}
+
+/// Removes those of these keys that have expired, and the head of the [queue](expiry) that named them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Collect {
+    pub(crate) keys: Vec<Key>,
+    /// The last place to remove.
+    pub(crate) upto: Key,
+}
+
+impl Collect {
+    fn key() -> Key {
+        Key::new([&SYSTEM_PREFIX[..], b"collected"].concat())
+    }
+}
+
+impl Thunk for Collect {
+    const NAME: &'static str = "plimsoll.collect";
+    const VERSION: u32 = 1;
+    type Output = ();
+
+    fn footprint(&self) -> Footprint {
+        let keys = self.keys.iter().filter(|key| !key.is_system()).cloned();
+        Footprint::new().write_all(keys).write(Self::key())
+    }
+
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        let now = evaluation.now().hlc;
+        if expiry::due_at(&self.upto).is_none_or(|due| now < due) {
+            return Err(Abort::Refused("these rows are not due to be collected".to_owned()));
+        }
+        for key in self.keys.iter().filter(|key| !key.is_system()) {
+            let stored = evaluation.with_expired(|evaluation| evaluation.peek(key));
+            if stored.is_some_and(|stored| has_expired(&stored, now)) {
+                evaluation.delete(key)?;
+            }
+        }
+        evaluation.put(&Self::key(), Value::new(self.upto.as_bytes()))
     }
 }
 
@@ -84,14 +147,18 @@ impl Thunk for Restoring {
 
 /// What one of these thunks has ordered.
 pub(crate) enum Order {
-    Delete(KeyRange),
-    RefuseIdsBefore { unix_millis: u64 },
+    Delete(Vec<KeyRange>),
+    /// Removes the queue of expiries up to this place.
+    Dequeue(Key),
+    RefuseIdsBefore {
+        unix_millis: u64,
+    },
 }
 
 impl Order {
     /// Whether `thunk` gives an order.
     pub(crate) fn is_given_by(thunk: &ThunkId) -> bool {
-        [DeleteRange::NAME, Restoring::NAME].contains(&&*thunk.name)
+        [DeleteRange::NAME, DeleteRanges::NAME, Collect::NAME, Restoring::NAME].contains(&&*thunk.name)
     }
 
     /// The order in a write, if it is one.
@@ -100,6 +167,8 @@ impl Order {
             None
         } else if *key == DeleteRange::key() {
             decode_plain(value.as_bytes()).ok().map(Self::Delete)
+        } else if *key == Collect::key() {
+            Some(Self::Dequeue(Key::new(value.as_bytes())))
         } else if *key == Restoring::key() {
             let unix_millis = u64::from_be_bytes(value.as_bytes().try_into().ok()?);
             Some(Self::RefuseIdsBefore { unix_millis })

@@ -8,6 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::without_annex;
 use crate::key::{Key, Value};
 use crate::thunk::shown::shown;
 use crate::thunk::{Evaluation, Operator, Thunk};
@@ -199,7 +200,9 @@ impl Expected {
         let is_so = match self {
             Self::Absent => value.is_none(),
             Self::Present => value.is_some(),
-            Self::Value(expected) => value.as_ref() == Some(expected),
+            Self::Value(expected) => value
+                .as_ref()
+                .is_some_and(|value| without_annex(value.as_bytes()) == without_annex(expected.as_bytes())),
             Self::Version(expected) => version == Some(*expected),
         };
         Ok((!is_so).then_some(Found { value, version }))

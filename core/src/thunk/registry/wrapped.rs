@@ -5,6 +5,7 @@ use crate::key::{Key, KeyRange};
 use crate::thunk::cost::{Effects, Metered};
 use crate::thunk::evaluation::{Access, system_key};
 use crate::thunk::invocation::{Invocation, Rules};
+use crate::thunk::job::Run;
 use crate::thunk::{Keys, Reservations, View, Wrapped};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, Transaction};
@@ -18,7 +19,7 @@ impl Wrapped {
         }
         Ok(match (&self.keys, self.holder) {
             // Nothing is scheduled by the footprint of an open transaction.
-            (Keys::Open | Keys::OpenWithin(_), _) => footprint,
+            (Keys::Open | Keys::OpenWithin(_) | Keys::Scheduled(_), _) => footprint,
             _ if !self.yields() => footprint,
             (_, Some(_)) => footprint.write(Reservations::key()),
             (_, None) => footprint.read(Reservations::key()),
@@ -34,7 +35,7 @@ impl Wrapped {
         };
         let declared = registry.footprint_within_wrapper(&self.thunk, &self.arguments, discovered)?;
         Ok(match &self.keys {
-            Keys::Open => none.scan(KeyRange::from(Key::default())),
+            Keys::Open | Keys::Scheduled(_) => none.scan(KeyRange::from(Key::default())),
             Keys::OpenWithin(ranges) => none.scan_all(ranges.iter().cloned()),
             Keys::Declared | Keys::Discovered(_) => declared,
         })
@@ -54,7 +55,7 @@ impl Wrapped {
         };
         let own;
         let access = match &wrapped.keys {
-            Keys::Open => Access::Within(&[KeyRange::from(Key::default())]),
+            Keys::Open | Keys::Scheduled(_) => Access::Within(&[KeyRange::from(Key::default())]),
             Keys::OpenWithin(ranges) => Access::Within(ranges),
             _ if !wrapped.yields() => Access::Declared(&transaction.footprint),
             _ => match wrapped.own_footprint(registry) {
@@ -67,11 +68,7 @@ impl Wrapped {
             },
         };
         let mut guarded = Metered::new(view, 0);
-        if let Some(Err(abort)) = wrapped
-            .stages
-            .as_ref()
-            .map(|stages| stages.guards.check(&mut guarded, now))
-        {
+        if let Some(Err(abort)) = wrapped.stages.as_ref().map(|stages| stages.check(&mut guarded, now)) {
             return Ok(Effects::aborted(abort, guarded.cost()));
         }
         let invocation = Invocation {
@@ -81,6 +78,7 @@ impl Wrapped {
             now,
             rules: Rules::Wrapped,
             cost: guarded.cost(),
+            run: wrapped.run(),
         };
         let mut effects = registry.invoke(&invocation, &access, view)?;
         let abort = match &effects.outcome {
@@ -106,6 +104,7 @@ impl Wrapped {
         // Stages and key discovery get their turn by reserving, and an open transaction by its age.
         let is_open = self.stages.is_none() && !matches!(self.keys, Keys::Discovered(_));
         let since = self.retry.filter(|_| is_open).map_or(now, |retry| retry.since);
+        let since = self.run().map_or(since, |run| Timestamp::last_at(run.due));
         if let Some((reservation, key)) = in_the_way.filter(|(reservation, _)| reservation.since < since) {
             return Err(reservation.refusal(key));
         }
@@ -113,6 +112,13 @@ impl Wrapped {
             effects.writes.insert(Reservations::key(), reservations.encode());
         }
         Ok(())
+    }
+
+    fn run(&self) -> Option<Run> {
+        match self.keys {
+            Keys::Scheduled(run) => Some(run),
+            _ => None,
+        }
     }
 
     /// The abort of the whole transaction, if it is not that of the thunk.

@@ -1,0 +1,138 @@
+//! The description of a value: a tag for each of its parts, with the names of fields and variants.
+//!
+//! It has no data of its own, and is read side by side with the plain encoding. A name stands once,
+//! and so does a run of elements that look alike. So a long list adds next to nothing.
+
+use std::ops::Range;
+
+use super::annex::push_number;
+
+/// What comes next in a value. The numbers are part of the format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr)]
+#[repr(u8)]
+pub(super) enum Tag {
+    Byte = 1,
+    SignedByte = 2,
+    Unsigned = 3,
+    Signed = 4,
+    Bool = 5,
+    Char = 6,
+    Float32 = 7,
+    Float64 = 8,
+    Text = 9,
+    Bytes = 10,
+    None = 11,
+    Some = 12,
+    Unit = 13,
+    /// A name and the variant's content follow.
+    Variant = 14,
+    /// These have their length in the plain encoding. Their elements follow, and [`Tag::End`].
+    List = 15,
+    Map = 16,
+    /// The same without a length.
+    Tuple = 17,
+    OpenMap = 18,
+    Struct = 19,
+    /// A name and the field's value follow.
+    Field = 20,
+    /// The element before comes so many more times; the count follows in four bytes.
+    Again = 21,
+    End = 22,
+}
+
+/// A description that is being written.
+#[derive(Default)]
+pub(super) struct Description {
+    pub(super) bytes: Vec<u8>,
+    /// Each name so far, with the place at which it is spelled out.
+    names: Vec<(&'static str, usize)>,
+    open: Vec<Container>,
+    /// How many of those are open maps, whose entries will be moved.
+    open_maps: usize,
+    /// Whether entries were moved, so that the shape depends on the order in which they came.
+    pub(super) is_reordered: bool,
+}
+
+#[derive(Default)]
+struct Container {
+    /// Where the present element begins.
+    start: usize,
+    /// The last element that is spelled out.
+    last: Range<usize>,
+    /// Of an open map: where each entry begins, in the plain encoding and here.
+    entries: Option<Vec<(usize, usize)>>,
+}
+
+impl Description {
+    /// A name is twice its length and its bytes, or twice the place of that and one.
+    pub(super) fn name(&mut self, name: &'static str) {
+        if let Some((_, place)) = self.names.iter().find(|(known, _)| *known == name) {
+            return push_number(&mut self.bytes, 2 * place + 1);
+        }
+        if self.open_maps == 0 {
+            self.names.push((name, self.bytes.len()));
+        }
+        push_number(&mut self.bytes, 2 * name.len());
+        self.bytes.extend(name.as_bytes());
+    }
+
+    pub(super) fn open(&mut self, tag: Tag) {
+        self.bytes.push(tag as u8);
+        self.open_maps += usize::from(tag == Tag::OpenMap);
+        self.open.push(Container {
+            entries: (tag == Tag::OpenMap).then(Vec::new),
+            ..Container::default()
+        });
+    }
+
+    /// Begins an element or an entry at this place of the plain encoding.
+    pub(super) fn begin_element(&mut self, plain_place: usize) {
+        if let Some(container) = self.open.last_mut() {
+            container.start = self.bytes.len();
+            if let Some(entries) = &mut container.entries {
+                entries.push((plain_place, container.start));
+            }
+        }
+    }
+
+    pub(super) fn end_element(&mut self) {
+        let Some(Container {
+            start,
+            last,
+            entries: None,
+        }) = self.open.last_mut()
+        else {
+            return;
+        };
+        if self.bytes[*start..] != self.bytes[last.clone()] {
+            *last = *start..self.bytes.len();
+            return;
+        }
+        self.bytes.truncate(*start);
+        match self.bytes.last_chunk_mut() {
+            Some(count) if last.end < *start => *count = u32::from_le_bytes(*count).saturating_add(1).to_le_bytes(),
+            _ => self.bytes.extend([Tag::Again as u8, 1, 0, 0, 0]),
+        }
+    }
+
+    /// Ends a container. The entries of an open map are sorted, in `plain` too: serde hands over
+    /// those of a flattened `HashMap` in the order of their hashes.
+    pub(super) fn close(&mut self, plain: &mut [u8]) {
+        if let Some(mut starts) = self.open.pop().and_then(|container| container.entries) {
+            (self.open_maps, self.is_reordered) = (self.open_maps - 1, true);
+            starts.push((plain.len(), self.bytes.len()));
+            let entry = |pair: &[(usize, usize)]| {
+                let ((from, tags_from), (to, tags_to)) = (pair[0], pair[1]);
+                Some((plain.get(from..to)?.to_vec(), self.bytes[tags_from..tags_to].to_vec()))
+            };
+            // An oversized value has lost its last bytes, and is refused anyway.
+            if let Some(mut entries) = starts.windows(2).map(entry).collect::<Option<Vec<_>>>() {
+                entries.sort_unstable();
+                let (data, tags): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
+                plain[starts[0].0..].copy_from_slice(&data.concat());
+                self.bytes[starts[0].1..].copy_from_slice(&tags.concat());
+            }
+        }
+        self.bytes.push(Tag::End as u8);
+    }
+}

@@ -1,0 +1,124 @@
+//! What the database knows of its registered tables. It is stored and replicated as rows of
+//! [`TABLES`], which programs may read and watch.
+
+use serde::{Deserialize, Serialize};
+
+use super::entries::Index;
+use super::{Table, range_of};
+use crate::codec::decode_value;
+use crate::key::{Key, KeyRange, Value};
+use crate::thunk::Evaluation;
+use crate::thunk::job::JobId;
+
+/// The registered tables by their names.
+pub const TABLES: Table<String, TableState> = Table::new("~plimsoll.tables");
+
+/// A copy of the indexes of each table that has any. Every write reads it, so it is kept short.
+pub(super) const INDEXES: Table<String, Vec<IndexState>> = Table::new("~plimsoll.indexes");
+
+/// A registered table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TableState {
+    /// The type of its keys, such as `(String, u64)`.
+    pub key_type: String,
+    /// Its indexes.
+    pub indexes: Vec<IndexState>,
+    /// The migrations that have run or are to run, in order.
+    pub migrations: Vec<MigrationState>,
+    /// How many rows and entries the present build has passed, while there is one.
+    pub building: Option<u64>,
+    /// The first rows over which the last build has failed: duplicates, and rows that cannot be read.
+    pub problems: Vec<String>,
+    /// Values of every type that its rows may have.
+    #[doc(hidden)]
+    pub samples: Vec<Value>,
+    #[doc(hidden)]
+    pub key_description: Vec<u8>,
+    /// Whether all rows have been given an annex.
+    pub(super) is_described: bool,
+    /// The tables in which entries may be left that no row lists.
+    pub(super) to_clean: Vec<String>,
+    /// Where the present walk over rows or entries goes on.
+    pub(super) next: Option<Key>,
+    /// Whether the build has passed all rows.
+    pub(super) is_cleaning: bool,
+    /// The version of the thunk that maintains it.
+    pub(super) definition: u32,
+}
+
+/// An index of a registered table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct IndexState {
+    /// The name of the table that holds its entries.
+    pub name: String,
+    /// The version of its rule.
+    pub version: u32,
+    /// Whether it has the entries of all rows. Until then, lookups through it fail.
+    pub is_ready: bool,
+}
+
+/// A migration of a registered table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MigrationState {
+    /// Its name.
+    pub name: String,
+    /// How many rows it has passed.
+    pub rows: u64,
+    /// Whether it has passed all of them.
+    pub is_done: bool,
+    /// Where it goes on.
+    pub(super) next: Option<Key>,
+}
+
+impl IndexState {
+    pub(super) fn is(&self, index: &Index) -> bool {
+        self.name == index.name && self.version == index.version
+    }
+}
+
+impl TableState {
+    /// Whether no build or migration is under way.
+    pub fn is_settled(&self) -> bool {
+        self.building.is_none() && self.migrations.iter().all(|migration| migration.is_done)
+    }
+
+    /// The keys of the rows and entries of the table with this name.
+    #[doc(hidden)]
+    pub fn ranges(&self, table: &str) -> Vec<KeyRange> {
+        let indexes = self.indexes.iter().map(|index| &index.name).chain(&self.to_clean);
+        indexes.map(String::as_str).chain([table]).map(range_of).collect()
+    }
+}
+
+/// The job that builds and migrates the table with this name. Its failures are listed under this id.
+pub fn job_of(table: &str) -> JobId {
+    JobId::named(&format!("~plimsoll.tables\0{table}"))
+}
+
+/// The keys under which the database remembers the table with this name.
+#[doc(hidden)]
+pub fn keys_of(table: &str) -> [Key; 4] {
+    let job = job_of(table);
+    [TABLES.key(table), INDEXES.key(table), job.job_key(), job.failure_key()]
+}
+
+/// The indexes that writes must maintain; `None` unless the table is registered with some.
+pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Option<Vec<IndexState>> {
+    let stored = (evaluation.unindexed.get() != table).then(|| peek(evaluation, &INDEXES.key(table)))?;
+    if stored.is_none() {
+        evaluation.unindexed.set(table);
+    }
+    decode_value(&stored?).ok()
+}
+
+pub(super) fn is_registered(evaluation: &Evaluation<'_>, table: &str) -> bool {
+    peek(evaluation, &TABLES.key(table)).is_some()
+}
+
+/// No footprint declares the catalog, and a group has only the keys that one does.
+fn peek(evaluation: &Evaluation<'_>, key: &Key) -> Option<Value> {
+    (!evaluation.has_groups()).then(|| evaluation.peek(key))?
+}

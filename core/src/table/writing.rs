@@ -1,0 +1,289 @@
+//! Writes a row together with its index entries.
+//!
+//! A stored row lists the entries that it has, and each entry names its row. So entries are removed
+//! whatever rule made them, and never another row's. Rows of the release before have no such list:
+//! the rule says which entries they may have. See `docs/internals/storage.md#rows`.
+
+use super::RowError;
+use super::catalog::{self, IndexState};
+use super::entries::{Entry, Index, IndexEntries, Kind};
+
+use crate::codec::{Annexed, without_annex};
+use crate::key::{Key, Value};
+use crate::thunk::Evaluation;
+use crate::time::Hlc;
+use crate::transaction::Abort;
+
+/// The entries of a stored row by the table's rule.
+pub(super) type Rule<'a> = Box<dyn Fn(&Key, &Value) -> Result<IndexEntries, RowError> + 'a>;
+
+/// Whether a row is written as the release before did. No record of that release has met a row with
+/// an annex, so such a row is always written in the present way.
+pub(super) fn is_legacy(evaluation: &Evaluation<'_>, stored: Option<&Value>) -> bool {
+    evaluation.is_bare() && stored.is_none_or(|stored| Annexed::of(stored.as_bytes()).is_none())
+}
+
+/// The key of the row to which a stored entry belongs, if it says so.
+pub(super) fn owner_of(entry: &Value) -> Option<Key> {
+    Annexed::of(entry.as_bytes())?.links().next()
+}
+
+/// What a write needs to know of a table.
+pub(super) struct Writer<'a> {
+    pub(super) table: &'static str,
+    pub(super) declared: &'static [Index],
+    /// `None` for a table without entries.
+    pub(super) rule: Option<Rule<'a>>,
+}
+
+/// The row that is replaced.
+#[derive(Default)]
+struct Before {
+    by_rule: IndexEntries,
+    /// The entries that it lists; `None` for a row without an annex.
+    listed: Option<Vec<Key>>,
+    expiry: Option<Hlc>,
+}
+
+/// One write, while its entries are checked.
+struct Write<'a> {
+    row: &'a Key,
+    before: Before,
+    expiry: Option<Hlc>,
+    /// Whether every entry is looked at, and a duplicate that the row already was is an error.
+    is_repair: bool,
+}
+
+/// What to do about one entry of the new row.
+enum Step {
+    Put(Value),
+    /// It is stored as it should be.
+    Keep,
+    /// The row goes on without it.
+    Lack,
+}
+
+impl Writer<'_> {
+    /// Replaces the row `before` by `after`, or deletes it. After an error nothing was written.
+    pub(super) fn write(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        row: &Key,
+        before: Option<&Value>,
+        after: Option<(Value, IndexEntries)>,
+    ) -> Result<(), Abort> {
+        self.replace(evaluation, row, before, after, false)
+    }
+
+    /// Writes whatever is missing or outdated of a stored row, whose value is to be `value`, and of its
+    /// entries.
+    pub(super) fn repair(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        row: &Key,
+        value: Value,
+        entries: IndexEntries,
+    ) -> Result<(), Abort> {
+        let before = evaluation.with_expired(|evaluation| evaluation.peek(row));
+        self.replace(evaluation, row, before.as_ref(), Some((value, entries)), true)
+    }
+
+    fn replace(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        row: &Key,
+        stored: Option<&Value>,
+        after: Option<(Value, IndexEntries)>,
+        is_repair: bool,
+    ) -> Result<(), Abort> {
+        let (value, entries) = after.unzip();
+        let (mut entries, before) = (entries.unwrap_or_default(), self.before(row, stored));
+        if let Some(fault) = entries.fault.take() {
+            return Err(fault);
+        }
+        self.keep_maintained(evaluation, &mut entries, &before)?;
+        let has_end = entries.all.values().any(|entry| entry.kind == Kind::End);
+        let annexed = value.as_ref().and_then(|value| Annexed::of(value.as_bytes()));
+        // A row without an annex cannot say when it expires, and its entries must not go without it.
+        let expiry = entries
+            .end()
+            .filter(|_| has_end && annexed.is_some() && !evaluation.has_groups());
+        let write = Write {
+            row,
+            before,
+            expiry,
+            is_repair,
+        };
+        let mut changes = write.removals(evaluation, &entries)?;
+        let mut listed = Vec::new();
+        for (key, entry) in entries.all {
+            match write.step(evaluation, &key, &entry, self.rule.as_ref())? {
+                Step::Put(value) => changes.push((key.clone(), Some(value))),
+                Step::Keep => {}
+                Step::Lack => continue,
+            }
+            listed.push(key);
+        }
+        let is_linked =
+            |annexed: &Annexed<'_>| !listed.is_empty() || annexed.links().next().is_some() || annexed.expiry != expiry;
+        match annexed
+            .filter(is_linked)
+            .map(|annexed| annexed.with(expiry, &listed))
+            .or(value)
+        {
+            Some(value) if is_repair && stored == Some(&value) => {}
+            Some(value) => evaluation.put(row, value)?,
+            None => evaluation.delete(row)?,
+        }
+        changes.into_iter().try_for_each(|(key, value)| match value {
+            Some(value) => evaluation.put(&key, value),
+            None => evaluation.delete(&key),
+        })
+    }
+
+    /// A row of another type has no entries by the rule. It must still be possible to replace it.
+    fn before(&self, row: &Key, stored: Option<&Value>) -> Before {
+        let Some(stored) = stored else { return Before::default() };
+        let annexed = Annexed::of(stored.as_bytes());
+        Before {
+            by_rule: self
+                .rule
+                .as_ref()
+                .and_then(|rule| rule(row, stored).ok())
+                .unwrap_or_default(),
+            listed: annexed.map(|annexed| annexed.links().collect()),
+            expiry: annexed.and_then(|annexed| annexed.expiry),
+        }
+    }
+
+    /// Keeps the entries of those indexes that the catalog has. So a node whose program adds an index
+    /// writes the same as the others, until all have that program.
+    fn keep_maintained(
+        &self,
+        evaluation: &Evaluation<'_>,
+        entries: &mut IndexEntries,
+        before: &Before,
+    ) -> Result<(), Abort> {
+        let table = self.table;
+        let is_declared = |index| self.declared.iter().any(|declared| declared.name == index);
+        let undeclared = entries.all.values().find(|entry| !is_declared(entry.index));
+        if let Some(Entry { index, .. }) = undeclared.filter(|_| !self.declared.is_empty()) {
+            return Err(Abort::Malformed(format!(
+                "table {table} keeps entries in {index}; add that index to `declaring`"
+            )));
+        }
+        entries.all.retain(|_, entry| entry.kind != Kind::Wrapped);
+        let has_entries = before.listed.as_ref().is_some_and(|listed| !listed.is_empty());
+        let maintained = match catalog::indexes_of(evaluation, table) {
+            Some(maintained) => maintained,
+            None if self.rule.is_some() && self.declared.is_empty() || self.rule.is_none() && !has_entries => {
+                return Ok(());
+            }
+            None if catalog::is_registered(evaluation, table) => Vec::new(),
+            None if self.rule.is_some() => return Ok(()),
+            None => {
+                return Err(Abort::Malformed(format!(
+                    "a row of table {table} has index entries, which this write would bypass; write through the \
+                     indexed table, or register the table without indexes to drop them"
+                )));
+            }
+        };
+        let is_known = |state: &&IndexState| self.declared.iter().any(|index| state.is(index));
+        if let Some(IndexState { name, version, .. }) = maintained.iter().find(|state| !is_known(state)) {
+            return Err(Abort::Malformed(format!(
+                "table {table} has version {version} of the index {name}, which this write would bypass; use the \
+                 definition of the table that is registered"
+            )));
+        }
+        entries
+            .all
+            .retain(|_, entry| maintained.iter().any(|state| state.name == entry.index));
+        Ok(())
+    }
+}
+
+impl Write<'_> {
+    /// Deletions of the entries that the row had and is not to have.
+    fn removals(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        entries: &IndexEntries,
+    ) -> Result<Vec<(Key, Option<Value>)>, Abort> {
+        let Before { by_rule, listed, .. } = &self.before;
+        let had = listed.clone().unwrap_or_else(|| by_rule.all.keys().cloned().collect());
+        let mut removals = Vec::new();
+        for key in had.into_iter().filter(|key| !entries.all.contains_key(key)) {
+            let old = by_rule.all.get(&key);
+            let is_own = |found: Value| match owner_of(&found) {
+                Some(owner) => owner == *self.row,
+                None => old.is_none_or(|old| old.has_value_of(&found)),
+            };
+            if old.is_some_and(|old| old.kind != Kind::Unique) || evaluation.get(&key)?.is_none_or(is_own) {
+                removals.push((key, None));
+            }
+        }
+        Ok(removals)
+    }
+
+    fn step(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        key: &Key,
+        entry: &Entry,
+        rule: Option<&Rule<'_>>,
+    ) -> Result<Step, Abort> {
+        let old = self.before.by_rule.all.get(key);
+        let is_listed = self.before.listed.as_ref().map(|listed| listed.contains(key));
+        if old == Some(entry) && !self.is_repair {
+            match is_listed {
+                Some(true) if self.before.expiry == self.expiry => return Ok(Step::Keep),
+                // A thunk need not declare the entries that it leaves as they are.
+                None if !evaluation.may_write(key) => return Ok(Step::Keep),
+                Some(false) if !evaluation.may_write(key) => return Ok(Step::Lack),
+                _ => {}
+            }
+        }
+        let annexed = Annexed::of(entry.value.as_bytes());
+        let value = annexed.map_or_else(
+            || entry.value.clone(),
+            |annexed| annexed.with(self.expiry, std::slice::from_ref(self.row)),
+        );
+        let is_unique = entry.kind == Kind::Unique;
+        let found = if is_unique || self.is_repair {
+            evaluation.get(key)?
+        } else {
+            None
+        };
+        let is_free = match &found {
+            Some(found) if *found == value => return Ok(Step::Keep),
+            Some(found) if is_unique => match owner_of(found) {
+                Some(owner) => owner == *self.row || !still_has(evaluation, &owner, key, rule)?,
+                // An empty value does not say whose the entry is.
+                None if without_annex(found.as_bytes()).is_empty() => old.is_some(),
+                None => entry.has_value_of(found) || old.is_some_and(|old| old.has_value_of(found)),
+            },
+            _ => true,
+        };
+        match is_free {
+            true => Ok(Step::Put(value)),
+            // The row was a duplicate before the index existed, and gets no worse.
+            false if old.is_some() && !self.is_repair => Ok(Step::Lack),
+            false => Err(entry.taken_in_words(key)),
+        }
+    }
+}
+
+/// Whether the present rule gives the row `owner` this entry, as far as the thunk may look. An entry
+/// of an earlier rule, or of a row that a raw write has removed, is in nobody's way.
+fn still_has(
+    evaluation: &mut Evaluation<'_>,
+    owner: &Key,
+    entry: &Key,
+    rule: Option<&Rule<'_>>,
+) -> Result<bool, Abort> {
+    let Some(rule) = rule.filter(|_| evaluation.may_write(owner) && !evaluation.has_groups()) else {
+        return Ok(true);
+    };
+    let has = |row: Value| rule(owner, &row).map_or(true, |entries| entries.all.contains_key(entry));
+    Ok(evaluation.get(owner)?.is_some_and(has))
+}

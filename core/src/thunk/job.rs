@@ -1,0 +1,248 @@
+//! Scheduled transactions as they are stored, and what a replica reads of them.
+//!
+//! The schedule is ordinary data, so snapshots, backups and watches carry it like any rows. Its keys
+//! are those of four tables, whose names sort behind nearly all others.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::expiry;
+use super::view::{Portion, View};
+use crate::codec::decode_value;
+use crate::encoding::{Decode, Encode};
+use crate::id::TransactionId;
+use crate::key::{Direction, Key, KeyRange, Value};
+use crate::limits::{JOBS_IN_ROUND_BYTES_MAX, JOBS_IN_ROUND_MAX};
+use crate::time::Hlc;
+use crate::transaction::ThunkId;
+
+/// What the keys of all four tables begin with, and those of the catalog.
+pub(crate) const OWN_PREFIX: &str = "~plimsoll.";
+/// Each [`Job`] by its id.
+pub(crate) const JOBS: &str = "~plimsoll.jobs";
+/// The last [`Failure`] of each job.
+pub(crate) const FAILURES: &str = "~plimsoll.failures";
+/// An empty entry for each job, by time and id.
+const DUE: &str = "~plimsoll.due";
+/// The number of jobs of each thunk, by version and name.
+const NEEDED: &str = "~plimsoll.needed";
+
+/// How much of the queue of expiries one transaction collects.
+const COLLECTED_AT_ONCE: Portion = Portion {
+    entries: 1_024,
+    bytes: 256 << 10,
+};
+
+fn key_in(table: &str, parts: &[&[u8]]) -> Key {
+    Key::new([table.as_bytes(), &[0], &parts.concat()].concat())
+}
+
+/// The bytes of a key of `table` behind its name.
+fn behind<'a>(table: &str, key: &'a Key) -> &'a [u8] {
+    &key.as_bytes()[table.len() + 1..]
+}
+
+/// Identifies a scheduled transaction.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct JobId(pub(crate) u128);
+
+impl JobId {
+    /// The id of the recurring job with this name.
+    pub fn named(name: &str) -> Self {
+        Self(xxh3_128(&[b"n", name.as_bytes()].concat()))
+    }
+
+    /// The id of a job that a transaction schedules after `number` others.
+    pub(super) fn drawn(by: TransactionId, number: u32) -> Self {
+        let seed = [&b"t"[..], &by.as_u128().to_le_bytes(), &number.to_le_bytes()];
+        Self(xxh3_128(&seed.concat()))
+    }
+
+    pub(crate) fn job_key(self) -> Key {
+        key_in(JOBS, &[&self.0.to_be_bytes()])
+    }
+
+    pub(crate) fn failure_key(self) -> Key {
+        key_in(FAILURES, &[&self.0.to_be_bytes()])
+    }
+}
+
+impl fmt::Display for JobId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", self.0)
+    }
+}
+
+impl fmt::Debug for JobId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// A transaction that waits for its time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Job {
+    /// The name of its thunk.
+    pub name: String,
+    /// The version of its thunk.
+    pub version: u32,
+    /// The encoded thunk, which [`decode_value`] reads.
+    pub arguments: Value,
+    /// The time from which on it may run.
+    pub due: Hlc,
+    /// The time between two runs, if it recurs.
+    pub period: Option<Duration>,
+    /// How often this run was put off because a member lacked the thunk.
+    pub postponed: u32,
+}
+
+impl Job {
+    pub(crate) fn thunk(&self) -> ThunkId {
+        ThunkId {
+            name: self.name.as_str().into(),
+            version: self.version,
+        }
+    }
+
+    /// The first run after `now`, if the job recurs. Runs that were missed are not made up for.
+    pub(super) fn after(&self, now: Hlc) -> Option<Self> {
+        let period_ms = u64::try_from(self.period?.as_millis()).unwrap_or(u64::MAX).max(1);
+        let late_ms = now.unix_millis().saturating_sub(self.due.unix_millis());
+        let ahead_ms = (late_ms / period_ms + 1).saturating_mul(period_ms);
+        Some(Self {
+            due: self.due.plus(Duration::from_millis(ahead_ms)),
+            postponed: 0,
+            ..self.clone()
+        })
+    }
+
+    /// The key that counts the jobs of this thunk.
+    pub(super) fn needed_key(&self) -> Key {
+        key_in(NEEDED, &[&self.version.to_be_bytes(), self.name.as_bytes()])
+    }
+}
+
+/// The last time at which a job aborted, or could not be run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Failure {
+    /// The job as it was then.
+    pub job: Job,
+    /// When it failed.
+    pub at: Hlc,
+    /// Why it failed.
+    pub error: String,
+    /// Whether this run is tried again, because it only lacked its thunk.
+    pub will_retry: bool,
+    /// How often it has failed.
+    pub count: u64,
+}
+
+/// One run of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+pub(crate) struct Run {
+    pub(crate) due: Hlc,
+    pub(crate) id: JobId,
+}
+
+impl Run {
+    /// The key of its entry in the order of time.
+    pub(super) fn key(self) -> Key {
+        key_in(DUE, &[&self.due.bits().to_be_bytes(), &self.id.0.to_be_bytes()])
+    }
+
+    fn of_key(key: &Key) -> Option<Self> {
+        let (due, id) = behind(DUE, key).split_first_chunk()?;
+        Some(Self {
+            due: Hlc::from_bits(u64::from_be_bytes(*due)),
+            id: JobId(u128::from_be_bytes(id.try_into().ok()?)),
+        })
+    }
+
+    /// The first runs, in the order of time.
+    fn first(view: &dyn View, count: usize) -> impl Iterator<Item = Self> {
+        let mut rest = KeyRange::prefix(key_in(DUE, &[]));
+        let pages = std::iter::from_fn(move || {
+            let page = view.scan(&rest, Portion::of_entries(count), Direction::Forward);
+            rest = rest.beyond(&page.last()?.0, Direction::Forward);
+            Some(page)
+        });
+        // A raw write may have left a key here that is no run.
+        pages.flatten().filter_map(|(key, _)| Self::of_key(&key)).take(count)
+    }
+}
+
+/// What a replica must know of the schedule at all times.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Outlook {
+    /// When the next job is due, or the next expired value is to be collected.
+    pub(crate) next: Option<Hlc>,
+    /// The thunks for which jobs wait.
+    pub(crate) needed: BTreeSet<ThunkId>,
+}
+
+impl Outlook {
+    pub(crate) fn of(view: &dyn View) -> Self {
+        let first = view.scan(&expiry::queue(), Portion::of_entries(1), Direction::Forward);
+        let collection = first.first().and_then(|(place, _)| expiry::due_at(place));
+        let Some(run) = Run::first(view, 1).next() else {
+            return Self {
+                next: collection,
+                needed: BTreeSet::new(),
+            };
+        };
+        let all = KeyRange::prefix(key_in(NEEDED, &[]));
+        let counts = view.scan(&all, Portion::of_entries(usize::MAX), Direction::Forward);
+        let thunk = |key: &Key| {
+            let (version, name) = behind(NEEDED, key).split_first_chunk()?;
+            Some(ThunkId {
+                name: str::from_utf8(name).ok()?.into(),
+                version: u32::from_be_bytes(*version),
+            })
+        };
+        Self {
+            next: Some(collection.map_or(run.due, |due| due.min(run.due))),
+            needed: counts.iter().filter_map(|(key, _)| thunk(key)).collect(),
+        }
+    }
+}
+
+/// The jobs that are submitted in one round. A run has no job if a raw write has removed that.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct Agenda {
+    pub(crate) runs: Vec<(Run, Option<Job>)>,
+    /// Keys that have expired, and the last of their places in the queue.
+    pub(crate) expired: Option<(Vec<Key>, Key)>,
+}
+
+impl Agenda {
+    /// What is due before `time`, in a snapshot that is evaluated up to `evaluated`.
+    pub(crate) fn before(time: Hlc, evaluated: Hlc, view: &dyn View) -> Self {
+        let (mut jobs, mut bytes) = (Vec::new(), 0);
+        for run in Run::first(view, JOBS_IN_ROUND_MAX).take_while(|run| run.due < time) {
+            let stored = view.get(&run.id.job_key());
+            bytes += stored.as_ref().map_or(0, |stored| stored.value.as_bytes().len());
+            let job = stored.and_then(|stored| decode_value::<Job>(&stored.value).ok());
+            jobs.push((run, job.filter(|job| job.due == run.due)));
+            if bytes >= JOBS_IN_ROUND_BYTES_MAX {
+                break;
+            }
+        }
+        // Later transactions add places only behind this.
+        let complete = time.min(evaluated.plus(expiry::COLLECTED_AFTER));
+        let mut places = view.scan(&expiry::queue(), COLLECTED_AT_ONCE, Direction::Forward);
+        places.retain(|(place, _)| expiry::due_at(place).is_some_and(|due| due < complete));
+        let keys = places.iter().map(|(_, key)| Key::new(key.value.as_bytes())).collect();
+        Self {
+            runs: jobs,
+            expired: places.pop().map(|(last, _)| (keys, last)),
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! A snapshot without the values that have expired.
+
+use super::view::{Portion, View};
+use crate::codec::has_expired;
+use crate::key::{Direction, Key, KeyRange};
+use crate::time::Hlc;
+use crate::transaction::Versioned;
+
+/// How many entries are read at a time behind one that has expired.
+const PAST_EXPIRED: usize = 256;
+
+/// What transactions see. Expired values cost them nothing, since those are about to be collected.
+pub(super) struct Live<'a> {
+    pub(super) stored: &'a dyn View,
+    pub(super) now: Hlc,
+}
+
+impl Live<'_> {
+    fn is_live(&self, found: &Versioned) -> bool {
+        !has_expired(&found.value, self.now) || self.has_groups()
+    }
+}
+
+impl View for Live<'_> {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        self.stored.get(key).filter(|found| self.is_live(found))
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        let mut page = self.stored.scan(range, portion, direction);
+        if page.iter().all(|(_, found)| self.is_live(found)) {
+            return page;
+        }
+        let (mut live, mut asked) = (Vec::new(), portion);
+        loop {
+            let last = page.last().filter(|_| asked.is_filled_by(&page));
+            let rest = last.map(|(last, _)| range.beyond(last, direction));
+            live.extend(page.into_iter().filter(|(_, found)| self.is_live(found)));
+            match rest {
+                Some(rest) if !portion.is_filled_by(&live) && !self.is_abandoned() => {
+                    asked.entries = PAST_EXPIRED;
+                    page = self.stored.scan(&rest, asked, direction);
+                }
+                _ => return portion.of(live.into_iter()),
+            }
+        }
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.stored.is_abandoned()
+    }
+
+    fn has_groups(&self) -> bool {
+        self.stored.has_groups()
+    }
+
+    fn with_expired(&self) -> Option<&dyn View> {
+        Some(self.stored)
+    }
+}

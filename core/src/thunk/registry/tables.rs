@@ -1,0 +1,84 @@
+//! The tables of a registry. Each is kept in order by a thunk of its own.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use super::{Code, Registry, RegistryError};
+use crate::codec::DecodeError;
+use crate::key::{Key, Value};
+use crate::thunk::Evaluation;
+use crate::transaction::{Abort, Footprint, ThunkId};
+
+/// The code that maintains one table.
+pub(crate) trait Maintenance: Any + Send + Sync {
+    fn table(&self) -> &'static str;
+    /// Its thunk, whose version stands for the table's definition.
+    fn thunk(&self) -> ThunkId;
+    /// Whether a raw write to this key would bypass an index.
+    fn guards(&self, key: &Key) -> bool;
+    fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<(), Abort>;
+}
+
+impl Registry {
+    pub(crate) fn add_table(&mut self, table: Arc<dyn Maintenance>) -> Result<&mut Self, RegistryError> {
+        if self.tables.iter().any(|known| known.table() == table.table()) {
+            let why = "a table of this name is registered already; register only its present definition".to_owned();
+            let table = table.table();
+            return Err(RegistryError::Table { table, why });
+        }
+        self.add_code(table.thunk(), Arc::new(Maintaining(Arc::clone(&table))))?;
+        self.tables.push(table);
+        Ok(self)
+    }
+
+    pub(crate) fn maintained(&self) -> impl Iterator<Item = &dyn Maintenance> {
+        self.tables.iter().map(Arc::as_ref)
+    }
+
+    /// The table whose indexes a built-in thunk would bypass, if it writes to such a table.
+    #[doc(hidden)]
+    pub fn bypassed_by(&self, footprint: impl FnOnce() -> Footprint) -> Option<&'static str> {
+        let writes = (!self.tables.is_empty()).then(footprint)?.writes;
+        let mut tables = self.tables.iter();
+        let bypassed = tables.find(|table| writes.iter().any(|key| table.guards(key)));
+        bypassed.map(|table| table.table())
+    }
+}
+
+struct Maintaining(Arc<dyn Maintenance>);
+
+const NOT_FOR_CLIENTS: &str = "the database submits this thunk itself";
+
+impl Code for Maintaining {
+    fn finds_keys(&self) -> bool {
+        true
+    }
+
+    fn body_hash(&self) -> Option<u64> {
+        None
+    }
+
+    fn encoded_again(&self, _: &Value) -> Option<Value> {
+        None
+    }
+
+    fn footprint(&self, _: &Value) -> Result<Footprint, DecodeError> {
+        Ok(Footprint::new())
+    }
+
+    fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort> {
+        self.0.evaluate(arguments, evaluation).map(|()| Value::default())
+    }
+
+    fn arguments_from(&self, _: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {
+        Err(NOT_FOR_CLIENTS.to_owned())
+    }
+
+    fn output_into(&self, _: &Value, _: &mut dyn erased_serde::Serializer) -> Result<(), String> {
+        Err(NOT_FOR_CLIENTS.to_owned())
+    }
+
+    fn output_from(&self, _: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {
+        Err(NOT_FOR_CLIENTS.to_owned())
+    }
+}

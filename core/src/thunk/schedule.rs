@@ -1,0 +1,220 @@
+//! How transactions change the schedule: they add and cancel jobs, and each run removes its own.
+//!
+//! A run removes its job in the transaction in which the job's thunk commits. That is why a job
+//! takes effect once, however many nodes submit it. See `docs/internals/protocol.md#jobs`. Tests:
+//! `tests/table/schedule.rs`, and under faults `sim/tests/tables.rs`.
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::job::{Failure, Job, JobId, Run};
+use super::{Evaluation, Thunk};
+use crate::codec::{self, EncodeError};
+use crate::key::Value;
+use crate::limits::JOB_ARGUMENTS_BYTES_MAX;
+use crate::time::Hlc;
+use crate::transaction::{Abort, ThunkId};
+
+/// A job whose thunk is missing is put off by the first time, and then by twice as long each time,
+/// up to the second.
+const POSTPONED_BY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+impl Evaluation<'_> {
+    /// Schedules `thunk` as a transaction of its own, at `at` or as soon as possible after it. The
+    /// job exists only if this transaction commits. It then takes effect once, unless it aborts or
+    /// is [cancelled](Evaluation::cancel). Its thunk must be registered.
+    ///
+    /// # Errors
+    ///
+    /// This transaction is not [open](Thunk::FINDS_KEYS), or the encoded thunk has more than
+    /// [`JOB_ARGUMENTS_BYTES_MAX`] bytes.
+    pub fn schedule<T: Thunk>(&mut self, at: Hlc, thunk: &T) -> Result<JobId, Abort> {
+        self.check_open("schedules a job")?;
+        let job = job_of(ThunkId::of::<T>(), thunk, at, None)?;
+        let id = JobId::drawn(self.id(), self.count_job());
+        self.put_job(id, &job)?;
+        Ok(id)
+    }
+
+    /// Schedules `thunk` to run once in each `period`, the first time one period from now.
+    ///
+    /// It replaces the recurring job of the same `name`, and keeps that job's next time if the
+    /// period is the same. So a program can call this at every start. Runs that are missed while
+    /// the database is down become a single run.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`schedule`](Evaluation::schedule), or the period is below a millisecond.
+    pub fn schedule_every<T: Thunk>(&mut self, name: &str, period: Duration, thunk: &T) -> Result<JobId, Abort> {
+        self.check_open("schedules a job")?;
+        if period < Duration::from_millis(1) {
+            let text = format!("the job {name:?} has a period of {period:?}, but the shortest is 1ms");
+            return Err(Abort::Malformed(text));
+        }
+        let id = JobId::named(name);
+        let mut job = job_of(ThunkId::of::<T>(), thunk, self.now().hlc.plus(period), Some(period))?;
+        if let Some(before) = self.job(id)? {
+            self.remove_job(id, &before)?;
+            if before.period == job.period {
+                job.due = before.due;
+            }
+        }
+        self.put_job(id, &job)?;
+        Ok(id)
+    }
+
+    /// Schedules one of Plimsoll's own thunks, in place of the job with this id.
+    pub(crate) fn schedule_as<T: Serialize + DeserializeOwned>(
+        &mut self,
+        id: JobId,
+        at: Hlc,
+        (thunk, arguments): (ThunkId, &T),
+    ) -> Result<(), Abort> {
+        self.cancel(id)?;
+        self.put_job(id, &job_of(thunk, arguments, at, None)?)
+    }
+
+    /// Cancels a job, and removes the record of its failure if there is one. Returns whether the job
+    /// was still waiting: if so, it will not run again.
+    ///
+    /// # Errors
+    ///
+    /// This transaction is not [open](Thunk::FINDS_KEYS).
+    pub fn cancel(&mut self, id: JobId) -> Result<bool, Abort> {
+        self.check_open("cancels a job")?;
+        if self.get(&id.failure_key())?.is_some() {
+            self.delete(&id.failure_key())?;
+        }
+        let job = self.job(id)?;
+        if let Some(job) = &job {
+            self.remove_job(id, job)?;
+        }
+        Ok(job.is_some())
+    }
+
+    /// Takes a run off the schedule, before its thunk is evaluated, which may then cancel the next
+    /// one. Fails with [`Abort::Stale`] unless this very call is due.
+    pub(super) fn begin_run(&mut self, run: Run, thunk: &ThunkId, arguments: &Value) -> Result<(), Abort> {
+        let is_called = |job: &Job| job.thunk() == *thunk && job.arguments == *arguments;
+        let Some(job) = self.due_job(run)?.filter(is_called) else {
+            let (at, keys) = (run.due, vec![run.id.job_key()]);
+            return Err(Abort::Stale { at, keys });
+        };
+        if job.postponed > 0 {
+            self.delete(&run.id.failure_key())?;
+        }
+        self.replace_job(run.id, &job, job.after(self.now().hlc))
+    }
+
+    /// The job with this id. A value of another type, which only a raw write can leave, is no job.
+    fn job(&mut self, id: JobId) -> Result<Option<Job>, Abort> {
+        let stored = self.get(&id.job_key())?;
+        Ok(stored.and_then(|stored| codec::decode_value(&stored).ok()))
+    }
+
+    /// The job of a run, if the run has neither happened nor been cancelled, and its time has come.
+    fn due_job(&mut self, run: Run) -> Result<Option<Job>, Abort> {
+        let now = self.now().hlc;
+        Ok(self.job(run.id)?.filter(|job| job.due == run.due && job.due <= now))
+    }
+
+    fn replace_job(&mut self, id: JobId, job: &Job, next: Option<Job>) -> Result<(), Abort> {
+        self.remove_job(id, job)?;
+        next.map_or(Ok(()), |next| self.put_job(id, &next))
+    }
+
+    fn put_job(&mut self, id: JobId, job: &Job) -> Result<(), Abort> {
+        self.put_as(&id.job_key(), job)?;
+        self.put(&Run { due: job.due, id }.key(), Value::default())?;
+        self.count_needed(job, 1)
+    }
+
+    fn remove_job(&mut self, id: JobId, job: &Job) -> Result<(), Abort> {
+        self.delete(&id.job_key())?;
+        self.delete(&Run { due: job.due, id }.key())?;
+        self.count_needed(job, -1)
+    }
+
+    fn count_needed(&mut self, job: &Job, change: i64) -> Result<(), Abort> {
+        let key = job.needed_key();
+        let count = self
+            .get(&key)?
+            .and_then(|count| codec::decode_value::<u64>(&count).ok());
+        match count.unwrap_or(0).saturating_add_signed(change) {
+            0 => self.delete(&key),
+            count => self.put_as(&key, &count),
+        }
+    }
+}
+
+fn job_of<T: Serialize + DeserializeOwned>(
+    id: ThunkId,
+    thunk: &T,
+    due: Hlc,
+    period: Option<Duration>,
+) -> Result<Job, Abort> {
+    let what = || format!("the arguments of the scheduled thunk {id}");
+    let arguments = codec::encode_value_within(thunk, JOB_ARGUMENTS_BYTES_MAX).map_err(|error| match error {
+        EncodeError::Oversized { bytes, limit } => Abort::TooLarge {
+            what: what(),
+            bytes: bytes as u64,
+            limit: limit as u64,
+        },
+        error => Abort::Malformed(format!("{}: {error}", what())),
+    })?;
+    Ok(Job {
+        name: id.name.to_string(),
+        version: id.version,
+        arguments,
+        due,
+        period,
+        postponed: 0,
+    })
+}
+
+/// Records that a run has failed, and takes it off the schedule.
+///
+/// An aborted transaction writes nothing, so this is a transaction of its own. The error is among
+/// its arguments, because replicas of different builds may word the same abort differently.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RunFailed {
+    pub(crate) run: Run,
+    pub(crate) error: String,
+    /// Whether the thunk was not evaluated because a member lacks it. The run is then tried again.
+    pub(crate) lacks_code: bool,
+}
+
+impl Thunk for RunFailed {
+    const NAME: &'static str = "plimsoll.run_failed";
+    const VERSION: u32 = 1;
+    const FINDS_KEYS: bool = true;
+    type Output = ();
+
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        let (id, now) = (self.run.id, evaluation.now().hlc);
+        let Some(job) = evaluation.job(id)?.filter(|job| job.due == self.run.due) else {
+            return evaluation.delete(&self.run.key());
+        };
+        let next = match self.lacks_code {
+            true => Some(Job {
+                due: now.plus(POSTPONED_BY.1.min(POSTPONED_BY.0 * (1 << job.postponed.min(16)))),
+                postponed: job.postponed.saturating_add(1),
+                ..job.clone()
+            }),
+            false => job.after(now),
+        };
+        evaluation.replace_job(id, &job, next)?;
+        let before = evaluation.get(&id.failure_key())?;
+        let before = before.and_then(|before| codec::decode_value::<Failure>(&before).ok());
+        let failure = Failure {
+            job,
+            at: now,
+            error: self.error.clone(),
+            will_retry: self.lacks_code,
+            count: before.map_or(1, |before| before.count.saturating_add(1)),
+        };
+        evaluation.put_as(&id.failure_key(), &failure)
+    }
+}

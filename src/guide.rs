@@ -2,6 +2,7 @@
 //!
 //! - [`transactions`]: thunks, keys, ids, reads, staged transactions and watches
 //! - [`tables`]: typed rows, indexes, expiry, and changing a type
+//! - [`scheduling`]: transactions that run later, or again and again
 //! - [`errors`]: what each error means, and what to do about it
 //! - [`groups`]: sharding, its guarantees and its costs
 //!
@@ -18,6 +19,7 @@ macro_rules! page {
         #[doc = "[keys]: crate::guide::transactions#keys"]
         #[doc = "[ids]: crate::guide::transactions#ids-and-retries"]
         #[doc = "[tables]: crate::guide::tables"]
+        #[doc = "[scheduling]: crate::guide::scheduling"]
         #[doc = "[errors]: crate::guide::errors"]
         #[doc = "[groups]: crate::guide::groups"]
         #[doc = "[testing]: crate::guide#other-pages"]
@@ -38,6 +40,7 @@ macro_rules! page {
 page! {
     transactions "../docs/guide/transactions.md"
     tables "../docs/guide/tables.md"
+    scheduling "../docs/guide/scheduling.md"
     errors "../docs/guide/errors.md"
     groups "../docs/guide/groups.md"
 }

@@ -71,6 +71,7 @@
 //! - **Built-in thunks**, for programs that write none: [`thunk::Put`], [`thunk::Write`] with its
 //!   conflict [intents](thunk::Intent), [`thunk::Operations`], merge [operators](thunk::Operator).
 //! - **Typed rows**: [`table::Table`], and [`guide::tables`].
+//! - **Later and recurring transactions**: [`schedule`], and [`guide::scheduling`].
 //! - **Limits** of everything, and what happens beyond each: [`limits`].
 //! - **Testing** under simulated faults: `plimsoll-sim` and `docs/guide/testing.md`. **Upgrades**
 //!   of code: `docs/operate/upgrading.md`, [`register`](Plimsoll::register).
@@ -89,7 +90,7 @@ pub mod runtime;
 #[doc(hidden)]
 pub use plimsoll_core::{client, codec, driver, executor, handoff, lattice, protocol, quorum, replica, store};
 #[doc(inline)]
-pub use plimsoll_core::{groups, id, key, limits, query, role, table, thunk, time, transaction};
+pub use plimsoll_core::{groups, id, key, limits, query, role, schedule, table, thunk, time, transaction};
 
 #[doc(inline)]
 pub use plimsoll_core::{

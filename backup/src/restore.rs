@@ -45,6 +45,9 @@ pub struct Restored {
     pub rows: u64,
 }
 
+/// What the keys of the catalog and the schedule begin with.
+const OWN: &str = "~plimsoll.";
+
 impl Archive {
     /// Writes the state of a moment into a database, which must have no data: the last moment that
     /// the archive covers, or `at`.
@@ -72,7 +75,10 @@ impl Archive {
                     let (place, last) = (self.place(), chosen.1);
                     return Err(BackupError::Incomplete { place, last });
                 }
-                if !database.scan(KeyRange::from(Key::default()), 1).await?.is_empty() {
+                let own = KeyRange::prefix(OWN.into());
+                let behind = KeyRange::from(own.end().cloned().unwrap_or_default());
+                let before = KeyRange::new(Key::default(), own.start().clone());
+                if !database.scan(before, 1).await?.is_empty() || !database.scan(behind, 1).await?.is_empty() {
                     let why = "the database is not empty; restore into a new one";
                     return Err(BackupError::NotEmpty(why.to_owned()));
                 }
@@ -82,6 +88,9 @@ impl Archive {
         let mark = |value| write_surely(database.clone(), vec![(Key::from(RESTORING), value)]);
         mark(Some(Value::new(format!("{} {at}", plan.bases[0].begun)))).await?;
         refuse_earlier_ids(database).await?;
+        // What this database's catalog says of its empty tables does not hold for the backup's.
+        let own = database.scan(KeyRange::prefix(OWN.into()), usize::MAX).await?;
+        write_surely(database.clone(), own.into_iter().map(|(key, _)| (key, None)).collect()).await?;
         let mut rows = Rows::new(database);
         let mut base = Reader::new(self, &plan.bases);
         while let Some((key, value)) = base.next().await? {
@@ -297,7 +306,7 @@ async fn write_surely(database: Plimsoll, rows: Vec<(Key, Option<Value>)>) -> Re
 async fn submit_surely(database: &Plimsoll, thunk: &impl Thunk) -> Result<(), BackupError> {
     let id = database.next_id();
     for attempt in 1.. {
-        match database.submit_as(id, thunk).await {
+        match database.submit_raw(id, thunk).await {
             Ok(_) => return Ok(()),
             Err(error) if attempt < ATTEMPTS && error.is_worth_retrying() => sleep(PAUSE).await,
             Err(error) => return Err(BackupError::Write(error)),

@@ -48,7 +48,7 @@ pub(super) type Handler = Box<dyn Fn(Vec<u8>) -> Answering + Send + Sync>;
 #[derive(Clone)]
 pub struct Service {
     inbox: Arc<dyn Fn(NodeId, Vec<Message>) -> bool + Send + Sync>,
-    handlers: Arc<dyn Fn(Caller) -> Handler + Send + Sync>,
+    handlers: Arc<dyn Fn(Caller, bool) -> Handler + Send + Sync>,
 }
 
 impl Service {
@@ -87,10 +87,21 @@ impl Service {
         H: Fn(Vec<u8>) -> A + Send + Sync + 'static,
         A: Future<Output: Into<AnswerBytes>> + Send + 'static,
     {
+        Self::for_releases(inbox, move |caller, _| connect(caller))
+    }
+
+    /// The same, where `connect` is also told whether the caller can read the annex of a row.
+    pub(crate) fn for_releases<I, C, H, A>(inbox: I, connect: C) -> Self
+    where
+        I: Fn(NodeId, Vec<Message>) -> bool + Send + Sync + 'static,
+        C: Fn(Caller, bool) -> H + Send + Sync + 'static,
+        H: Fn(Vec<u8>) -> A + Send + Sync + 'static,
+        A: Future<Output: Into<AnswerBytes>> + Send + 'static,
+    {
         Self {
             inbox: Arc::new(inbox),
-            handlers: Arc::new(move |caller| {
-                let handler = connect(caller);
+            handlers: Arc::new(move |caller, reads_annex| {
+                let handler = connect(caller, reads_annex);
                 Box::new(move |request| Box::pin(handler(request).map(Into::into)))
             }),
         }
@@ -101,8 +112,8 @@ impl Service {
     }
 
     /// Makes the handler of a connection that has just begun.
-    pub(super) fn handler(&self, caller: Caller) -> Handler {
-        (self.handlers)(caller)
+    pub(super) fn handler(&self, caller: Caller, reads_annex: bool) -> Handler {
+        (self.handlers)(caller, reads_annex)
     }
 }
 

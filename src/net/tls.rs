@@ -27,6 +27,17 @@ use crate::id::NodeId;
 /// talk to the next.
 pub(super) const PROTOCOL: &[u8] = b"plimsoll/3";
 
+/// The same protocol between ends that can read the annex of a row. It is preferred.
+const WITH_ANNEX: &[u8] = b"plimsoll/3+annex";
+
+/// Whether the other end of a connection can read the annex of a row.
+pub(super) fn reads_annex(connection: &quinn::Connection) -> bool {
+    let agreed = connection
+        .handshake_data()
+        .and_then(|data| data.downcast::<quinn::crypto::rustls::HandshakeData>().ok());
+    agreed.is_some_and(|agreed| agreed.protocol.as_deref() == Some(WITH_ANNEX))
+}
+
 /// The configuration with which a node accepts connections. It never changes, because each
 /// connection looks up the present credentials. Returns an error, in words, if the provider lacks
 /// what QUIC needs.
@@ -36,7 +47,7 @@ pub(super) fn accepting(tended: &Arc<Tended>) -> Result<QuicServerConfig, String
         .map_err(|error| error.to_string())?
         .with_client_cert_verifier(Arc::new(CallerVerifier(Arc::clone(tended))))
         .with_cert_resolver(Arc::new(Shown(Arc::clone(tended))));
-    config.alpn_protocols = vec![PROTOCOL.to_vec()];
+    config.alpn_protocols = vec![WITH_ANNEX.to_vec(), PROTOCOL.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     QuicServerConfig::try_from(config).map_err(|error| error.to_string())
@@ -89,7 +100,7 @@ pub(super) fn calling(tended: &Arc<Tended>, node: NodeId, verdict: &Arc<Verdict>
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(Shown(Arc::clone(tended))));
-    config.alpn_protocols = vec![PROTOCOL.to_vec()];
+    config.alpn_protocols = vec![WITH_ANNEX.to_vec(), PROTOCOL.to_vec()];
     config.resumption = rustls::client::Resumption::disabled();
     QuicClientConfig::try_from(config).map_err(|error| error.to_string())
 }

@@ -28,6 +28,7 @@ mod renamed;
 mod threads;
 mod time;
 
+pub use handle::catalog::{IndexCheck, TableError};
 pub use handle::database::{Committed, Plimsoll, Rows};
 pub use handle::dry_run::DryRun;
 pub use handle::error::{

@@ -152,7 +152,7 @@ pub(in crate::net) async fn serve(
     service: &Service,
 ) {
     let (answers, answered) = unbounded_channel();
-    let handler = service.handler(caller.clone());
+    let handler = service.handler(caller.clone(), crate::net::tls::reads_annex(connection));
     let mut handled = JoinSet::new();
     let writing = write_answers(shared, &mut sending, answered);
     tokio::pin!(writing);

@@ -7,7 +7,7 @@ use crate::encoding::{Decode, Encode};
 
 use super::directory::Directory;
 use crate::client;
-use crate::codec::{decode_plain, decode_value, encode_plain};
+use crate::codec::{decode_plain, decode_value, encode_plain, without_annex};
 use crate::driver::{Answer, Call, CodeStatus, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
 use crate::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
 use crate::id::{GenesisId, NodeId, TransactionId};
@@ -138,6 +138,29 @@ pub(crate) enum Response {
 pub(crate) struct Answered {
     pub(crate) response: Response,
     pub(crate) held: HeldBytes,
+}
+
+impl Response {
+    /// Leaves only the plain encoding of the rows in it, for a client of the release before.
+    pub(crate) fn remove_annexes(&mut self) {
+        let remove = |value: &mut Value| *value = Value::new(without_annex(value.as_bytes()));
+        match self {
+            Self::Rows(Ok(Page { found, .. })) => {
+                let scanned = found.ranges.iter_mut().flatten().map(|(_, found)| found);
+                found
+                    .keys
+                    .iter_mut()
+                    .flatten()
+                    .chain(scanned)
+                    .for_each(|found| remove(&mut found.value));
+            }
+            Self::Changes(Ok(Changes { changes, .. })) => {
+                changes.iter_mut().flat_map(|change| &mut change.value).for_each(remove)
+            }
+            Self::Tried(Ok((_, Some(run)))) => run.writes.values_mut().flatten().for_each(remove),
+            _ => {}
+        }
+    }
 }
 
 impl From<Response> for Answered {

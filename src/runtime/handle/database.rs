@@ -149,6 +149,7 @@ impl Plimsoll {
     pub async fn submit<T: Thunk>(&self, thunk: &T) -> Result<Committed<T::Output>, SubmitError> {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
+        self.check_indexes_kept(thunk)?;
         let arguments = client::arguments(thunk)?;
         let (called, mut attempts) = ((&ThunkId::of::<T>(), &arguments), Attempts::default());
         let mut settlement = self.settle_thunk(&mut attempts, self.next_id(), called).await?;
@@ -174,6 +175,17 @@ impl Plimsoll {
     /// See [`SubmitError`]. [`SubmitError::may_have_happened`] says whether the transaction may
     /// have taken effect.
     pub async fn submit_as<T: Thunk>(&self, id: TransactionId, thunk: &T) -> Result<Committed<T::Output>, SubmitError> {
+        self.check_indexes_kept(thunk)?;
+        self.submit_raw(id, thunk).await
+    }
+
+    /// The same for a program that copies rows together with their index entries.
+    #[doc(hidden)]
+    pub async fn submit_raw<T: Thunk>(
+        &self,
+        id: TransactionId,
+        thunk: &T,
+    ) -> Result<Committed<T::Output>, SubmitError> {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
         let called = (&ThunkId::of::<T>(), &client::arguments(thunk)?);
@@ -218,7 +230,7 @@ impl Plimsoll {
             }
         }
         if !registry.finds_keys(thunk) {
-            let transaction = client::admit(&registry, id, thunk.clone(), arguments.clone())?;
+            let transaction = client::admit(&registry, id, thunk.clone(), registry.bare_arguments(thunk, arguments))?;
             return self.settle_in(attempts, transaction).await;
         }
         attempts.has_others = true;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
+use super::key_types;
 use crate::client::NotSubmitted;
 use crate::codec::{DecodeError, EncodeError};
 use crate::executor::SnapshotError;
@@ -60,7 +61,7 @@ pub enum SubmitError {
     #[error("not submitted: {0}")]
     Refused(Refusal),
     /// The thunk was evaluated and refused, the same on every replica. It changed nothing.
-    #[error("aborted: {abort}")]
+    #[error("aborted: {}", key_types::in_words(abort))]
     Aborted {
         /// The transaction.
         id: TransactionId,

@@ -1,8 +1,10 @@
 //! The handle on a database, and its methods.
 
+pub(crate) mod catalog;
 pub(crate) mod database;
 pub(crate) mod dry_run;
 pub(crate) mod error;
+pub(super) mod key_types;
 mod limited;
 mod pace;
 mod race;

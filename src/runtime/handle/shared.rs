@@ -1,6 +1,7 @@
 //! What all handles on one database share: its replicas, and which replica to ask first.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
@@ -78,6 +79,8 @@ pub(crate) struct Shared {
     pub(crate) deadline: Duration,
     /// That of each replica of this process, if there is one.
     pub(crate) budget: OnceLock<Budget>,
+    /// The tables whose key type was compared with a stored row, each with the name of that type.
+    pub(super) probed: Mutex<BTreeSet<(&'static str, &'static str)>>,
     /// Which replica to ask first next time.
     next: AtomicUsize,
     /// When to try the first replica again, if another one is asked first; in milliseconds after
@@ -137,6 +140,7 @@ impl Shared {
             code,
             deadline,
             budget: OnceLock::new(),
+            probed: Mutex::default(),
             next: AtomicUsize::new(0),
             probe_at_ms: AtomicU64::new(0),
             wrap_at_ms: AtomicU64::new(0),

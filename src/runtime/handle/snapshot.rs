@@ -28,7 +28,7 @@ use crate::transaction::Versioned;
 pub struct Snapshot {
     database: Plimsoll,
     at: Hlc,
-    _leases: Option<Arc<[Lease]>>,
+    leases: Option<Arc<[Lease]>>,
 }
 
 /// The entries of a range, one after the other. At most one page of them is in memory.
@@ -56,7 +56,7 @@ impl Plimsoll {
         Ok(Snapshot {
             database: self.clone(),
             at,
-            _leases: None,
+            leases: None,
         })
     }
 }
@@ -69,7 +69,7 @@ impl Snapshot {
     }
 
     /// Returns the same snapshot with a lease. The replicas of this process keep it as long as the
-    /// result, a clone of it, or one of its scans exists. Use this for reads that take minutes.
+    /// result, a clone of it, or an unfinished scan of it exists. Use this for reads that take minutes.
     ///
     /// A replica forgets the snapshot nevertheless if it falls so far behind that it takes over the
     /// state of a peer. No lease outlives the process.
@@ -115,7 +115,7 @@ impl Snapshot {
             return Err(failure);
         }
         Ok(Self {
-            _leases: Some(leases.into()),
+            leases: Some(leases.into()),
             ..self.clone()
         })
     }
@@ -202,6 +202,7 @@ impl Entries {
                 return Ok(Some(entry));
             }
             let Some(page) = self.pages.next(&self.snapshot.database).await? else {
+                self.snapshot.leases = None;
                 return Ok(None);
             };
             self.ready.extend(page.found.ranges.into_iter().flatten());

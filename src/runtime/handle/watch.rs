@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::database::{PAUSE, Plimsoll, is_passing, keep};
 use super::error::{ReadError, Unavailable, WatchError};
 use super::shared::check_runtime;
-use super::snapshot::Entries;
+use super::snapshot::{Entries, Snapshot};
 use crate::driver::{Answer, Call};
 use crate::executor::{Changes, ChangesQuery, KeyChange, Place, SnapshotError};
 use crate::key::{Key, KeyRange};
@@ -82,6 +82,8 @@ pub struct Watch {
     begun: Vec<KeyChange>,
     /// Which replica to ask first.
     turn: usize,
+    /// Keeps the changes from the start of the watch on, until it has caught up.
+    leased: Option<Snapshot>,
 }
 
 /// What a watch returns at a time.
@@ -107,6 +109,7 @@ impl Plimsoll {
             place: None,
             resume: Timestamp::last_at(Hlc::ZERO),
             begun: Vec::new(),
+            leased: None,
         }
     }
 }
@@ -114,6 +117,10 @@ impl Plimsoll {
 impl Plimsoll {
     /// Returns what is in a range, and a watch that begins where the entries end. Together they
     /// miss nothing.
+    ///
+    /// If this process has a replica, the snapshot is [leased](Snapshot::leased) until the entries
+    /// are read and the watch has caught up, so drop whichever of them you do not use. Otherwise both
+    /// must happen within [`VERSION_RETENTION`].
     ///
     /// ```
     /// # use plimsoll::prelude::*;
@@ -140,7 +147,9 @@ impl Plimsoll {
     /// No replica could say what the present state is. Trying again is safe.
     pub async fn follow(&self, range: KeyRange) -> Result<(Entries, Watch), ReadError> {
         let snapshot = self.snapshot(ReadMode::Strict).await?;
-        let watch = self.watch(range.clone()).after(Timestamp::last_at(snapshot.at()));
+        let mut watch = self.watch(range.clone()).after(Timestamp::last_at(snapshot.at()));
+        watch.leased = snapshot.leased().await.ok();
+        let snapshot = watch.leased.clone().unwrap_or(snapshot);
         Ok((snapshot.scan(Scan::forward(range, usize::MAX)), watch))
     }
 }
@@ -233,7 +242,12 @@ impl Watch {
             // A replica that has no room for another waiting watch answers at once.
             sleep(QUESTION_EVERY.saturating_sub(asked.elapsed())).await;
         }
-        Ok(self.take_in(changes))
+        let batch = self.take_in(changes);
+        // With half of the retention left, there is time to ask again.
+        if self.database.shared().now_ms() < self.resume.hlc.plus(VERSION_RETENTION / 2).unix_millis() {
+            self.leased = None;
+        }
+        Ok(batch)
     }
 
     fn go_to(&mut self, timestamp: Timestamp) {

@@ -17,6 +17,7 @@ use super::failure::OpenError;
 use super::machine;
 use super::migration;
 use super::storage::{self, Opened, RUN_BYTES};
+use super::tables;
 use super::thunks::Thunks;
 use crate::runtime::mail::inbox::{ReplicaHandle, inbox};
 use crate::runtime::mail::transport::Channels;
@@ -32,6 +33,7 @@ use crate::protocol::host::Restart;
 use crate::protocol::{LogEntry, Query, ReadMode};
 use crate::replica::{MemoryState, ReplicaLog, ReplicaState};
 use crate::store::{MemoryLog, StoreError};
+use crate::table::Definition;
 use crate::thunk::{Registry, Thunk, ThunkList};
 use crate::time::Hlc;
 
@@ -139,6 +141,14 @@ impl Builder {
     /// give all of its thunks one name by a type alias.
     pub fn thunks<T: ThunkList>(mut self) -> Self {
         self.thunks.register_all::<T>();
+        self
+    }
+
+    /// Registers a table. Opening compares it with the catalog and fails on an unsafe change.
+    /// Its indexes are then built and its migrations run in the background: see
+    /// [`table_ready`](Plimsoll::table_ready).
+    pub fn table(mut self, table: impl Into<Definition>) -> Self {
+        self.thunks.register_table(table.into());
         self
     }
 
@@ -251,6 +261,13 @@ impl Builder {
         };
         let mut registry = self.thunks.into_registry()?;
         registry.discover_keys(self.groups > 1);
+        if let Some(table) = registry.tables().next().filter(|_| self.groups > 1) {
+            let why = "a database with groups has no catalog; use its tables without registering them".to_owned();
+            return Err(OpenError::Table {
+                table: table.name(),
+                why,
+            });
+        }
         let code = Code::new(registry);
         let registry = code.current();
         let clocks = Clocks::start();
@@ -359,6 +376,10 @@ impl Builder {
         }
         let database = Plimsoll::new(shared);
         until_ready(&database).await?;
+        if let Err(error) = tables::enter_now(&database).await {
+            database.shutdown().await;
+            return Err(error);
+        }
         Ok(database)
     }
 }

@@ -24,6 +24,14 @@ pub enum OpenError {
         /// How many there can be.
         limit: usize,
     },
+    /// A registered table does not fit what is stored.
+    #[error("table {table} is refused: {why}")]
+    Table {
+        /// The table.
+        table: &'static str,
+        /// What is wrong, and what to do.
+        why: String,
+    },
     /// A node is named twice among the first members.
     #[error("{0} is listed twice; list each initial member once")]
     Twice(NodeId),

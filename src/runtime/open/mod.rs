@@ -19,6 +19,7 @@ mod serving;
 mod shares;
 mod storage;
 mod swap;
+mod tables;
 mod thunks;
 
 /// A database that is being opened.

@@ -15,6 +15,7 @@ use super::failure::OpenError;
 use super::founding::Founders;
 use super::neighbours::{Connected, Neighbours, Tasks};
 use super::serving::Served;
+use super::tables;
 use super::thunks::Thunks;
 use super::{Opening, deploy, machine, migration, recovery, storage};
 use crate::driver::{Budget, Driver, LogWriter, Policy, Shape, Worker};
@@ -29,6 +30,7 @@ use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::{Event, Inbox, inbox};
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
+use crate::table::Definition;
 use crate::thunk::{Level, Registry, Thunk, ThunkList};
 
 /// How long to wait for an address that is in use. A node of this process that was shut down frees
@@ -146,6 +148,15 @@ impl NodeBuilder {
     /// give all of its thunks one name by a type alias.
     pub fn thunks<T: ThunkList>(mut self) -> Self {
         self.thunks.register_all::<T>();
+        self
+    }
+
+    /// Registers a table. Opening fails on an unsafe change, and the catalog takes the
+    /// definition once every member has it.
+    /// Its indexes are then built and its migrations run in the background: see
+    /// [`table_ready`](Plimsoll::table_ready).
+    pub fn table(mut self, table: impl Into<Definition>) -> Self {
+        self.thunks.register_table(table.into());
         self
     }
 
@@ -303,7 +314,13 @@ impl NodeBuilder {
             }
         }
         served.serve(&endpoint);
-        Ok(Plimsoll::new(shared))
+        let database = Plimsoll::new(shared);
+        if let Err(error) = tables::compare_locally(&database).await {
+            database.shutdown().await;
+            return Err(error);
+        }
+        tasks.spawn(tables::enter_when_deployed(Arc::downgrade(&database.shared)));
+        Ok(database)
     }
 }
 

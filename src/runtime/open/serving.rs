@@ -112,7 +112,7 @@ fn service(served: Arc<Served>) -> Service {
         held.is_some() && frames.try_send(Event::Frame { from, messages, held }).is_ok()
     };
     let shares = Shares::default();
-    Service::for_connections(take, move |caller| {
+    Service::for_releases(take, move |caller, reads_annex| {
         let client = shares.of(&caller);
         let calls = served.replica.calls.of_client(Arc::clone(&client.share));
         let connection = Arc::new((caller, client, calls, Arc::clone(&served)));
@@ -123,13 +123,16 @@ fn service(served: Arc<Served>) -> Service {
                 let request = decode(&bytes);
                 // The request may wait for long, and holds its own copy of the bytes.
                 drop(bytes);
-                let Answered { response, held } = match request {
+                let Answered { mut response, held } = match request {
                     Ok(request) => match check(caller, &request) {
                         Ok(()) => answer((caller, client), request, calls, served).await,
                         Err(refusal) => Response::Reply(Reply::Refused(calls.refuse(refusal))).into(),
                     },
                     Err(error) => Response::Malformed(error).into(),
                 };
+                if !reads_annex {
+                    response.remove_annexes();
+                }
                 AnswerBytes::holding(encode(&response), held)
             }
         }

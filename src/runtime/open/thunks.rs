@@ -1,5 +1,6 @@
 //! The thunks that a builder collects until it opens.
 
+use crate::table::Definition;
 use crate::thunk::{Registry, RegistryError, Thunk, ThunkList};
 
 /// The thunks, or why one of them cannot be registered. Opening a database with them returns that
@@ -27,6 +28,15 @@ impl Thunks {
     pub(crate) fn register<T: Thunk>(&mut self) {
         if let Ok(registry) = &mut self.registry
             && let Err(error) = registry.register::<T>()
+        {
+            self.registry = Err(error);
+        }
+    }
+
+    /// Adds a table.
+    pub(crate) fn register_table(&mut self, table: Definition) {
+        if let Ok(registry) = &mut self.registry
+            && let Err(error) = registry.table(table)
         {
             self.registry = Err(error);
         }

@@ -1,0 +1,226 @@
+//! Whole tables: entering them into the catalog, waiting for their builds, checking and removing them.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::database::{Plimsoll, committed};
+use super::error::{ReadError, SubmitError};
+use crate::client::NotSubmitted;
+use crate::codec::Annexed;
+use crate::key::{Direction, Key, KeyRange, Value};
+use crate::protocol::{Query, ReadMode, Scan};
+use crate::schedule::FAILURES;
+use crate::table::catalog::{self, TABLES, TableState};
+use crate::table::{Definition, KeyType, name_in, range_of};
+use crate::thunk::{DeleteRanges, RESERVED_PREFIX, Refuse, Thunk};
+use crate::transaction::{Abort, ThunkId};
+
+/// How often the catalog is read while a build is awaited.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
+/// How many rows or entries a check reads from one snapshot, and how many faults it names.
+const CHECKED_AT_ONCE: usize = 500;
+const FAULTS_NAMED: usize = 20;
+
+/// Why something could not be done with a whole table.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TableError {
+    /// The catalog has no table of this name. Nothing happened.
+    #[error("table {0} is not in the catalog; register it with the builder of the database")]
+    NotRegistered(String),
+    /// A build or a migration has failed. It is tried again when the database is next opened.
+    #[error("table {table} is not ready: {}; correct that, and open the database again", problems.join("; "))]
+    Failed {
+        /// The table.
+        table: String,
+        /// What went wrong, with the rows.
+        problems: Vec<String>,
+    },
+    /// The catalog or the table could not be read. Nothing happened.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The transaction failed. The error says whether it may have had an effect.
+    #[error(transparent)]
+    Submit(#[from] SubmitError),
+}
+
+/// What a comparison of a table's indexes with its rows has found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct IndexCheck {
+    /// How many rows were checked.
+    pub rows: u64,
+    /// How many index entries were checked.
+    pub entries: u64,
+    /// How many entries are missing, or belong to no row.
+    pub faults: u64,
+    /// The first of them, in words.
+    pub examples: Vec<String>,
+}
+
+impl Plimsoll {
+    /// Waits until the indexes of a registered table are built and its migrations have run, under the
+    /// definition that this handle has, and returns the table's state. It has no deadline.
+    ///
+    /// # Errors
+    ///
+    /// The build or a migration has failed, the table is not registered, or the catalog cannot be read.
+    pub async fn table_ready(&self, table: &str) -> Result<TableState, TableError> {
+        let registry = self.registry();
+        let own = registry.tables().find(|own| own.name() == table);
+        loop {
+            let snapshot = self.snapshot(ReadMode::Strict).await?;
+            let failed = |problems| TableError::Failed {
+                table: table.to_owned(),
+                problems,
+            };
+            match (snapshot.row(TABLES, table).await?, own) {
+                (None, None) => return Err(TableError::NotRegistered(table.to_owned())),
+                (Some(state), own) if own.is_none_or(|own| own.is_entered_as(&state)) => {
+                    let failure = snapshot.row(FAILURES, catalog::job_of(table)).await?;
+                    if let Some(failure) = failure.filter(|failure| !failure.will_retry) {
+                        return Err(failed(vec![failure.error]));
+                    } else if state.building.is_none() && !state.problems.is_empty() {
+                        return Err(failed(state.problems));
+                    } else if state.is_settled() {
+                        return Ok(state);
+                    }
+                }
+                (stored, own) => own
+                    .map_or(Ok(()), |own| own.applied_to(stored).map(drop))
+                    .map_err(|why| failed(vec![why]))?,
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Removes all rows of a registered table with their index entries, in one transaction of any size.
+    ///
+    /// # Errors
+    ///
+    /// See [`TableError`].
+    pub async fn clear_table(&self, table: &str) -> Result<(), TableError> {
+        let ranges = self.table_state(table).await?.ranges(table);
+        Ok(self.submit(&DeleteRanges { ranges }).await.map(drop)?)
+    }
+
+    /// Like [`clear_table`](Plimsoll::clear_table), and removes the table from the catalog too, so that
+    /// its name is free for other types. Stop registering it first.
+    ///
+    /// # Errors
+    ///
+    /// See [`TableError`].
+    pub async fn drop_table(&self, table: &str) -> Result<(), TableError> {
+        let mut ranges = self.table_state(table).await?.ranges(table);
+        ranges.extend(catalog::keys_of(table).map(|key| KeyRange::new(key.clone(), key.next())));
+        Ok(self.submit(&DeleteRanges { ranges }).await.map(drop)?)
+    }
+
+    /// Checks that each row of a registered table has the index entries that it was written with, and
+    /// that each entry belongs to a row. It needs none of the table's code, and runs beside writes.
+    ///
+    /// # Errors
+    ///
+    /// See [`TableError`].
+    pub async fn check_indexes(&self, table: &str) -> Result<IndexCheck, TableError> {
+        let (state, mut check) = (self.table_state(table).await?, IndexCheck::default());
+        let indexes: Vec<&str> = state.indexes.iter().map(|index| index.name.as_str()).collect();
+        check.rows = self.check_links(table, &indexes, &mut check).await?;
+        for index in &indexes {
+            check.entries += self.check_links(index, &[table], &mut check).await?;
+        }
+        Ok(check)
+    }
+
+    /// Checks that each value of the table `from` is named by those to which it links in the tables `to`.
+    /// Returns how many values there are.
+    async fn check_links(&self, from: &str, to: &[&str], check: &mut IndexCheck) -> Result<u64, ReadError> {
+        let (mut rest, mut count) = (range_of(from), 0);
+        loop {
+            let page = self
+                .read(
+                    ReadMode::Strict,
+                    Query::scan(Scan::forward(rest.clone(), CHECKED_AT_ONCE)),
+                )
+                .await?;
+            let found = page.answer.ranges.into_iter().next().unwrap_or_default();
+            let Some((last, _)) = found.last() else {
+                return Ok(count);
+            };
+            (rest, count) = (rest.beyond(last, Direction::Forward), count + found.len() as u64);
+            let mut links = Vec::new();
+            for (key, found) in &found {
+                match Annexed::of(found.value.as_bytes()) {
+                    Some(annexed) => {
+                        let is_checked = |link: &Key| name_in(link.as_bytes()).is_some_and(|name| to.contains(&name));
+                        links.extend(
+                            annexed
+                                .links()
+                                .filter(is_checked)
+                                .map(|link| (key, annexed.key_type, link)),
+                        );
+                    }
+                    None if to.is_empty() => {}
+                    None => check.note(|| format!("{key} was written raw, or by an earlier release")),
+                }
+            }
+            let query = Query::keys(links.iter().map(|(.., link)| link.clone()));
+            let linked = self.read(ReadMode::At(page.at), query).await?.answer.keys;
+            for ((key, key_type, link), linked) in links.into_iter().zip(linked) {
+                let annexed = linked.as_ref().and_then(|linked| Annexed::of(linked.value.as_bytes()));
+                if annexed.is_none_or(|annexed| annexed.links().all(|back| back != *key)) {
+                    let what = if linked.is_none() {
+                        "is missing"
+                    } else {
+                        "does not belong to it"
+                    };
+                    check.note(|| format!("{} names {link}, which {what}", KeyType(key_type).show(key)));
+                }
+            }
+        }
+    }
+
+    async fn table_state(&self, table: &str) -> Result<TableState, TableError> {
+        let state = self.row(ReadMode::Strict, TABLES, table).await?;
+        state.ok_or_else(|| TableError::NotRegistered(table.to_owned()))
+    }
+
+    /// Refuses a built-in thunk that would write to a registered table with indexes.
+    pub(super) fn check_indexes_kept<T: Thunk>(&self, thunk: &T) -> Result<(), NotSubmitted> {
+        let is_built_in = T::NAME.starts_with(RESERVED_PREFIX);
+        match is_built_in
+            .then(|| self.registry().bypassed_by(|| thunk.footprint()))
+            .flatten()
+        {
+            Some(table) => Err(NotSubmitted::BypassesIndexes {
+                thunk: ThunkId::of::<T>(),
+                table,
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Enters a table into the catalog. The inner error says why its definition is refused.
+    pub(crate) async fn declare(&self, table: &Definition) -> Result<Result<(), String>, SubmitError> {
+        let settlement = self
+            .submit_encoded(self.next_id(), table.thunk(), Value::default())
+            .await?;
+        // Its output is empty, like that of this thunk.
+        match committed::<Refuse>(&settlement) {
+            Err(SubmitError::Aborted {
+                abort: Abort::Refused(why),
+                ..
+            }) => Ok(Err(why)),
+            ended => ended.map(|_| Ok(())),
+        }
+    }
+}
+
+impl IndexCheck {
+    fn note(&mut self, fault: impl FnOnce() -> String) {
+        self.faults += 1;
+        self.examples.extend((self.examples.len() < FAULTS_NAMED).then(fault));
+    }
+}

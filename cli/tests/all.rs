@@ -20,3 +20,4 @@ mod recovery;
 mod repair;
 mod serve;
 mod silence;
+mod tables;

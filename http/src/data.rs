@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use plimsoll::codec::without_annex;
 use plimsoll::key::Value;
 use plimsoll::protocol::{Query, ReadMode, Scan};
 use plimsoll::runtime::Rows;
@@ -18,6 +19,7 @@ use serde_json::{Value as Json, json};
 use crate::access::Allowed;
 use crate::parameters::{Form, Parameters, Span, identity};
 use crate::problem::Problem;
+use crate::typed::Typed;
 use crate::{Door, shown};
 
 /// Entries of one answer, unless the request says otherwise, and at most.
@@ -40,6 +42,8 @@ pub(crate) struct Get {
     hex: bool,
     #[serde(default)]
     number: bool,
+    /// The key is one of this table, and the row is shown with its types.
+    table: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -51,6 +55,8 @@ pub(crate) struct ScanParameters {
     hex: bool,
     #[serde(default)]
     number: bool,
+    /// Only the rows of this table, with their types.
+    table: Option<String>,
     prefix: Option<String>,
     from: Option<String>,
     to: Option<String>,
@@ -69,21 +75,45 @@ pub(crate) async fn get(
     State(door): State<Arc<Door>>,
     Allowed(database): Allowed,
     Path(key): Path<String>,
-    Parameters(Get { mode: how, hex, number }): Parameters<Get>,
+    Parameters(Get {
+        mode: how,
+        hex,
+        number,
+        table,
+    }): Parameters<Get>,
 ) -> Result<Response, Problem> {
-    let key = Form { hex, number }.key(&key)?;
+    let mut typed = Typed::default();
+    let key = match &table {
+        Some(table) => {
+            typed = Typed::of(&database).await;
+            typed.key(&database, table, &key).await?.map_err(Problem::bad)?
+        }
+        None => Form { hex, number }.key(&key)?,
+    };
     let Rows { at, answer } = database.read(mode(how.as_deref())?, Query::keys([key.clone()])).await?;
     let at = (AT, at.to_string());
     let Some(found) = answer.keys.into_iter().next().flatten() else {
         let problem = Problem::new(StatusCode::NOT_FOUND, format!("there is nothing at {key}"));
         return Ok(([at], problem).into_response());
     };
+    if table.is_some() {
+        let row = typed.row(&key, Some(&found.value)).to_string().into_bytes();
+        let (json, timestamp) = (
+            ("content-type", "application/json".to_owned()),
+            (TIMESTAMP, found.timestamp.to_string()),
+        );
+        return Ok((
+            [at, timestamp, json],
+            door.flight.hold(2 * row.len()).await?.into_body(row),
+        )
+            .into_response());
+    }
     let bytes = match number {
         true => {
             let number = Operator::number(&found.value).map_err(|error| Problem::bad(format!("{key}: {error}")))?;
             number.to_string().into_bytes()
         }
-        false => found.value.as_bytes().to_vec(),
+        false => without_annex(found.value.as_bytes()).to_vec(),
     };
     let body = door.flight.hold(2 * bytes.len()).await?.into_body(bytes);
     Ok(([at, (TIMESTAMP, found.timestamp.to_string())], body).into_response())
@@ -136,6 +166,7 @@ pub(crate) async fn scan(
         mode: how,
         hex,
         number,
+        table,
         prefix,
         from,
         to,
@@ -147,7 +178,17 @@ pub(crate) async fn scan(
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(Problem::bad(format!("`limit` must be from 1 to {LIMIT_MAX}")));
     }
-    let mut scan = Scan::forward(Span { prefix, from, to }.range(form)?, limit);
+    let mut typed = table.as_ref().map(|_| Typed::default());
+    let mut scan = Scan::forward(
+        Span {
+            table,
+            prefix,
+            from,
+            to,
+        }
+        .range(form)?,
+        limit,
+    );
     if let Some(last) = after {
         let last = Form { hex: true, ..form }.key(&last)?;
         scan.range = scan.range.beyond(&last, scan.direction);
@@ -159,8 +200,11 @@ pub(crate) async fn scan(
     while next.is_none()
         && let Some((key, versioned)) = found.next().await?
     {
-        let entry =
-            json!({ "key": key, "value": form.json(&versioned.value), "timestamp": versioned.timestamp.to_string() });
+        let mut entry = match &mut typed {
+            Some(typed) => typed.row(&key, Some(&versioned.value)),
+            None => json!({ "key": key, "value": form.json(&versioned.value) }),
+        };
+        entry["timestamp"] = json!(versioned.timestamp.to_string());
         page.extend((count > 0).then_some(b','));
         serde_json::to_writer(&mut page, &entry).expect("a vector takes everything");
         count += 1;

@@ -32,6 +32,7 @@ mod problem;
 mod schema;
 pub mod shown;
 mod tls;
+pub mod typed;
 mod watch;
 
 use std::sync::Arc;

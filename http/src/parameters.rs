@@ -4,8 +4,10 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use plimsoll::Plimsoll;
+use plimsoll::codec::without_annex;
 use plimsoll::id::{NoTransactionId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
+use plimsoll::table::range_of;
 use plimsoll::thunk::Operator;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -55,13 +57,17 @@ impl Form {
     /// A value in JSON.
     pub(crate) fn json(self, value: &Value) -> Json {
         let number = Operator::number(value).ok().filter(|_| self.number);
-        number.map_or_else(|| json!(value), |number| json!(number))
+        number.map_or_else(
+            || json!(Value::new(without_annex(value.as_bytes()))),
+            |number| json!(number),
+        )
     }
 }
 
 /// Which keys.
 #[derive(Debug)]
 pub(crate) struct Span {
+    pub(crate) table: Option<String>,
     pub(crate) prefix: Option<String>,
     pub(crate) from: Option<String>,
     pub(crate) to: Option<String>,
@@ -69,6 +75,12 @@ pub(crate) struct Span {
 
 impl Span {
     pub(crate) fn range(&self, form: Form) -> Result<KeyRange, Problem> {
+        if let Some(table) = &self.table {
+            let is_alone = self.prefix.is_none() && self.from.is_none() && self.to.is_none();
+            return is_alone
+                .then(|| range_of(table))
+                .ok_or_else(|| Problem::bad("`table` excludes `prefix`, `from` and `to`"));
+        }
         let key = |text: &Option<String>| text.as_deref().map(|text| form.key(text)).transpose();
         match (key(&self.prefix)?, key(&self.from)?, key(&self.to)?) {
             (Some(prefix), None, None) => Ok(KeyRange::prefix(prefix)),

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use crate::access::Allowed;
 use crate::parameters::{Form, Parameters, Span};
 use crate::problem::Problem;
+use crate::typed::Typed;
 
 /// The header by which a client that was cut off says what it has seen.
 const LAST_EVENT_ID: &str = "last-event-id";
@@ -32,6 +33,8 @@ pub(crate) struct WatchParameters {
     hex: bool,
     #[serde(default)]
     number: bool,
+    /// Only the rows of this table, with their types.
+    table: Option<String>,
     prefix: Option<String>,
     from: Option<String>,
     to: Option<String>,
@@ -58,13 +61,26 @@ pub(crate) async fn watch(
     let WatchParameters {
         hex,
         number,
+        table,
         prefix,
         from,
         to,
         after,
     } = parameters;
     let form = Form { hex, number };
-    let mut watch = database.watch(Span { prefix, from, to }.range(form)?);
+    let typed = match table {
+        Some(_) => Some(Typed::of(&database).await),
+        None => None,
+    };
+    let mut watch = database.watch(
+        Span {
+            table,
+            prefix,
+            from,
+            to,
+        }
+        .range(form)?,
+    );
     let seen = headers.get(LAST_EVENT_ID).and_then(|id| id.to_str().ok());
     if let Some(after) = seen.or(after.as_deref()) {
         watch = watch.after(place(after)?);
@@ -72,12 +88,19 @@ pub(crate) async fn watch(
     // What is written from now on is seen, also before the first event is taken.
     let begun = watch.begin().await?;
     let first = once(ready(Ok(Event::default().id(begun.to_string()))));
-    let events = unfold(Some(watch), move |watch| async move { Some(next(watch?, form).await) });
+    let events = unfold((Some(watch), typed), move |(watch, mut typed)| async move {
+        let (event, watch) = next(watch?, form, typed.as_mut()).await;
+        Some((event, (watch, typed)))
+    });
     Ok(Sse::new(first.chain(events)))
 }
 
 /// The next event, and the watch unless that was the last one.
-async fn next(mut watch: Watch, form: Form) -> (Result<Event, Infallible>, Option<Watch>) {
+async fn next(
+    mut watch: Watch,
+    form: Form,
+    mut typed: Option<&mut Typed>,
+) -> (Result<Event, Infallible>, Option<Watch>) {
     let Ok(batch) = timeout(PLACE_EVERY, watch.next()).await else {
         let place = watch.resume().map(|place| place.to_string()).unwrap_or_default();
         return (Ok(Event::default().id(place)), Some(watch));
@@ -85,6 +108,11 @@ async fn next(mut watch: Watch, form: Form) -> (Result<Event, Infallible>, Optio
     match batch {
         Ok(Batch { changes, resume }) => {
             let change = |change: &plimsoll::executor::KeyChange| {
+                if let Some(typed) = &mut typed {
+                    let mut row = typed.row(&change.key, change.value.as_ref());
+                    row["timestamp"] = json!(change.timestamp.to_string());
+                    return row;
+                }
                 let value = change.value.as_ref().map(|value| form.json(value));
                 json!({ "timestamp": change.timestamp.to_string(), "key": change.key, "value": value })
             };

@@ -4,6 +4,7 @@
 //! In JSON they are strings if they are UTF-8, and `{"hex": "..."}` otherwise. With `--hex` they
 //! always have the second form.
 
+use plimsoll::codec::without_annex;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::Operator;
 use serde_json::json;
@@ -60,6 +61,15 @@ impl Form {
     }
 }
 
+/// Writes JSON on one line that is safe for a terminal: JSON itself escapes only some control characters.
+pub(crate) fn json_line(json: &serde_json::Value) -> String {
+    let escaped = |letter: char| match letter.is_control() {
+        true => format!("\\u{:04x}", u32::from(letter)),
+        false => letter.to_string(),
+    };
+    json.to_string().chars().map(escaped).chain(["\n".to_owned()]).collect()
+}
+
 /// How values are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct Found {
@@ -77,14 +87,18 @@ impl Found {
 
     /// A value on one line.
     pub(crate) fn line(self, value: &Value) -> String {
-        self.as_number(value)
-            .map_or_else(|| self.form.line(value.as_bytes()), |number| number.to_string())
+        self.as_number(value).map_or_else(
+            || self.form.line(without_annex(value.as_bytes())),
+            |number| number.to_string(),
+        )
     }
 
     /// A value in JSON.
     pub(crate) fn json(self, value: &Value) -> serde_json::Value {
-        self.as_number(value)
-            .map_or_else(|| self.form.json(value.as_bytes()), |number| json!(number))
+        self.as_number(value).map_or_else(
+            || self.form.json(without_annex(value.as_bytes())),
+            |number| json!(number),
+        )
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) mod rebuild;
 pub(crate) mod recover;
 pub(crate) mod repair;
 pub(crate) mod serve;
+pub(crate) mod tables;
 pub(crate) mod trace;
 pub(crate) mod transport;
 pub(crate) mod watch;

@@ -2,15 +2,18 @@
 
 use clap::Args;
 use plimsoll::Plimsoll;
+use plimsoll::codec::without_annex;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::protocol::{Query, ReadMode, Scan};
 use plimsoll::runtime::{ReadError, Rows};
+use plimsoll::table::range_of;
+use plimsoll::thunk::Registry;
+use plimsoll_http::typed::Typed;
 use serde_json::json;
 
 use super::{Answer, Failure};
-use crate::ask::Ask;
-use crate::ask::access::Access;
-use crate::ask::shown::{Form, Found};
+use crate::ask::shown::{Form, Found, json_line};
+use crate::ask::source::Source;
 
 /// Which snapshots there are.
 const MODES: &str = "\
@@ -40,6 +43,9 @@ struct Snapshot {
 /// Which keys to read.
 #[derive(Args)]
 pub(super) struct Span {
+    /// Only the rows of this table. Each is printed as JSON, with its typed key and value.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["prefix", "from", "to", "hex"])]
+    pub(super) table: Option<String>,
     /// Only keys with this prefix.
     #[arg(long, value_name = "P", conflicts_with_all = ["from", "to"])]
     prefix: Option<String>,
@@ -56,7 +62,11 @@ pub(super) struct Span {
 #[command(after_help = format!("{MODES}\n\n{EXIT_STATUS_GET}"))]
 pub(crate) struct GetArguments {
     /// The key.
+    #[arg(allow_negative_numbers = true)]
     key: String,
+    /// Read a row of this table, and print it as JSON. The key is JSON too, such as `7` or `["ann",7]`.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["hex", "number", "raw"])]
+    table: Option<String>,
     #[command(flatten)]
     snapshot: Snapshot,
     #[command(flatten)]
@@ -65,7 +75,7 @@ pub(crate) struct GetArguments {
     #[arg(long, conflicts_with_all = ["hex", "number", "json"])]
     raw: bool,
     #[command(flatten)]
-    access: Access,
+    source: Source,
 }
 
 /// Read keys in order.
@@ -82,12 +92,36 @@ pub(crate) struct ScanArguments {
     #[command(flatten)]
     found: Found,
     #[command(flatten)]
-    access: Access,
+    source: Source,
 }
 
-impl Ask for GetArguments {
-    fn access(&self) -> &Access {
-        &self.access
+impl GetArguments {
+    pub(crate) fn run(&self, thunks: &Registry) -> Result<Answer, Failure> {
+        self.source.with(thunks, async |database| match &self.table {
+            Some(table) => self.ask_for_row(database, table).await,
+            None => self.ask(database).await,
+        })
+    }
+
+    async fn ask_for_row(&self, database: &Plimsoll, table: &str) -> Result<Answer, Failure> {
+        let mut typed = Typed::of(database).await;
+        let key = typed
+            .key(database, table, &self.key)
+            .await
+            .map_err(not_read)?
+            .map_err(Failure::Usage)?;
+        let Rows { at, answer } = database
+            .read(self.snapshot.mode, Query::keys([key.clone()]))
+            .await
+            .map_err(not_read)?;
+        let found = answer.keys.into_iter().next().flatten();
+        let mut json = typed.row(&key, found.as_ref().map(|found| &found.value));
+        let line = json_line(&json);
+        json["at"] = json!(at.to_string());
+        Ok(match found {
+            Some(_) => Answer::new(line, json),
+            None => Answer::new("", json).absent(format!("there is nothing at {key}")),
+        })
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
@@ -102,7 +136,7 @@ impl Ask for GetArguments {
         };
         json["value"] = self.found.json(&found.value);
         json["timestamp"] = json!(found.timestamp.to_string());
-        let bytes = found.value.as_bytes();
+        let bytes = without_annex(found.value.as_bytes());
         let text = match self.raw {
             true => bytes.to_vec(),
             false => (self.found.line(&found.value) + "\n").into_bytes(),
@@ -114,6 +148,9 @@ impl Ask for GetArguments {
 impl Span {
     pub(super) fn range(&self, form: Form) -> Result<KeyRange, String> {
         let key = |text: &String| form.key(text);
+        if let Some(table) = &self.table {
+            return Ok(range_of(table));
+        }
         if let Some(prefix) = &self.prefix {
             return Ok(KeyRange::prefix(key(prefix)?));
         }
@@ -126,9 +163,9 @@ impl Span {
     }
 }
 
-impl Ask for ScanArguments {
-    fn access(&self) -> &Access {
-        &self.access
+impl ScanArguments {
+    pub(crate) fn run(&self, thunks: &Registry) -> Result<Answer, Failure> {
+        self.source.with(thunks, async |database| self.ask(database).await)
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
@@ -140,21 +177,23 @@ impl Ask for ScanArguments {
         let mut entries: Vec<_> = answer.ranges.into_iter().flatten().collect();
         let is_more = entries.len() > limit;
         entries.truncate(limit);
-        let Found { form, .. } = self.found;
-        let text: String = entries
-            .iter()
-            .map(|(key, found)| format!("{}\t{}\n", form.line(key.as_bytes()), self.found.line(&found.value)))
-            .collect();
-        let rows: Vec<_> = entries
-            .iter()
-            .map(|(key, found)| {
-                json!({
-                    "key": form.json(key.as_bytes()),
-                    "value": self.found.json(&found.value),
-                    "timestamp": found.timestamp.to_string(),
-                })
-            })
-            .collect();
+        let (form, mut text, mut rows) = (self.found.form, String::new(), Vec::new());
+        let mut typed = match self.span.table {
+            Some(_) => Some(Typed::of(database).await),
+            None => None,
+        };
+        for (key, found) in &entries {
+            let mut row = match &mut typed {
+                Some(typed) => typed.row(key, Some(&found.value)),
+                None => json!({ "key": form.json(key.as_bytes()), "value": self.found.json(&found.value) }),
+            };
+            text += &match typed {
+                Some(_) => json_line(&row),
+                None => format!("{}\t{}\n", form.line(key.as_bytes()), self.found.line(&found.value)),
+            };
+            row["timestamp"] = json!(found.timestamp.to_string());
+            rows.push(row);
+        }
         if is_more {
             eprintln!("only the first {limit} entries are shown; see --limit and --from");
         }

@@ -9,6 +9,7 @@ use plimsoll::key::{Key, Value};
 use plimsoll::protocol::{ReadMode, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::thunk::{Put, Registry};
+use plimsoll_http::typed::Typed;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::mpsc::{Receiver, channel};
@@ -18,13 +19,15 @@ use super::read::Span;
 use super::{Answer, Failure, print};
 use crate::ask::Ask;
 use crate::ask::access::Access;
-use crate::ask::shown::Form;
+use crate::ask::shown::{Form, json_line};
 use crate::ask::source::Source;
 
 const EXPORT: &str = "\
 Each line is an object: {\"key\": \"a\", \"value\": \"1\"}. Bytes that are not text are written as
 {\"hex\": \"00ff\"}. Lines are in key order and come from one snapshot, which is printed to standard
-error. A snapshot is kept for at least 30 s; if an export takes longer, use `plimsoll backup`.";
+error. A snapshot is kept for at least 30 s; if an export takes longer, use `plimsoll backup`.
+
+With --table, rows are printed with their types for other programs; `import` cannot read those.";
 
 const IMPORT: &str = "\
 The input has the format of `plimsoll export`. Up to 100 lines are written per transaction, and
@@ -76,10 +79,18 @@ pub(crate) fn export(arguments: &ExportArguments, thunks: &Registry) -> Result<(
         let snapshot = database.snapshot(ReadMode::Strict).await.map_err(failed)?;
         let mut entries = snapshot.scan(Scan::forward(range, usize::MAX));
         let (mut lines, mut rows) = (Vec::new(), 0_u64);
+        let mut typed = match arguments.span.table {
+            Some(_) => Some(Typed::of(database).await),
+            None => None,
+        };
         while let Some((key, found)) = entries.next().await.map_err(failed)? {
             let value = found.value;
-            serde_json::to_writer(&mut lines, &Row { key, value }).expect("keys and values have a form in JSON");
-            lines.push(b'\n');
+            if let Some(typed) = &mut typed {
+                lines.extend(json_line(&typed.row(&key, Some(&value))).bytes());
+            } else {
+                serde_json::to_writer(&mut lines, &Row { key, value }).expect("keys and values have a form in JSON");
+                lines.push(b'\n');
+            }
             rows += 1;
             if lines.len() >= PRINT_BYTES {
                 print(&lines)?;
@@ -123,7 +134,12 @@ impl Ask for ImportArguments {
                     },
                 );
                 bytes = 0;
-                under_way.spawn(async move { database.submit(&put).await.map(|_| put.entries.len()) });
+                under_way.spawn(async move {
+                    database
+                        .submit_raw(database.next_id(), &put)
+                        .await
+                        .map(|_| put.entries.len())
+                });
             }
             while under_way.len() >= TRANSACTIONS || is_over && !under_way.is_empty() {
                 let done = under_way.join_next().await.expect("one is under way");

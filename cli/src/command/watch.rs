@@ -6,12 +6,13 @@ use plimsoll::executor::KeyChange;
 use plimsoll::runtime::{Batch, Watch, WatchError};
 use plimsoll::thunk::Registry;
 use plimsoll::time::Timestamp;
+use plimsoll_http::typed::Typed;
 use serde_json::json;
 
 use super::read::Span;
 use super::{Failure, print};
 use crate::ask::access::Access;
-use crate::ask::shown::Found;
+use crate::ask::shown::{Found, json_line};
 use crate::ask::with_database;
 
 const EXIT_STATUS: &str = "\
@@ -69,10 +70,22 @@ impl WatchArguments {
         let begun = watch.begin().await.map_err(failed)?;
         eprintln!("watching for changes after {}", begun.hlc);
         let mut printed = 0;
+        let mut typed = match self.span.table {
+            Some(_) => Some(Typed::of(database).await),
+            None => None,
+        };
         while self.count.is_none_or(|count| printed < count) {
             let Batch { changes, .. } = self.next(&mut watch, begun).await?;
             printed += changes.len() as u64;
-            let lines: String = changes.iter().map(|change| self.line(change, as_json) + "\n").collect();
+            let line = |change: &KeyChange| match &mut typed {
+                Some(typed) => {
+                    let mut row = typed.row(&change.key, change.value.as_ref());
+                    row["timestamp"] = json!(change.timestamp.to_string());
+                    json_line(&row)
+                }
+                None => self.line(change, as_json) + "\n",
+            };
+            let lines: String = changes.iter().map(line).collect();
             print(lines.as_bytes())?;
         }
         Ok(())

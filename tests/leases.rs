@@ -100,6 +100,9 @@ async fn a_scan_of_a_leased_snapshot_outlasts_snapshots_without_a_lease_also_ove
     let plain = plain.open().await.expect("a folder of its own");
     let grouped = Plimsoll::builder().groups(2).open().await.expect("threads");
     let unleased = Plimsoll::builder().open().await.expect("threads");
+    let followed = Plimsoll::builder().open().await.expect("threads");
+    followed.submit(&put_all(1)).await.expect("nothing is in the way");
+    let (mut entries, mut watch) = followed.follow(everything().range).await.expect("alive");
     let mut scans = Vec::new();
     for database in [&plain, &grouped] {
         database.submit(&put_all(1)).await.expect("nothing is in the way");
@@ -110,7 +113,11 @@ async fn a_scan_of_a_leased_snapshot_outlasts_snapshots_without_a_lease_also_ove
     // Replicas collect every four seconds, each at its own times.
     sleep(Duration::from_secs(6)).await;
     let later = unleased.snapshot(ReadMode::Strict).await.expect("alive");
-    write_until_collected(&[&plain, &grouped, &unleased], &later).await;
+    write_until_collected(&[&plain, &grouped, &followed, &unleased], &later).await;
+    let (_, first) = entries.next().await.expect("it is leased").expect("it was written");
+    assert_eq!(first.value, Value::from("1"));
+    drop(entries);
+    assert!(!watch.next().await.expect("its changes are kept").changes.is_empty());
     assert!(matches!(
         later.leased().await,
         Err(ReadError::Snapshot(SnapshotError::Collected { .. }))
@@ -123,7 +130,7 @@ async fn a_scan_of_a_leased_snapshot_outlasts_snapshots_without_a_lease_also_ove
         drop(scan);
         write_until_collected(&[database], &snapshot).await;
     }
-    for database in [plain, grouped, unleased] {
+    for database in [plain, grouped, followed, unleased] {
         database.shutdown().await;
     }
 }

@@ -17,5 +17,6 @@ mod open;
 mod outages;
 mod pages;
 mod planted;
+mod tables;
 mod tpcc;
 mod upgrade;

@@ -177,8 +177,9 @@ async fn rows_that_are_older_than_an_index_get_their_entries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_that_has_ended_is_not_seen_and_is_removed_some_time() {
-    let database = open().await;
+async fn with_groups_a_row_that_has_ended_is_not_seen_and_is_left_to_a_sweep() {
+    let builder = Plimsoll::builder().groups(2).thunks::<(SaveFor, Seen, Sweep)>();
+    let database = builder.open().await.unwrap();
     for (id, lasts_ms) in [(1, -60_000), (2, 600_000), (3, -1), (4, -60_000), (5, 600_000)] {
         database.submit(&save_for(id, lasts_ms)).await.unwrap();
     }

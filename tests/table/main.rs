@@ -1,10 +1,59 @@
 //! Typed tables through the public door: the laws and the bytes of keys, ranges, rows in thunks and
 //! stages, and reads from outside.
 
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
+#![allow(clippy::disallowed_methods, reason = "these tests wait for real time")]
+
+mod catalog;
+mod cluster;
+mod evolution;
+mod expiry;
 mod golden;
 mod index;
 mod laws;
+mod model;
 mod outside;
 mod ranges;
 mod rows;
+mod schedule;
 mod staged;
+
+use std::time::{Duration, Instant};
+
+use plimsoll::prelude::*;
+use plimsoll::table::Indexing;
+use serde::de::DeserializeOwned;
+
+const STRICT: ReadMode = ReadMode::Strict;
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// A builder whose calls outlast a loaded machine.
+fn builder() -> plimsoll::runtime::Builder {
+    Plimsoll::builder().deadline(Duration::from_secs(60))
+}
+
+/// Waits until something that the database does by itself has happened.
+async fn until(what: &str, mut has_happened: impl AsyncFnMut() -> bool) {
+    let began = Instant::now();
+    while !has_happened().await {
+        assert!(
+            began.elapsed() < Duration::from_secs(120),
+            "it never happens that {what}"
+        );
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+async fn all<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+    database: &Plimsoll,
+    table: Table<K, V, I>,
+) -> Vec<(K, V)> {
+    database
+        .rows(STRICT, table, Scan::forward(table.all(), usize::MAX))
+        .await
+        .unwrap()
+}
+
+async fn now(database: &Plimsoll) -> plimsoll::time::Hlc {
+    database.snapshot(STRICT).await.unwrap().at()
+}

@@ -181,9 +181,6 @@ async fn what_is_undeclared_or_of_another_type_aborts_and_names_table_and_key() 
     let Abort::Malformed(text) = aborted(database.submit(&sell).await) else {
         panic!("text is no item")
     };
-    assert!(
-        text.starts_with("the value at \"a\\x00\\x00\\x00\\x00\\x00\\x01\" of table stock is none of its type: "),
-        "{text}"
-    );
+    assert!(text.starts_with(r#"stock[("a", 1)] cannot be read"#), "{text}");
     database.shutdown().await;
 }

@@ -61,9 +61,6 @@ async fn a_row_of_another_type_ends_the_stages_and_names_table_and_key() {
         panic!("an item is no truth")
     };
     let text = abort.to_string();
-    assert!(
-        text.starts_with("the value at \"a\\x00") && text.contains("of table stock"),
-        "{text}"
-    );
+    assert!(text.starts_with(r#"stock[("a", 1)] cannot be read"#), "{text}");
     database.shutdown().await;
 }

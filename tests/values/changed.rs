@@ -21,9 +21,12 @@ fn a_number_read_with_another_sign_is_an_error_that_names_the_change() {
 
     const OLD: Table<u8, (u32, u32)> = Table::new("pairs");
     const NEW: Table<u8, (u32, i32)> = Table::new("pairs");
+    // A row is described, so it is read for as long as its number fits.
     let (key, value) = OLD.entry(1, &(7, 8)).expect("small");
+    assert_eq!(NEW.decode_row(&key, &value).expect("8 fits"), (1, (7, 8)));
+    let (key, value) = OLD.entry(1, &(7, u32::MAX)).expect("small");
     let error = NEW.decode_row(&key, &value).unwrap_err().to_string();
-    assert!(error.contains("table pairs") && error.contains("changed"), "{error}");
+    assert!(error.contains("table pairs") && error.contains("4294967295"), "{error}");
 }
 
 #[test]

@@ -114,12 +114,24 @@ fn a_field_that_is_there_is_written_whatever_its_attribute_says_of_others() {
 }
 
 const ROWS: Table<u8, Sparse> = Table::new("rows");
+const ONE_WAY: Table<u8, OneWay> = Table::new("one-way");
+
+#[test]
+fn a_row_may_leave_a_field_out_because_it_is_read_by_name() {
+    let sparse = Sparse { note: None, number: 1 };
+    let (key, value) = ROWS.entry(1, &sparse).expect("described");
+    assert_eq!(ROWS.decode_row(&key, &value).expect("described"), (1, sparse));
+}
 
 #[test]
 fn a_row_that_could_not_be_read_back_makes_no_entry() {
-    let sparse = Sparse { note: None, number: 1 };
-    assert!(ROWS.entry(1, &sparse).is_err());
-    assert!(ROWS.putting(1, &sparse).is_err());
+    let row = OneWay {
+        secret: 1,
+        first: 2,
+        second: None,
+    };
+    assert!(ONE_WAY.entry(1, &row).is_err());
+    assert!(ONE_WAY.putting(1, &row).is_err());
 }
 
 /// Writes a row that can be read, or one that cannot, into a table or beside it.
@@ -135,7 +147,7 @@ impl Thunk for PutSparse {
     type Output = ();
 
     fn footprint(&self) -> Footprint {
-        Footprint::new().write(ROWS.key(1)).write("raw")
+        Footprint::new().write(ROWS.key(1)).write(ONE_WAY.key(1)).write("raw")
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
@@ -144,6 +156,15 @@ impl Thunk for PutSparse {
             number: 1,
         };
         match self.in_table {
+            true if self.note.is_none() => ONE_WAY.put(
+                evaluation,
+                1,
+                &OneWay {
+                    secret: 1,
+                    first: 2,
+                    second: None,
+                },
+            ),
             true => ROWS.put(evaluation, 1, &row),
             false => evaluation.put_as(&Key::from("raw"), &row),
         }
@@ -181,7 +202,10 @@ async fn what_a_thunk_writes_or_gives_and_nobody_could_read_aborts_it() {
         else {
             panic!("{refused:?}")
         };
-        assert!(why.contains("skip_serializing_if"), "{why}");
+        assert!(
+            why.contains(if in_table { "secret" } else { "skip_serializing_if" }),
+            "{why}"
+        );
         let committed = database
             .submit(&PutSparse {
                 in_table,

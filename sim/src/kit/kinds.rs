@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use plimsoll::codec;
 use plimsoll::key::Value;
+use plimsoll::table::Definition;
 use plimsoll::thunk::{Registry, Thunk, Wrapped, unwrapped};
 use plimsoll::transaction::ThunkId;
 
@@ -16,6 +17,7 @@ use super::words::{Tables, in_words};
 pub(super) struct Kinds {
     thunks: BTreeMap<ThunkId, Kind>,
     pub(super) tables: Tables,
+    pub(super) registered: Vec<Definition>,
 }
 
 #[derive(Clone, Copy)]
@@ -54,6 +56,9 @@ impl Kinds {
             if !registry.contains(id) {
                 (kind.register)(&mut registry);
             }
+        }
+        for table in &self.registered {
+            registry.table(table.clone()).unwrap_or_else(|error| panic!("{error}"));
         }
         registry.evaluate_twice();
         registry

@@ -33,7 +33,7 @@ use std::rc::Rc;
 use plimsoll::client::arguments;
 use plimsoll::client::staged::{Stage, Staging};
 use plimsoll::groups::Rule;
-use plimsoll::table::{Table, TableKey};
+use plimsoll::table::{Definition, Table, TableKey};
 use plimsoll::thunk::Thunk;
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll_workload::check::Verdict;
@@ -210,6 +210,22 @@ impl Kit {
         I: 'static,
     {
         self.kinds.tables.add(table);
+        self
+    }
+
+    /// Registers a table, as a step of the set-up. Its indexes are then built and its migrations run
+    /// while the clients work, over the rows that earlier steps have written.
+    #[must_use]
+    pub fn registered(mut self, table: impl Into<Definition>) -> Self {
+        let table = table.into();
+        self.setup.push(scripts::Drawn {
+            name: table.name(),
+            thunk: table.thunk(),
+            arguments: Default::default(),
+            finds_keys: true,
+        });
+        self.kinds.tables.add_registered(table.clone());
+        self.kinds.registered.push(table);
         self
     }
 

@@ -15,6 +15,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::client::admit;
+use plimsoll::codec::has_expired;
 use plimsoll::groups::{GroupId, GroupMap, Route};
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
@@ -212,9 +213,15 @@ impl Replay<'_> {
             Some(Submitted::Thunk { thunk, arguments }) => {
                 let admitted = admit(self.registry, id, thunk.clone(), arguments.clone());
                 let evaluated = admitted.map_err(|error| error.to_string()).and_then(|transaction| {
-                    let evaluated = self
-                        .registry
-                        .evaluate(&transaction, at, &Watched { view: replayed, reads });
+                    let evaluated = self.registry.evaluate(
+                        &transaction,
+                        at,
+                        &Watched {
+                            view: replayed,
+                            reads,
+                            has_groups: self.map.is_some(),
+                        },
+                    );
                     evaluated.map_err(|error| error.to_string())
                 });
                 match evaluated {
@@ -338,7 +345,14 @@ fn compare(sight: &Sight, entries: &Entries, unexplained: &mut Vec<String>) {
         return;
     }
     let keys: BTreeSet<_> = sight.entries.keys().chain(entries.keys()).collect();
-    let differs = |key: &&&Key| sight.entries.get(**key) != entries.get(**key);
+    // A replica holds expired rows until they are collected, and a client sees none.
+    let live = |entries: &Entries, key: &Key| {
+        entries
+            .get(key)
+            .filter(|found| !has_expired(&found.value, sight.at))
+            .cloned()
+    };
+    let differs = |key: &&&Key| live(&sight.entries, key) != live(entries, key);
     let Some(key) = keys.iter().find(differs) else { return };
     let shown = |entries: &Entries| match entries.get(*key) {
         Some(found) => format!("{:?} of {}", found.value, moment(found.timestamp)),

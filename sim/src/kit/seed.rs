@@ -9,7 +9,7 @@ use std::sync::Arc;
 use plimsoll::id::NodeId;
 
 use plimsoll::time::Timestamp;
-use plimsoll::transaction::ThunkId;
+use plimsoll::transaction::{ThunkId, Transaction};
 use plimsoll_workload::check::{self, Checks, Verdict, Violation};
 use plimsoll_workload::random::Seed;
 
@@ -18,7 +18,7 @@ use super::invariant::{Invariants, guarded};
 use super::prepared::Prepared;
 use super::replay::{Outcomes, Replay};
 use super::scripts::{FINAL_READ, KitScripts, Setting};
-use super::seen::{Seen, Sight};
+use super::seen::{Seen, Sight, Submitted};
 use super::state::State;
 use super::timetable::Departure;
 use super::told::Told;
@@ -113,7 +113,8 @@ impl Kit {
             .map(|drawn| drawn.clone().wrapped(&registry))
             .collect();
         let clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, random);
-        let world = World::new(scenario, Seed(seed), clients, &registry)?;
+        let mut world = World::new(scenario, Seed(seed), clients, &registry)?;
+        let jobs = world.note_jobs();
         let mut ends = Vec::new();
         let mut on_end = |node, content: &Content| ends.push(sight_of(node, content));
         let mut virtual_us = 0;
@@ -123,6 +124,9 @@ impl Kit {
         let unanswered = fleet.final_reads_unanswered();
         let recorder = fleet.into_recorder();
         let mut seen = seen.borrow_mut();
+        for (id, Transaction { thunk, arguments, .. }) in jobs.take() {
+            seen.submitted.insert(id, Submitted::Thunk { thunk, arguments });
+        }
         let checks = Checks::new(check::Workload::Mixed).without("strict-serializability");
         let mut verdicts: Vec<(String, Verdict)> = judge_by(checks, scenario, &run, &recorder, unanswered, &[])
             .into_iter()

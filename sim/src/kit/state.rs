@@ -32,9 +32,12 @@ impl<'a> State<'a> {
         self.at
     }
 
-    /// Returns the value at `key`, or `None` if there is none.
+    /// Returns the value at `key`, or `None` if there is none or it has expired.
     pub fn get(&self, key: &Key) -> Option<&'a Value> {
-        self.entries.get(key).map(|versioned| &versioned.value)
+        self.entries
+            .get(key)
+            .map(|versioned| &versioned.value)
+            .filter(|value| !codec::has_expired(value, self.at))
     }
 
     /// Returns the value at `key` that a thunk wrote with
@@ -50,7 +53,10 @@ impl<'a> State<'a> {
 
     /// The entries in a range, ascending.
     pub fn range(&self, range: &KeyRange) -> impl Iterator<Item = (&'a Key, &'a Value)> + use<'a> {
-        within(self.entries, range).map(|(key, versioned)| (key, &versioned.value))
+        let at = self.at;
+        within(self.entries, range)
+            .map(|(key, versioned)| (key, &versioned.value))
+            .filter(move |(_, value)| !codec::has_expired(value, at))
     }
 
     /// Returns the entries whose keys begin with `prefix`, ascending, as thunks wrote them with
@@ -66,12 +72,12 @@ impl<'a> State<'a> {
 
     /// How many keys there are.
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.range(&KeyRange::from(Key::default())).count()
     }
 
     /// Whether there are no keys.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.len() == 0
     }
 }
 
@@ -142,9 +148,14 @@ pub(super) type Reads = BTreeMap<Key, Option<Value>>;
 pub(super) struct Watched<'a> {
     pub(super) view: &'a Replayed,
     pub(super) reads: &'a RefCell<Reads>,
+    pub(super) has_groups: bool,
 }
 
 impl View for Watched<'_> {
+    fn has_groups(&self) -> bool {
+        self.has_groups
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
         let found = self.view.get(key);
         let value = found.as_ref().map(|found| found.value.clone());

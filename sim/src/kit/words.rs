@@ -3,8 +3,9 @@
 use std::fmt::Debug;
 use std::rc::Rc;
 
+use plimsoll::codec::{Datum, decode_value};
 use plimsoll::key::{Key, Value};
-use plimsoll::table::{Table, TableKey};
+use plimsoll::table::{Definition, Table, TableKey, name_in};
 use plimsoll::time::Hlc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -38,7 +39,22 @@ impl<K: TableKey + Debug, V: Debug + DeserializeOwned, I> Typed for Table<K, V, 
     }
 }
 
+impl Typed for Definition {
+    fn key_in_words(&self, key: &Key) -> Option<String> {
+        (name_in(key.as_bytes())? == self.name()).then(|| self.key_type().show(key))
+    }
+
+    fn value_in_words(&self, key: &Key, value: &Value) -> Option<String> {
+        self.key_in_words(key)?;
+        Some(with_times(&decode_value::<Datum>(value).ok()?.to_string()))
+    }
+}
+
 impl Tables {
+    pub(super) fn add_registered(&mut self, table: Definition) {
+        self.0.push(Rc::new(table));
+    }
+
     pub(super) fn add<K, V, I>(&mut self, table: Table<K, V, I>)
     where
         K: TableKey + Debug,
@@ -101,5 +117,8 @@ mod tests {
         let expected = format!("(900, <time 1.250 s>, {})", u64::MAX);
         assert_eq!(tables.value(&KNOWN.key("zoë"), Some(&value)), expected);
         assert_eq!(tables.value(&OTHER.key("zoë"), Some(&value)), format!("{value:?}"));
+        tables.add_registered(OTHER.into());
+        assert_eq!(tables.key(&OTHER.key("zoë")), "other[\"zoë\"]");
+        assert_eq!(tables.value(&OTHER.key("zoë"), Some(&value)), expected);
     }
 }

@@ -227,6 +227,11 @@ impl<C: Clients> World<C> {
         self.hosts.iter_mut().for_each(|host| host.limit(Budget::new(bytes)));
     }
 
+    /// Returns a map that the run fills with the transactions that nodes submit for the schedule.
+    pub(crate) fn note_jobs(&mut self) -> outside::Noted {
+        self.outside.of_schedule.get_or_insert_default().clone()
+    }
+
     /// Checks that a node which reports ready answers strict reads.
     #[doc(hidden)]
     pub fn probe_readiness(&mut self) {

@@ -1,11 +1,13 @@
 //! What all nodes and clients share: the event queue, the network, what is in transit, and the
 //! counters.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use plimsoll::driver::SpeculationBug;
 use plimsoll::groups::Given;
-use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId};
+use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId, TransactionId};
 use plimsoll::protocol::Bug;
 use plimsoll::protocol::config::Membership;
 use plimsoll::protocol::frame::Frame;
@@ -13,6 +15,7 @@ use plimsoll::protocol::invariants::Watcher;
 use plimsoll::protocol::message::{HostMessage, Message};
 use plimsoll::thunk::Level;
 use plimsoll::time::Hlc;
+use plimsoll::transaction::Transaction;
 use plimsoll_workload::random::Seed;
 
 use super::crash::Crash;
@@ -33,6 +36,9 @@ use crate::topology::Topology;
 
 #[cfg(test)]
 pub(super) type Distort = Box<dyn Fn(usize, &mut plimsoll::protocol::Evaluated)>;
+
+/// Transactions by their ids, shared with the owner of a world.
+pub(crate) type Noted = Rc<RefCell<BTreeMap<TransactionId, Transaction>>>;
 
 /// Everything outside the nodes.
 pub(super) struct Outside {
@@ -66,6 +72,8 @@ pub(super) struct Outside {
     /// Changes the results of evaluation, by the node's place: for replicas with faults.
     #[cfg(test)]
     pub(super) distort: Option<Distort>,
+    /// Where to note the transactions that nodes submit for the schedule.
+    pub(super) of_schedule: Option<Noted>,
     /// How many times each kind of fault has happened to a machine.
     pub(super) faults: FaultCounts,
     /// Nodes that have crashed by their own trigger, each with the time after which it starts
@@ -138,6 +146,7 @@ impl Outside {
             speculation_bug: scenario.faults.speculation_bug(),
             #[cfg(test)]
             distort: None,
+            of_schedule: None,
             topology,
             cluster: ClusterId::new(u128::from(cluster.bits()) << u64::BITS | u128::from(cluster.bits())),
             queue: Queue::default(),

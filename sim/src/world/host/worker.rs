@@ -14,6 +14,7 @@ use plimsoll::groups::Layout;
 use plimsoll::id::GroupId;
 use plimsoll::protocol::Effect;
 use plimsoll::protocol::host::{self, News};
+use plimsoll::thunk::is_submitted_by_nodes;
 
 use super::super::event::{Event, content_of};
 use super::super::outside::Outside;
@@ -130,6 +131,13 @@ impl Host {
         match &mut task {
             Task::Work(Work::Evaluate { batch, .. }) => {
                 self.executor.work(batch.records.len() as u64 * prices.evaluation);
+                if let Some(noted) = &outside.of_schedule {
+                    let all = batch.records.iter().map(|(_, record)| &record.transaction);
+                    noted.borrow_mut().extend(
+                        all.filter(|one| is_submitted_by_nodes(one))
+                            .map(|one| (one.id, one.clone())),
+                    );
+                }
                 if let Some(planted) = outside.planted {
                     planted.reorder(self.place, Arc::make_mut(batch));
                 }
@@ -258,6 +266,7 @@ impl Host {
                     }),
                     Report::Flush { flush, .. } => content_of(&flush.bound()),
                     Report::Pressure(pressure) => content_of(&format!("{pressure:?}")),
+                    Report::Agenda(agenda) => content_of(&format!("{agenda:?}")),
                     Report::Closed => unreachable!("simulated nodes crash, and never close"),
                 };
                 self.step(time_us, 0, Input::Report(report), outside);

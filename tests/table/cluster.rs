@@ -1,0 +1,98 @@
+//! A table's definition is deployed to nodes one at a time, while they write.
+
+use plimsoll::prelude::*;
+use plimsoll::table::catalog::TABLES;
+use plimsoll::table::{Definition, IndexedTable};
+use serde::{Deserialize, Serialize};
+
+use super::{STRICT, all, until};
+use crate::loopback::{Cluster, PATIENCE};
+
+#[derive(Serialize, Deserialize)]
+struct Member {
+    name: String,
+}
+
+const BY_NAME: Table<String, ()> = Table::new("members.by-name");
+const PLAIN: Table<u64, Member> = Table::new("members");
+const RULE: IndexedTable<u64, Member> =
+    PLAIN.indexed(|_, member: &Member, entries| entries.unique(BY_NAME, &member.name, &()));
+const INDEXED: IndexedTable<u64, Member> = RULE.declaring(&[BY_NAME.index(1)]);
+const RETIRED: IndexedTable<u64, Member> = RULE.declaring(&[BY_NAME.index(1).retired()]);
+
+/// The same thunk in each build of the program, which has only its own definition of the table.
+#[derive(Serialize, Deserialize)]
+struct Join<const BUILD: u8>(u64);
+
+impl<const BUILD: u8> Thunk for Join<BUILD> {
+    const NAME: &'static str = "members.join";
+    const VERSION: u32 = 1;
+    const FINDS_KEYS: bool = true;
+    type Output = ();
+
+    fn evaluate(&self, tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+        let name = format!("m{}", self.0);
+        match BUILD {
+            0 => PLAIN.put(tx, self.0, &Member { name }),
+            1 => INDEXED.put(tx, self.0, &Member { name }),
+            _ => RETIRED.put(tx, self.0, &Member { name }),
+        }
+    }
+}
+
+async fn open(cluster: &Cluster, node: u32, build: u8) -> Plimsoll {
+    let mut opened = None;
+    // The address of a node that has just shut down may not be free yet.
+    until("the node opens", async || {
+        let builder = cluster.node(node, cluster.credentials(Some(node))).deadline(PATIENCE);
+        let (builder, table): (_, Definition) = match build {
+            0 => (builder.thunk::<Join<0>>(), PLAIN.into()),
+            1 => (builder.thunk::<Join<1>>(), INDEXED.into()),
+            _ => (builder.thunk::<Join<2>>(), RETIRED.into()),
+        };
+        opened = builder.table(table).open().await.ok();
+        opened.is_some()
+    })
+    .await;
+    opened.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_comes_and_goes_once_every_node_has_the_definition() {
+    let cluster = Cluster::new("table-deploys", 3);
+    let mut nodes = Vec::new();
+    for node in 1..=3 {
+        nodes.push(open(&cluster, node, 0).await);
+    }
+    nodes[0].table_ready("members").await.unwrap();
+    let client = Plimsoll::remote(cluster.credentials(None))
+        .deadline(PATIENCE)
+        .thunk::<Join<0>>();
+    let client = (1..=3).fold(client, |client, node| client.node(node, cluster.address(node)));
+    let (client, mut count) = (client.open().await.unwrap(), 0);
+    for (build, indexes_before, indexes_after) in [(1, 0, 1), (2, 1, 0), (0, 0, 0)] {
+        for node in 1..=3 {
+            let state = client.row(STRICT, TABLES, "members").await.unwrap().unwrap();
+            assert_eq!(state.indexes.len(), indexes_before, "node {node} lacks build {build}");
+            nodes.remove(0).shutdown().await;
+            nodes.push(open(&cluster, node, build).await);
+            let id = client.next_id();
+            until("it commits", async || {
+                client.submit_as(id, &Join::<0>(count)).await.is_ok()
+            })
+            .await;
+            count += 1;
+        }
+        let state = nodes[0].table_ready("members").await.unwrap();
+        assert_eq!(state.indexes.len(), indexes_after);
+        // Each node answers from its own copy.
+        for node in &nodes {
+            assert_eq!(all(node, PLAIN).await.len(), count as usize);
+            assert_eq!(all(node, BY_NAME).await.len(), count as usize * indexes_after);
+        }
+    }
+    client.shutdown().await;
+    for node in nodes {
+        node.shutdown().await;
+    }
+}

@@ -1,14 +1,13 @@
 //! Access to data: a request shows a token of the role that it needs.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use axum::body::HttpBody;
 use axum::extract::{FromRequestParts, Request, State};
-use axum::http::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN};
+use axum::http::header::{AUTHORIZATION, CONNECTION, HOST, ORIGIN};
 use axum::http::request::Parts;
-use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -16,8 +15,9 @@ use plimsoll::Plimsoll;
 use plimsoll::role::{Client, InvalidName, Role};
 use ring::digest::{SHA256, digest};
 
+use crate::origin::{Origins, is_loopback, is_loopback_page};
 use crate::problem::Problem;
-use crate::{Door, flight};
+use crate::{Door, bodies};
 
 /// Characters of a token at least: no shorter one resists guessing.
 const TOKEN_CHARACTERS_MIN: usize = 16;
@@ -28,7 +28,8 @@ pub enum Access {
     /// Everybody who reaches the address.
     Open,
     /// Programs of this machine, at an address that no other reaches. A page in a browser, which
-    /// may be anybody's, is none of them unless it comes from here.
+    /// may be anybody's, can only read, and only if it comes from here, unless its origin is
+    /// [allowed](crate::Api::allow_origins).
     Machine,
     /// Who shows a token, as `Authorization: Bearer TOKEN`.
     Tokens(Tokens),
@@ -86,6 +87,14 @@ pub enum InvalidTokens {
         /// Which, from 1.
         line: usize,
     },
+    /// A prefix of a scope looks like a list.
+    #[error("line {line}: {reason}")]
+    Prefix {
+        /// Which, from 1.
+        line: usize,
+        /// What is wrong with it.
+        reason: String,
+    },
     /// There is no token.
     #[error("the file has no tokens; add lines such as `writer 9f86d081884c7d659a2feaa0c55ad015`")]
     None,
@@ -98,11 +107,7 @@ impl FromStr for Tokens {
 
     fn from_str(text: &str) -> Result<Self, InvalidTokens> {
         let mut holders = BTreeMap::new();
-        for (place, content) in text.lines().enumerate() {
-            let (line, content) = (place + 1, content.trim());
-            if content.is_empty() || content.starts_with('#') {
-                continue;
-            }
+        for (line, content) in plimsoll::text::entries(text) {
             let mut words = content.split_whitespace();
             let role = words.next().and_then(|word| {
                 let mut known = [Role::Reader, Role::Writer].into_iter();
@@ -133,12 +138,13 @@ fn client<'a>(mut words: impl Iterator<Item = &'a str>, line: usize) -> Result<O
     let Some(name) = words.next() else { return Ok(None) };
     let client = name.parse::<Client>();
     let mut client = client.map_err(|error| InvalidTokens::Name { line, error })?;
+    let prefix = |text| plimsoll::text::prefix(text).map_err(|reason| InvalidTokens::Prefix { line, reason });
     for limit in words {
         match limit.split_once('=') {
             // An empty prefix would allow everything.
             Some((_, "")) => return Err(InvalidTokens::Line { line }),
-            Some(("keys", prefix)) => client.scope.keys.push(prefix.into()),
-            Some(("thunks", prefix)) => client.scope.thunks.push(prefix.to_owned()),
+            Some(("keys", text)) => client.scope.keys.push(prefix(text)?.as_str().into()),
+            Some(("thunks", text)) => client.scope.thunks.push(prefix(text)?),
             _ => return Err(InvalidTokens::Line { line }),
         }
     }
@@ -155,19 +161,24 @@ impl Access {
     fn holder(&self, headers: &HeaderMap) -> Option<&Holder> {
         let Self::Tokens(tokens) = self else { return None };
         let shown = headers.get(AUTHORIZATION)?.to_str().ok()?;
-        tokens.holders.get(&hash(shown.strip_prefix("Bearer ")?.trim()))
+        let (scheme, token) = shown.split_once(' ')?;
+        let holder = tokens.holders.get(&hash(token.trim()));
+        holder.filter(|_| scheme.eq_ignore_ascii_case("bearer"))
     }
 
-    fn allows(&self, headers: &HeaderMap, needed: Role) -> Result<(), Problem> {
-        let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    fn allows(&self, headers: &HeaderMap, needed: Role, origins: &Origins) -> Result<(), Problem> {
         // A page of elsewhere names itself, or the name by which it has found this address.
-        let is_of_machine = || is_here(text(HOST)) && text(ORIGIN).is_none_or(|page| is_here(page.split("//").nth(1)));
+        let is_of_machine = || {
+            let (host, page) = (headers.get(HOST), headers.get(ORIGIN));
+            host.is_some_and(|host| host.to_str().is_ok_and(is_loopback))
+                && page.is_none_or(|page| is_loopback_page(page) || origins.lists(page))
+        };
         match self {
             Self::Open => Ok(()),
             Self::Machine if is_of_machine() => Ok(()),
             Self::Machine => {
-                let why = "without tokens, only local programs are served; use the host 127.0.0.1 or localhost, and no \
-                     cross-origin requests";
+                let why = "without tokens, only local programs are served; use the host 127.0.0.1 or localhost, and \
+                     list the origins of web pages in --http-origins";
                 Err(Problem::new(StatusCode::FORBIDDEN, why))
             }
             Self::Closed => {
@@ -189,15 +200,6 @@ impl Access {
             },
         }
     }
-}
-
-/// Whether a host, with or without a port, names the loopback interface.
-fn is_here(host: Option<&str>) -> bool {
-    let host = host.and_then(|host| host.parse::<Authority>().ok());
-    host.is_some_and(|host| {
-        let name = host.host().trim_matches(['[', ']']);
-        name == "localhost" || name.parse().is_ok_and(|address: IpAddr| address.is_loopback())
-    })
 }
 
 /// The database for the program that asks: what lies outside of its limits is refused.
@@ -223,20 +225,22 @@ pub(crate) async fn check(
         .holder(request.headers())
         .and_then(|holder| holder.client.clone());
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let response = match access.allows(request.headers(), needed) {
-        Ok(()) => {
-            let database = match &client {
-                None => door.database.clone(),
-                Some(client) => door.database.limited_to(client.clone()),
-            };
-            request.extensions_mut().insert(Allowed(database));
-            match door.flight.hold(flight::bytes_of(&request)).await {
-                Ok(_held) => next.run(request).await,
-                Err(problem) => problem.into_response(),
-            }
-        }
-        Err(problem) => problem.into_response(),
+    let has_body = !request.body().is_end_stream();
+    let passed = async {
+        access.allows(request.headers(), needed, &door.origins)?;
+        door.origins.check_write(&method, request.headers())?;
+        let database = match &client {
+            None => door.database.clone(),
+            Some(client) => door.database.limited_to(client.clone()),
+        };
+        request.extensions_mut().insert(Allowed(database));
+        bodies::bounded(&door.flight, door.body_timeout, request, next).await
     };
+    // What is left of a refused body stands in the way of the next request.
+    let closing = has_body.then_some([(CONNECTION, "close")]);
+    let response = passed
+        .await
+        .unwrap_or_else(|problem| (closing, problem).into_response());
     if let Some(Client { name, .. }) = client {
         door.requests.count(&name, response.status());
         if response.status() == StatusCode::FORBIDDEN {
@@ -264,7 +268,7 @@ mod tests {
             shown.into_iter().collect::<HeaderMap>()
         };
         let status = |shown: Option<&str>, needed| {
-            let refused = access.allows(&headers(shown), needed).err();
+            let refused = access.allows(&headers(shown), needed, &Origins::default()).err();
             refused.map(|problem| problem.status.as_u16())
         };
         let (reader, writer) = (format!("Bearer {READER}"), format!("Bearer {WRITER}"));
@@ -275,7 +279,8 @@ mod tests {
         for shown in [None, Some(READER), Some("Bearer "), Some("Bearer 0123456789abcdeg")] {
             assert_eq!(status(shown, Role::Reader), Some(401), "{shown:?}");
         }
-        assert!(Access::Closed.allows(&headers(Some(&writer)), Role::Reader).is_err());
+        let closed = Access::Closed.allows(&headers(Some(&writer)), Role::Reader, &Origins::default());
+        assert!(closed.is_err());
     }
 
     #[test]
@@ -283,7 +288,8 @@ mod tests {
         let allows = |host: &'static str, origin: Option<&'static str>| {
             let origin = origin.map(|origin| (ORIGIN, HeaderValue::from_static(origin)));
             let headers = [(HOST, HeaderValue::from_static(host))].into_iter().chain(origin);
-            Access::Machine.allows(&headers.collect(), Role::Writer).is_ok()
+            let allowed = Access::Machine.allows(&headers.collect(), Role::Writer, &Origins::default());
+            allowed.is_ok()
         };
         for host in ["127.0.0.1:7480", "localhost", "[::1]:7480"] {
             assert!(allows(host, None), "{host}");

@@ -1,7 +1,6 @@
 //! Transactions: those of any registered thunk, several operations as one, and what became of them.
 
-use axum::extract::Path;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use plimsoll::Plimsoll;
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
@@ -12,7 +11,8 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use crate::access::Allowed;
-use crate::parameters::{identity, transaction_id};
+use crate::conditions::Conditions;
+use crate::parameters::{Segment, Text, identity, transaction_id};
 use crate::problem::Problem;
 use crate::shown;
 
@@ -73,6 +73,15 @@ fn named(registry: &Registry, text: &str) -> Result<ThunkId, CallError> {
     })
 }
 
+/// The thunk of this name, and its encoding of arguments in JSON.
+pub(crate) fn encode(registry: &Registry, thunk: &str, arguments: &str) -> Result<(ThunkId, Value), CallError> {
+    let thunk = named(registry, thunk)?;
+    let mut json = serde_json::Deserializer::from_str(arguments);
+    let arguments = registry.arguments_from(&thunk, &mut <dyn erased_serde::Deserializer>::erase(&mut json))?;
+    json.end().map_err(|error| CallError::Trailing(error.to_string()))?;
+    Ok((thunk, arguments))
+}
+
 /// Runs a transaction by the name of its thunk. *Given* its arguments in JSON, as `serde_json`
 /// writes the thunk's type.
 ///
@@ -84,10 +93,7 @@ fn named(registry: &Registry, text: &str) -> Result<ThunkId, CallError> {
 /// There is no output; the error says whether anything may have happened.
 pub async fn call(database: &Plimsoll, id: TransactionId, thunk: &str, arguments: &str) -> Result<Json, CallError> {
     let registry = database.registry();
-    let thunk = named(&registry, thunk)?;
-    let mut json = serde_json::Deserializer::from_str(arguments);
-    let arguments = registry.arguments_from(&thunk, &mut <dyn erased_serde::Deserializer>::erase(&mut json))?;
-    json.end().map_err(|error| CallError::Trailing(error.to_string()))?;
+    let (thunk, arguments) = encode(&registry, thunk, arguments)?;
     let settled = database.submit_encoded(id, thunk.clone(), arguments).await?;
     match settled.outcome {
         Outcome::Committed(output) => {
@@ -106,18 +112,30 @@ pub async fn call(database: &Plimsoll, id: TransactionId, thunk: &str, arguments
     }
 }
 
+/// Refuses a request that asks for a safeguard which its path does not have, since it would commit.
+fn check_unconditional(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
+    let mut parameters = uri.query().unwrap_or_default().split('&');
+    if parameters.any(|parameter| parameter.starts_with("dry")) {
+        let reason = "for a dry run, use /v1/dry-run/txn or /v1/dry-run/call/THUNK";
+        return Err(Problem::bad(reason));
+    }
+    Conditions::forbid(headers)
+}
+
 /// `POST /v1/call/THUNK`: a transaction. The body is its arguments.
 pub(crate) async fn answer(
     Allowed(database): Allowed,
-    Path(thunk): Path<String>,
+    Segment(thunk): Segment,
+    uri: Uri,
     headers: HeaderMap,
-    body: String,
+    Text(body): Text,
 ) -> Result<axum::Json<Json>, Problem> {
+    check_unconditional(&uri, &headers)?;
     let id = identity(&headers, &database)?;
     Ok(axum::Json(call(&database, id, &thunk, &body).await?))
 }
 
-fn output_of(registry: &Registry, thunk: &ThunkId, output: &Value) -> Result<Json, String> {
+pub(crate) fn output_of(registry: &Registry, thunk: &ThunkId, output: &Value) -> Result<Json, String> {
     let mut text = Vec::new();
     let mut writer = serde_json::Serializer::new(&mut text);
     let written = registry.output_into(thunk, output, &mut <dyn erased_serde::Serializer>::erase(&mut writer));
@@ -188,36 +206,50 @@ impl From<Step> for Operation {
     }
 }
 
-/// `POST /v1/txn`: several operations, all or none.
-pub(crate) async fn operations(
-    Allowed(database): Allowed,
-    headers: HeaderMap,
-    body: String,
-) -> Result<axum::Json<Json>, Problem> {
-    let steps: Steps = serde_json::from_str(&body).map_err(Problem::bad)?;
+/// The transaction that a body of `POST /v1/txn` describes.
+pub(crate) fn operations_of(body: &str) -> Result<Operations, Problem> {
+    let steps: Steps = serde_json::from_str(body).map_err(Problem::bad)?;
     let operations = steps.operations.into_iter().map(Operation::from).collect();
-    let id = identity(&headers, &database)?;
-    let committed = database.submit_as(id, &Operations { operations }).await?;
-    let mut json = shown::committed(committed.id, committed.timestamp);
+    Ok(Operations { operations })
+}
+
+/// The result of each operation.
+pub(crate) fn results(output: &[Gave]) -> Json {
     let gave = |gave: &Gave| match gave {
         Gave::Value(value) => json!(value),
         Gave::Written(Written::Number(number)) => json!(number),
         Gave::Removed(removed) => json!(removed),
         Gave::Written(_) | Gave::Met => json!(true),
     };
-    json["output"] = committed.output.iter().map(gave).collect();
+    output.iter().map(gave).collect()
+}
+
+/// `POST /v1/txn`: several operations, all or none.
+pub(crate) async fn operations(
+    Allowed(database): Allowed,
+    uri: Uri,
+    headers: HeaderMap,
+    Text(body): Text,
+) -> Result<axum::Json<Json>, Problem> {
+    check_unconditional(&uri, &headers)?;
+    let operations = operations_of(&body)?;
+    drop(body);
+    let id = identity(&headers, &database)?;
+    let committed = database.submit_as(id, &operations).await?;
+    let mut json = shown::committed(committed.id, committed.timestamp);
+    json["output"] = results(&committed.output);
     Ok(axum::Json(json))
 }
 
 /// `GET /v1/transactions/ID`: what is known of it.
-pub(crate) async fn status(Allowed(database): Allowed, Path(id): Path<String>) -> Result<axum::Json<Json>, Problem> {
+pub(crate) async fn status(Allowed(database): Allowed, Segment(id): Segment) -> Result<axum::Json<Json>, Problem> {
     let id = transaction_id(&id)?;
     let status = database.status(id).await.map_err(SubmitError::from)?;
     Ok(axum::Json(shown::status(id, &status)))
 }
 
 /// `GET /v1/transactions/ID/trace`: where its time went, as the node tells that has issued it.
-pub(crate) async fn trace(Allowed(database): Allowed, Path(id): Path<String>) -> Result<axum::Json<Json>, Problem> {
+pub(crate) async fn trace(Allowed(database): Allowed, Segment(id): Segment) -> Result<axum::Json<Json>, Problem> {
     let id = transaction_id(&id)?;
     let trace = database.trace(id).await.map_err(SubmitError::from)?;
     let trace = trace.ok_or_else(|| {
@@ -231,7 +263,7 @@ pub(crate) async fn trace(Allowed(database): Allowed, Path(id): Path<String>) ->
 
 /// `POST /v1/transactions/ID/resolve`: ends the doubt about it, by cancelling it if it has no
 /// outcome yet.
-pub(crate) async fn resolve(Allowed(database): Allowed, Path(id): Path<String>) -> Result<axum::Json<Json>, Problem> {
+pub(crate) async fn resolve(Allowed(database): Allowed, Segment(id): Segment) -> Result<axum::Json<Json>, Problem> {
     let id = transaction_id(&id)?;
     let mut json = shown::resolution(&database.resolve(id).await?);
     json["id"] = json!(id.to_string());

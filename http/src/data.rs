@@ -3,21 +3,23 @@
 use std::sync::Arc;
 
 use axum::body::Bytes;
-use axum::extract::{Path, State};
-use axum::http::header::CONTENT_TYPE;
+use axum::extract::State;
+use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use plimsoll::codec::without_annex;
-use plimsoll::key::Value;
-use plimsoll::protocol::{Query, ReadMode, Scan};
+use plimsoll::key::{Key, Value};
+use plimsoll::protocol::{Query, Scan};
 use plimsoll::runtime::Rows;
-use plimsoll::thunk::{Delete, Operator, Put};
-
+use plimsoll::thunk::{Delete, Gave, Operation, Operator, Put};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use crate::access::Allowed;
-use crate::parameters::{Form, Parameters, Span, identity};
+use crate::conditions::{Conditions, etag};
+use crate::flight::{COUNTED_FROM, Need};
+use crate::limits::PAGE_BYTES;
+use crate::parameters::{AT, Form, Parameters, Segment, Span, TIMESTAMP, identity, read_mode};
 use crate::problem::Problem;
 use crate::typed::Typed;
 use crate::{Door, shown};
@@ -25,13 +27,6 @@ use crate::{Door, shown};
 /// Entries of one answer, unless the request says otherwise, and at most.
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 10_000;
-
-/// A page ends once it has so many bytes of JSON. Reading and writing it takes about the second number.
-const PAGE_BYTES: (usize, usize) = (2 << 20, 8 << 20);
-
-/// The headers that say which snapshot was read, and where the value was written.
-const AT: &str = "plimsoll-at";
-const TIMESTAMP: &str = "plimsoll-timestamp";
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -63,18 +58,26 @@ pub(crate) struct ScanParameters {
     /// The `next` of the answer before.
     after: Option<String>,
     limit: Option<usize>,
+    /// From the last key to the first.
+    #[serde(default)]
+    reverse: bool,
 }
 
-fn mode(text: Option<&str>) -> Result<ReadMode, Problem> {
-    let mode = text.map_or(Ok(ReadMode::Strict), str::parse);
-    mode.map_err(|error| Problem::bad(format!("`mode`: {error}")))
+/// The key in a path. The empty key needs `hex`, because an unset variable is the likelier cause.
+fn key_in_path(form: Form, text: &str) -> Result<Key, Problem> {
+    if text.is_empty() && !form.hex {
+        let reason = "the path has no key; to name the empty key, add `hex=true`";
+        return Err(Problem::new(StatusCode::NOT_FOUND, reason));
+    }
+    form.key(text)
 }
 
 /// `GET /v1/kv/KEY`: the value as it is.
 pub(crate) async fn get(
     State(door): State<Arc<Door>>,
     Allowed(database): Allowed,
-    Path(key): Path<String>,
+    Segment(key): Segment,
+    headers: HeaderMap,
     Parameters(Get {
         mode: how,
         hex,
@@ -82,52 +85,50 @@ pub(crate) async fn get(
         table,
     }): Parameters<Get>,
 ) -> Result<Response, Problem> {
+    let (mode, conditions) = (read_mode(how.as_deref())?, Conditions::of(&headers)?);
     let mut typed = Typed::default();
     let key = match &table {
         Some(table) => {
             typed = Typed::of(&database).await;
             typed.key(&database, table, &key).await?.map_err(Problem::bad)?
         }
-        None => Form { hex, number }.key(&key)?,
+        None => key_in_path(Form { hex, number }, &key)?,
     };
-    let Rows { at, answer } = database.read(mode(how.as_deref())?, Query::keys([key.clone()])).await?;
+    let Rows { at, answer } = database.read(mode, Query::keys([key.clone()])).await?;
     let at = (AT, at.to_string());
     let Some(found) = answer.keys.into_iter().next().flatten() else {
         let problem = Problem::new(StatusCode::NOT_FOUND, format!("there is nothing at {key}"));
         return Ok(([at], problem).into_response());
     };
-    if table.is_some() {
-        let row = typed.row(&key, Some(&found.value)).to_string().into_bytes();
-        let (json, timestamp) = (
-            ("content-type", "application/json".to_owned()),
-            (TIMESTAMP, found.timestamp.to_string()),
-        );
-        return Ok((
-            [at, timestamp, json],
-            door.flight.hold(2 * row.len()).await?.into_body(row),
-        )
-            .into_response());
+    let version = (
+        [at, (TIMESTAMP, found.timestamp.to_string())],
+        [(ETAG, etag(found.timestamp))],
+    );
+    if conditions.is_not_modified(found.timestamp)? {
+        return Ok((StatusCode::NOT_MODIFIED, version, ()).into_response());
     }
-    let bytes = match number {
-        true => {
+    let bytes = match (&table, number) {
+        (Some(_), _) => typed.row(&key, Some(&found.value)).to_string().into_bytes(),
+        (None, true) => {
             let number = Operator::number(&found.value).map_err(|error| Problem::bad(format!("{key}: {error}")))?;
             number.to_string().into_bytes()
         }
-        false => without_annex(found.value.as_bytes()).to_vec(),
+        (None, false) => without_annex(found.value.as_bytes()).to_vec(),
     };
-    let body = door.flight.hold(2 * bytes.len()).await?.into_body(bytes);
-    Ok(([at, (TIMESTAMP, found.timestamp.to_string())], body).into_response())
+    door.flight.check(bytes.len())?;
+    let json = table.map(|_| [(CONTENT_TYPE, "application/json")]);
+    Ok((version, json, bytes).into_response())
 }
 
 /// `PUT /v1/kv/KEY`: the body is the value.
 pub(crate) async fn put(
     Allowed(database): Allowed,
-    Path(key): Path<String>,
+    Segment(key): Segment,
     Parameters(form): Parameters<Form>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<axum::Json<Json>, Problem> {
-    let key = form.key(&key)?;
+) -> Result<Response, Problem> {
+    let key = key_in_path(form, &key)?;
     let value = match form.number {
         true => {
             let number = str::from_utf8(&body).ok().and_then(|text| text.trim().parse().ok());
@@ -135,24 +136,46 @@ pub(crate) async fn put(
         }
         false => Value::new(&body),
     };
-    let entries = vec![(key, value)];
-    let id = identity(&headers, &database)?;
-    let committed = database.submit_as(id, &Put { entries }).await?;
-    Ok(axum::Json(shown::committed(committed.id, committed.timestamp)))
+    drop(body);
+    let (id, conditions) = (identity(&headers, &database)?, Conditions::of(&headers)?);
+    let (id, timestamp) = match conditions.is_empty() {
+        true => {
+            let entries = vec![(key, value)];
+            let committed = database.submit_as(id, &Put { entries }).await?;
+            (committed.id, committed.timestamp)
+        }
+        false => {
+            let committed = conditions.submit(&database, id, Operation::put(key, value)).await?;
+            (committed.id, committed.timestamp)
+        }
+    };
+    Ok(([(ETAG, etag(timestamp))], axum::Json(shown::committed(id, timestamp))).into_response())
 }
 
 /// `DELETE /v1/kv/KEY`.
 pub(crate) async fn delete(
     Allowed(database): Allowed,
-    Path(key): Path<String>,
+    Segment(key): Segment,
     Parameters(form): Parameters<Form>,
     headers: HeaderMap,
 ) -> Result<axum::Json<Json>, Problem> {
-    let keys = vec![form.key(&key)?];
-    let id = identity(&headers, &database)?;
-    let committed = database.submit_as(id, &Delete { keys }).await?;
-    let mut json = shown::committed(committed.id, committed.timestamp);
-    json["removed"] = json!(committed.output > 0);
+    let key = key_in_path(form, &key)?;
+    let (id, conditions) = (identity(&headers, &database)?, Conditions::of(&headers)?);
+    let (mut json, is_removed) = match conditions.is_empty() {
+        true => {
+            let committed = database.submit_as(id, &Delete { keys: vec![key] }).await?;
+            (
+                shown::committed(committed.id, committed.timestamp),
+                committed.output > 0,
+            )
+        }
+        false => {
+            let committed = conditions.submit(&database, id, Operation::Delete { key }).await?;
+            let is_removed = committed.output.contains(&Gave::Removed(true));
+            (shown::committed(committed.id, committed.timestamp), is_removed)
+        }
+    };
+    json["removed"] = json!(is_removed);
     Ok(axum::Json(json))
 }
 
@@ -172,29 +195,33 @@ pub(crate) async fn scan(
         to,
         after,
         limit,
+        reverse,
     } = parameters;
     let form = Form { hex, number };
     let limit = limit.unwrap_or(LIMIT);
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(Problem::bad(format!("`limit` must be from 1 to {LIMIT_MAX}")));
     }
-    let mut typed = table.as_ref().map(|_| Typed::default());
-    let mut scan = Scan::forward(
-        Span {
-            table,
-            prefix,
-            from,
-            to,
-        }
-        .range(form)?,
-        limit,
-    );
+    let mut typed = match table {
+        Some(_) => Some(Typed::of(&database).await),
+        None => None,
+    };
+    let span = Span {
+        table,
+        prefix,
+        from,
+        to,
+    };
+    let mut scan = match reverse {
+        false => Scan::forward(span.range(form)?, limit),
+        true => Scan::backward(span.range(form)?, limit),
+    };
     if let Some(last) = after {
         let last = Form { hex: true, ..form }.key(&last)?;
         scan.range = scan.range.beyond(&last, scan.direction);
     }
-    let snapshot = database.snapshot(mode(how.as_deref())?).await?;
-    let held = door.flight.hold(PAGE_BYTES.1).await?;
+    let snapshot = database.snapshot(read_mode(how.as_deref())?).await?;
+    let held = door.flight.begin();
     let (mut found, mut count, mut next) = (snapshot.scan(scan), 0, None);
     let mut page = format!(r#"{{"at":"{}","entries":["#, snapshot.at()).into_bytes();
     while next.is_none()
@@ -208,8 +235,16 @@ pub(crate) async fn scan(
         page.extend((count > 0).then_some(b','));
         serde_json::to_writer(&mut page, &entry).expect("a vector takes everything");
         count += 1;
-        next = (count == limit || page.len() >= PAGE_BYTES.0).then(|| Value::new(key.as_bytes()).hex());
+        // When memory is short, a page ends early. Only its first entry cannot be left for later.
+        let has_room = match count {
+            _ if page.len() < COUNTED_FROM => true,
+            1 => held.charge(page.len(), Need::Required).map(|()| true)?,
+            _ => held
+                .charge(page.len().next_multiple_of(COUNTED_FROM), Need::Optional)
+                .is_ok(),
+        };
+        next = (count == limit || page.len() >= PAGE_BYTES || !has_room).then(|| Value::new(key.as_bytes()).hex());
     }
     page.extend(format!(r#"],"next":{}}}"#, json!(next)).bytes());
-    Ok(([(CONTENT_TYPE, "application/json")], held.into_body(page)).into_response())
+    Ok(([(CONTENT_TYPE, "application/json")], page).into_response())
 }

@@ -1,80 +1,213 @@
 //! The bytes of the bodies that are on their way in or out, within the node's memory budget.
+//!
+//! Nothing waits here. A body that does not fit takes the memory of stalled transfers, and is
+//! refused if that is not enough. The bytes of each transfer lie in this table, so that they are
+//! freed at once even if the task that owns them is blocked on its socket.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use axum::body::{Bytes, HttpBody};
-use axum::extract::Request;
-use axum::http::StatusCode;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::Instant;
 
-use crate::BODY_BYTES_MAX;
 use crate::problem::Problem;
 
 /// Smaller bodies are not counted. The number of connections bounds them.
-const COUNTED_FROM: usize = 4 << 10;
+pub(crate) const COUNTED_FROM: usize = 4 << 10;
 
-/// How long a request waits for room before it is refused.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Larger bodies leave a quarter of the memory to the others.
+const LARGE_FROM: usize = 256 << 10;
 
-/// Counts kibibytes.
+/// The memory for bodies, shared by all listeners of a server.
 #[derive(Debug)]
 pub(crate) struct Flight {
-    free: Arc<Semaphore>,
-    kib_max: usize,
+    bytes_max: usize,
+    stalled_after: Duration,
+    table: Mutex<Table>,
 }
 
-/// Room for a body, until this is dropped.
-pub(crate) struct Held(Option<OwnedSemaphorePermit>);
-
-/// A body that keeps its room until it is sent.
-struct Sent {
-    bytes: Vec<u8>,
-    _held: Option<OwnedSemaphorePermit>,
+#[derive(Debug, Default)]
+struct Table {
+    /// The sum of what the transfers are charged.
+    used: usize,
+    transfers: BTreeMap<u64, Transfer>,
+    next_id: u64,
 }
 
-impl AsRef<[u8]> for Sent {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
+#[derive(Debug, Default)]
+pub(crate) struct Transfer {
+    charged: usize,
+    pub(crate) bytes: Vec<u8>,
+    /// When the client last made progress; `None` while the server is not waiting for the client.
+    pub(crate) moved_at: Option<Instant>,
+}
+
+/// How much a body needs the memory that it asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// It can do without, as a page that can end early.
+    Optional,
+    /// Its request is refused without.
+    Required,
+    /// It cannot be refused any more, as the output of a transaction that has committed.
+    Unconditional,
+}
+
+/// A body's share of the memory, until this is dropped or the transfer is cut off as stalled.
+#[derive(Debug)]
+pub(crate) struct Held {
+    flight: Arc<Flight>,
+    id: u64,
 }
 
 impl Flight {
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        let kib_max = bytes_max >> 10;
-        Self {
-            free: Arc::new(Semaphore::new(kib_max)),
-            kib_max,
+    pub(crate) fn new(bytes_max: usize, stalled_after: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            bytes_max,
+            stalled_after,
+            table: Mutex::default(),
+        })
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Begins a transfer, which is charged nothing yet.
+    pub(crate) fn begin(self: &Arc<Self>) -> Held {
+        let mut table = self.table();
+        let id = table.next_id;
+        table.next_id += 1;
+        table.transfers.insert(id, Transfer::default());
+        let flight = Arc::clone(self);
+        Held { flight, id }
+    }
+
+    /// Checks that a response of this size fits. It is charged when it is sent.
+    pub(crate) fn check(self: &Arc<Self>, bytes: usize) -> Result<(), Problem> {
+        match bytes < COUNTED_FROM {
+            true => Ok(()),
+            false => self.begin().charge(bytes, Need::Required),
         }
     }
 
-    /// Waits for room for so many bytes.
-    pub(crate) async fn hold(&self, bytes: usize) -> Result<Held, Problem> {
-        if bytes < COUNTED_FROM {
-            return Ok(Held(None));
+    /// Checks that responses which could not be refused have not taken far more than there is.
+    pub(crate) fn check_overdraft(&self) -> Result<(), Problem> {
+        let fits = self.reduce(&mut self.table(), 2 * self.bytes_max, None);
+        fits.then_some(()).ok_or_else(|| self.full())
+    }
+
+    /// Cuts off stalled transfers, the longest stalled first, until at most `target` bytes are used.
+    /// Returns whether that was reached.
+    fn reduce(&self, table: &mut Table, target: usize, spared: Option<u64>) -> bool {
+        while table.used > target {
+            let others = table.transfers.iter().filter(|(id, _)| Some(**id) != spared);
+            let slowest = others.filter_map(|(id, other)| Some((other.moved_at?, *id))).min();
+            match slowest.filter(|(moved_at, _)| moved_at.elapsed() >= self.stalled_after) {
+                Some((_, id)) => table.remove(id),
+                None => return false,
+            }
         }
-        let held = Arc::clone(&self.free).acquire_many_owned((bytes >> 10).min(self.kib_max) as u32);
-        let held = timeout(PATIENCE, held).await.map_err(|_| {
-            let reason = "too many large requests and answers are in flight at this node; try again later";
-            Problem::refused(StatusCode::SERVICE_UNAVAILABLE, reason)
-        })?;
-        Ok(Held(held.ok()))
+        true
+    }
+
+    fn full(&self) -> Problem {
+        Problem::busy(&format!(
+            "the memory for HTTP bodies ({} MiB) is in use; retry later or at another node, or raise --memory",
+            self.bytes_max >> 20
+        ))
     }
 }
 
-/// The bytes that the body of a request takes while it is parsed and submitted.
-pub(crate) fn bytes_of(request: &Request) -> usize {
-    let length = request.body().size_hint().upper();
-    2 * length.map_or(BODY_BYTES_MAX, |length| length.min(BODY_BYTES_MAX as u64) as usize)
+impl Table {
+    fn remove(&mut self, id: u64) {
+        self.used -= self.transfers.remove(&id).map_or(0, |transfer| transfer.charged);
+    }
 }
 
 impl Held {
-    /// Makes a body that keeps as much of this room as it takes.
-    pub(crate) fn into_body(self, bytes: Vec<u8>) -> Bytes {
-        let _held = self
-            .0
-            .and_then(|mut all| all.split((bytes.len() >> 10).min(all.num_permits())));
-        Bytes::from_owner(Sent { bytes, _held })
+    /// Raises the charge to `bytes` in all.
+    pub(crate) fn charge(&self, bytes: usize, need: Need) -> Result<(), Problem> {
+        let (flight, mut table) = (&self.flight, self.flight.table());
+        let charged = table.transfers.get(&self.id).ok_or_else(cut_off)?.charged;
+        if bytes <= charged {
+            return Ok(());
+        }
+        let half = flight.bytes_max / 2;
+        let limit = match need {
+            Need::Optional if bytes > LARGE_FROM => half,
+            Need::Required if bytes > LARGE_FROM => half + half / 2,
+            _ => flight.bytes_max,
+        };
+        // A body that is larger than the limit still has its turn when the others take little.
+        let others_max = limit - bytes.min(half);
+        if !flight.reduce(&mut table, others_max + charged, Some(self.id)) && need != Need::Unconditional {
+            return Err(flight.full());
+        }
+        table.used += bytes - charged;
+        table.transfers.get_mut(&self.id).expect("it was spared").charged = bytes;
+        Ok(())
+    }
+
+    /// Works on the transfer, unless it was cut off.
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Transfer) -> T) -> Result<T, Problem> {
+        let mut table = self.flight.table();
+        table.transfers.get_mut(&self.id).map(work).ok_or_else(cut_off)
+    }
+}
+
+fn cut_off() -> Problem {
+    Problem::busy("the body stalled while other requests needed its memory; send it again")
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.flight.table().remove(self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn hold(flight: &Arc<Flight>, bytes: usize, need: Need) -> Option<Held> {
+        let held = flight.begin();
+        held.charge(bytes, need).ok().map(|()| held)
+    }
+
+    #[test]
+    fn large_bodies_leave_memory_for_small_ones_and_all_of_it_comes_back() {
+        let flight = Flight::new(16 * MIB, Duration::MAX);
+        let fill = |bytes, need| std::iter::from_fn(|| hold(&flight, bytes, need)).collect::<Vec<_>>();
+        let held = [
+            fill(MIB, Need::Optional),
+            fill(MIB, Need::Required),
+            fill(MIB / 4, Need::Required),
+        ];
+        assert_eq!(held.each_ref().map(Vec::len), [8, 4, 16]);
+        assert!(flight.check(COUNTED_FROM).is_err() && flight.check(COUNTED_FROM - 1).is_ok());
+
+        assert!(flight.check_overdraft().is_ok());
+        let output = hold(&flight, 17 * MIB, Need::Unconditional).unwrap();
+        assert!(flight.check_overdraft().is_err());
+        drop((held, output));
+        assert_eq!((flight.table().used, flight.table().transfers.len()), (0, 0));
+        assert!(flight.check(30 * MIB).is_ok(), "it fits when it is alone");
+    }
+
+    #[test]
+    fn only_as_many_stalled_transfers_are_cut_off_as_a_body_needs() {
+        let flight = Flight::new(16 * MIB, Duration::ZERO);
+        let held = [(); 3].map(|()| hold(&flight, 4 * MIB, Need::Required).unwrap());
+        for waiting in &held[1..] {
+            waiting.with(|it| it.moved_at = Some(Instant::now())).unwrap();
+        }
+        let alive = || held.each_ref().map(|held| held.with(|_| ()).is_ok());
+        let _new = hold(&flight, MIB, Need::Required).unwrap();
+        assert_eq!(alive(), [true, false, true]);
+        assert!(hold(&flight, 8 * MIB, Need::Required).is_none());
+        assert!(alive()[0], "the server is working on it");
     }
 }

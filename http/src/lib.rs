@@ -20,22 +20,29 @@
 //! ```
 
 mod access;
+mod bodies;
 mod call;
+mod conditions;
+mod connections;
 mod data;
+mod dry_run;
 mod flight;
 mod health;
+mod limits;
 mod metrics;
 mod openapi;
+mod origin;
 mod parameters;
-mod places;
 mod problem;
 mod schema;
+mod server;
 pub mod shown;
-mod tls;
+mod transport;
 pub mod typed;
 mod watch;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
@@ -45,39 +52,117 @@ use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::response::Response;
 use axum::routing::{get, post, put};
 use plimsoll::Plimsoll;
-use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::role::Role;
 use tokio::net::TcpListener;
 use tokio_rustls::rustls::ServerConfig;
 
 pub use access::{Access, InvalidTokens, Tokens};
 pub use call::{CallError, call};
+use connections::Connections;
+use flight::Flight;
+use limits::{BODY_BYTES_MAX, Timeouts, connections_max};
 use metrics::Requests;
-use places::serve_within_limit;
+use origin::Origins;
+pub use origin::{InvalidOrigin, Origin};
 use problem::Problem;
-
-/// Bytes of a request at most: those of the largest value, each written in JSON as six characters.
-const BODY_BYTES_MAX: usize = 6 * VALUE_BYTES_MAX + (64 << 10);
 
 /// What every request needs.
 struct Door {
     database: Plimsoll,
     requests: Requests,
-    flight: flight::Flight,
+    flight: Arc<Flight>,
+    body_timeout: Duration,
+    origins: Origins,
+}
+
+/// The API of a database with its settings. All routers and listeners of one `Api`, and of its
+/// clones, share the limits that follow from the database's memory budget.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use plimsoll_http::{Access, Api};
+///
+/// let database = plimsoll::Plimsoll::builder().open().await?;
+/// let api = Api::new(database.clone()).allow_origins(["http://localhost:3000".parse()?]);
+/// let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+/// let serving = tokio::spawn(async move { api.serve(listener, None, api.router(Access::Machine)).await });
+/// # serving.abort();
+/// # database.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Api {
+    database: Plimsoll,
+    connections: Arc<Connections>,
+    flight: Arc<Flight>,
+    body_timeout: Duration,
+    origins: Origins,
+}
+
+impl Api {
+    /// An API that allows no other origin.
+    pub fn new(database: Plimsoll) -> Self {
+        let budget_bytes = Some(database.budget().bytes()).filter(|bytes| *bytes < usize::MAX);
+        Self::limited(database, connections_max(budget_bytes), Timeouts::default())
+    }
+
+    fn limited(database: Plimsoll, connections_max: usize, timeouts: Timeouts) -> Self {
+        Self {
+            connections: Connections::new(connections_max, timeouts),
+            flight: Flight::new(database.budget().answers_bytes(), timeouts.stalled),
+            body_timeout: timeouts.body,
+            origins: Origins::default(),
+            database,
+        }
+    }
+
+    /// Lets web pages of exactly these origins read and write, as far as their [`Access`] goes.
+    #[must_use]
+    pub fn allow_origins(self, origins: impl IntoIterator<Item = Origin>) -> Self {
+        let origins = Origins(origins.into_iter().collect());
+        Self { origins, ..self }
+    }
+
+    /// Like [`router`], with these settings.
+    pub fn router(&self, access: Access) -> Router {
+        routes(self.clone(), access)
+    }
+
+    /// Like [`serve`], or with `tls` like [`serve_tls`], within this API's limit of connections.
+    ///
+    /// # Errors
+    ///
+    /// Connections can no longer be accepted.
+    pub async fn serve(&self, listener: TcpListener, tls: Option<ServerConfig>, router: Router) -> std::io::Result<()> {
+        server::serve(&self.connections, listener, tls, router).await
+    }
 }
 
 /// All paths: health, status and metrics for all clients, data for those that `access` allows.
 ///
 /// A node's handle answers for that node; one on a database elsewhere, for all nodes that it asks.
 pub fn router(database: Plimsoll, access: Access) -> Router {
+    Api::new(database).router(access)
+}
+
+fn routes(api: Api, access: Access) -> Router {
+    let database = api.database;
+    let cors = api.origins.cors(matches!(access, Access::Machine));
     let requests = Requests::default();
     let door = Arc::new(Door {
-        flight: flight::Flight::new(database.budget().answers_bytes()),
+        flight: api.flight,
+        body_timeout: api.body_timeout,
+        origins: api.origins,
         database: database.impatient(),
         requests: requests.clone(),
     });
     let needs = |role: Role| from_fn_with_state((Arc::clone(&door), access.clone(), role), access::check);
     let reading = Router::new()
+        .route("/v1/dry-run/call/{thunk}", post(dry_run::call))
+        .route("/v1/dry-run/txn", post(dry_run::operations))
+        .route("/v1/kv/", get(data::get))
         .route("/v1/kv/{*key}", get(data::get))
         .route("/v1/scan", get(data::scan))
         .route("/v1/openapi.json", get(openapi::openapi))
@@ -89,6 +174,7 @@ pub fn router(database: Plimsoll, access: Access) -> Router {
     let writing = Router::new()
         .route("/v1/call/{thunk}", post(call::answer))
         .route("/v1/ids", post(call::new_id))
+        .route("/v1/kv/", put(data::put).delete(data::delete))
         .route("/v1/kv/{*key}", put(data::put).delete(data::delete))
         .route("/v1/transactions/{id}/resolve", post(call::resolve))
         .route("/v1/txn", post(call::operations))
@@ -107,6 +193,7 @@ pub fn router(database: Plimsoll, access: Access) -> Router {
         .fallback(problem::no_such_path)
         .method_not_allowed_fallback(problem::no_such_method)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(cors)
         .with_state(door)
 }
 
@@ -127,14 +214,16 @@ pub fn while_opening() -> Router {
         .layer(closing)
 }
 
-/// Answers requests until the process ends, or the future is dropped. Connections may take half of
-/// the files that the process may have open; further ones wait.
+/// Answers requests until the process ends, or the future is dropped. Connections have timeouts,
+/// and may take half of the files that the process may have open, up to 16,384. Beyond that, a new
+/// connection replaces the one that has been idle for longest.
 ///
 /// # Errors
 ///
 /// Connections can no longer be accepted.
 pub async fn serve(listener: TcpListener, router: Router) -> std::io::Result<()> {
-    serve_within_limit(listener, router).await
+    let connections = Connections::new(connections_max(None), Timeouts::default());
+    server::serve(&connections, listener, None, router).await
 }
 
 /// As [`serve`], over TLS: HTTPS. [`Plimsoll::tls`] has the configuration of a node.
@@ -143,5 +232,6 @@ pub async fn serve(listener: TcpListener, router: Router) -> std::io::Result<()>
 ///
 /// Connections can no longer be accepted.
 pub async fn serve_tls(listener: TcpListener, tls: ServerConfig, router: Router) -> std::io::Result<()> {
-    serve_within_limit(tls::TlsListener::new(listener, tls), router).await
+    let connections = Connections::new(connections_max(None), Timeouts::default());
+    server::serve(&connections, listener, Some(tls), router).await
 }

@@ -52,12 +52,25 @@ fn description(registry: &Registry) -> Json {
                 { "type": "object", "properties": { "output": output }, "required": ["output"] },
             ],
         });
+        let body = json!({ "required": true, "content": { "application/json": { "schema": arguments } } });
+        description["paths"][format!("/v1/dry-run/call/{name}")] = json!({
+            "post": {
+                "operationId": format!("dry-run.{name}"),
+                "summary": format!("Show what {name} would do"),
+                "parameters": [{ "$ref": "#/components/parameters/mode" }],
+                "requestBody": body,
+                "responses": {
+                    "200": { "$ref": "#/components/responses/dryRun" },
+                    "default": { "$ref": "#/components/responses/problem" },
+                },
+            },
+        });
         description["paths"][format!("/v1/call/{name}")] = json!({
             "post": {
                 "operationId": name,
                 "summary": format!("Run {name}"),
                 "parameters": [{ "$ref": "#/components/parameters/id" }],
-                "requestBody": { "required": true, "content": { "application/json": { "schema": arguments } } },
+                "requestBody": body,
                 "responses": {
                     "200": {
                         "description": "The transaction committed",
@@ -86,6 +99,8 @@ mod tests {
             count += 1;
             let path = match route {
                 "/v1/call/{thunk}" => "/v1/call/plimsoll.put@1".to_owned(),
+                "/v1/dry-run/call/{thunk}" => "/v1/dry-run/call/plimsoll.put@1".to_owned(),
+                "/v1/kv/" => "/v1/kv/{key}".to_owned(),
                 route => route.replace("{*key}", "{key}"),
             };
             assert!(description["paths"][&path].is_object(), "{route}");

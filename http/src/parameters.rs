@@ -1,12 +1,15 @@
-//! What a request says in its address and its headers.
+//! What a request says in its address, its headers and its body.
 
-use axum::extract::{FromRequestParts, Query};
+use axum::body::Bytes;
+use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
+use percent_encoding::percent_decode_str;
 use plimsoll::Plimsoll;
 use plimsoll::codec::without_annex;
 use plimsoll::id::{NoTransactionId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
+use plimsoll::protocol::ReadMode;
 use plimsoll::table::range_of;
 use plimsoll::thunk::Operator;
 use serde::Deserialize;
@@ -16,7 +19,52 @@ use serde_json::{Value as Json, json};
 use crate::problem::Problem;
 
 /// The header that names a transaction, so that it takes effect once however often it is sent.
-const IDEMPOTENCY_KEY: &str = "idempotency-key";
+pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
+
+/// The header by which a client that was cut off from a watch says what it has seen.
+pub(crate) const LAST_EVENT_ID: &str = "last-event-id";
+
+/// The headers that say which snapshot was read, and where the value was written.
+pub(crate) const AT: &str = "plimsoll-at";
+pub(crate) const TIMESTAMP: &str = "plimsoll-timestamp";
+
+/// Refuses a part of a URL that is not UTF-8. Decoding would replace the bytes, and so name other keys.
+fn check_utf8(encoded: &str) -> Result<(), Problem> {
+    percent_decode_str(encoded).decode_utf8().map(drop).map_err(|_| {
+        Problem::bad(format!(
+            "`{encoded}` is not UTF-8; to name a key of other bytes, write it in hexadecimal and add `hex=true`"
+        ))
+    })
+}
+
+/// The variable part of the path, decoded. It is empty if the route has none.
+pub(crate) struct Segment(pub(crate) String);
+
+impl<S: Send + Sync> FromRequestParts<S> for Segment {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        check_utf8(parts.uri.path())?;
+        let found = Path::<Vec<String>>::from_request_parts(parts, state).await;
+        let Path(mut found) = found.map_err(|rejection| Problem::bad(rejection.body_text()))?;
+        Ok(Self(found.pop().unwrap_or_default()))
+    }
+}
+
+/// A body that is text.
+pub(crate) struct Text(pub(crate) String);
+
+impl<S: Send + Sync> FromRequest<S> for Text {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        let bytes = Bytes::from_request(request, state).await;
+        let bytes = bytes.map_err(|rejection| Problem::new(rejection.status(), rejection.body_text()))?;
+        let text = String::from_utf8(bytes.into());
+        text.map(Self)
+            .map_err(|error| Problem::bad(format!("the body must be JSON in UTF-8: {error}")))
+    }
+}
 
 /// The parameters behind the `?`.
 pub(crate) struct Parameters<T>(pub(crate) T);
@@ -25,6 +73,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Parameters<T> 
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        check_utf8(parts.uri.query().unwrap_or_default())?;
         let found = Query::<T>::from_request_parts(parts, state).await;
         let Query(found) = found.map_err(|rejection| Problem::bad(rejection.body_text()))?;
         Ok(Self(found))
@@ -91,6 +140,12 @@ impl Span {
     }
 }
 
+/// The `mode` of a read, which is strict unless the request says otherwise.
+pub(crate) fn read_mode(text: Option<&str>) -> Result<ReadMode, Problem> {
+    let mode = text.map_or(Ok(ReadMode::Strict), str::parse);
+    mode.map_err(|error| Problem::bad(format!("`mode`: {error}")))
+}
+
 /// The id of a transaction, as it was told.
 pub(crate) fn transaction_id(text: &str) -> Result<TransactionId, Problem> {
     text.parse().map_err(Problem::bad::<NoTransactionId>)
@@ -98,8 +153,10 @@ pub(crate) fn transaction_id(text: &str) -> Result<TransactionId, Problem> {
 
 /// Under which id a transaction is submitted: a new one, unless the request names one.
 pub(crate) fn identity(headers: &HeaderMap, database: &Plimsoll) -> Result<TransactionId, Problem> {
-    match headers.get(IDEMPOTENCY_KEY) {
-        None => Ok(database.next_id()),
-        Some(id) => transaction_id(id.to_str().unwrap_or_default()),
-    }
+    let Some(id) = headers.get(IDEMPOTENCY_KEY) else {
+        return Ok(database.next_id());
+    };
+    // The IETF draft of this header has it in quotes.
+    let id = String::from_utf8_lossy(id.as_bytes());
+    transaction_id(id.strip_prefix('"').and_then(|id| id.strip_suffix('"')).unwrap_or(&id))
 }

@@ -1,10 +1,11 @@
 //! What is answered where there is no answer: a status, and in JSON why and what to do.
 
+use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use plimsoll::executor::SnapshotError;
 use plimsoll::protocol::Refusal;
-use plimsoll::runtime::{ReadError, ResolveError, SubmitError, WatchError};
+use plimsoll::runtime::{DryRunError, ReadError, ResolveError, SubmitError, WatchError};
 use plimsoll::thunk::FormatError;
 use serde_json::{Value as Json, json};
 
@@ -29,6 +30,19 @@ impl Problem {
         Self { status, json }
     }
 
+    /// A limit of the server is reached, and the request had no effect.
+    pub(crate) fn busy(reason: &str) -> Self {
+        Self::refused(StatusCode::SERVICE_UNAVAILABLE, reason)
+    }
+
+    pub(crate) fn reason(&self) -> &Json {
+        &self.json["reason"]
+    }
+
+    pub(crate) fn with_status(self, status: StatusCode) -> Self {
+        Self { status, ..self }
+    }
+
     /// The request cannot be used.
     pub(crate) fn bad<T: ToString>(reason: T) -> Self {
         Self::new(StatusCode::BAD_REQUEST, reason)
@@ -37,15 +51,20 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        (self.status, axum::Json(self.json)).into_response()
+        let header = match self.status {
+            StatusCode::UNAUTHORIZED => Some([(WWW_AUTHENTICATE, "Bearer")]),
+            StatusCode::SERVICE_UNAVAILABLE => Some([(RETRY_AFTER, "1")]),
+            _ => None,
+        };
+        (self.status, header, axum::Json(self.json)).into_response()
     }
 }
 
 impl From<SubmitError> for Problem {
     fn from(error: SubmitError) -> Self {
         let status = match &error {
-            SubmitError::Aborted { .. } => StatusCode::CONFLICT,
-            SubmitError::Unknown { .. } => StatusCode::GATEWAY_TIMEOUT,
+            SubmitError::Aborted { .. } if !error.may_have_happened() => StatusCode::CONFLICT,
+            SubmitError::Aborted { .. } | SubmitError::Unknown { .. } => StatusCode::GATEWAY_TIMEOUT,
             SubmitError::Invalid(_) | SubmitError::Arguments(_) => StatusCode::BAD_REQUEST,
             SubmitError::Refused(refusal) => of_refusal(refusal),
             SubmitError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -64,6 +83,17 @@ impl From<ReadError> for Problem {
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         Self::new(status, error)
+    }
+}
+
+impl From<DryRunError> for Problem {
+    fn from(error: DryRunError) -> Self {
+        match error {
+            DryRunError::NotRun(error) => error.into(),
+            DryRunError::Invalid(_) | DryRunError::Arguments(_) => Self::bad(error),
+            DryRunError::NotRegistered(_) => Self::new(StatusCode::NOT_FOUND, error),
+            _ => Self::new(StatusCode::INTERNAL_SERVER_ERROR, error),
+        }
     }
 }
 

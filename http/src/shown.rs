@@ -35,6 +35,10 @@ pub fn committed(id: TransactionId, timestamp: Timestamp) -> Value {
 /// A transaction that has no output, and why.
 pub fn not_answered(error: &SubmitError) -> Value {
     match error {
+        // Only this attempt was aborted. An earlier one under the same id may have committed.
+        SubmitError::Aborted { id, abort, .. } if error.may_have_happened() => json!({
+            "outcome": "unknown", "id": id.to_string(), "expired": true, "reason": abort.to_string(),
+        }),
         SubmitError::Aborted { id, timestamp, abort } => json!({
             "outcome": "aborted", "id": id.to_string(), "timestamp": timestamp.to_string(), "reason": abort.to_string(),
         }),

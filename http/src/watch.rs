@@ -1,8 +1,10 @@
 //! Changes as server-sent events.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
+use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Sse;
 use axum::response::sse::Event;
@@ -14,13 +16,12 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
+use crate::Door;
 use crate::access::Allowed;
-use crate::parameters::{Form, Parameters, Span};
+use crate::flight::Flight;
+use crate::parameters::{Form, LAST_EVENT_ID, Parameters, Span};
 use crate::problem::Problem;
 use crate::typed::Typed;
-
-/// The header by which a client that was cut off says what it has seen.
-const LAST_EVENT_ID: &str = "last-event-id";
 
 /// How often an event says how far the watch has come while nothing changes. It also keeps the
 /// connection open. Replicas keep changes for half a minute, so a client that is cut off has time.
@@ -54,6 +55,7 @@ fn place(text: &str) -> Result<Timestamp, Problem> {
 
 /// `GET /v1/watch`: an event for each transaction or several, whose id is where to go on.
 pub(crate) async fn watch(
+    State(door): State<Arc<Door>>,
     Allowed(database): Allowed,
     Parameters(parameters): Parameters<WatchParameters>,
     headers: HeaderMap,
@@ -88,9 +90,9 @@ pub(crate) async fn watch(
     // What is written from now on is seen, also before the first event is taken.
     let begun = watch.begin().await?;
     let first = once(ready(Ok(Event::default().id(begun.to_string()))));
-    let events = unfold((Some(watch), typed), move |(watch, mut typed)| async move {
-        let (event, watch) = next(watch?, form, typed.as_mut()).await;
-        Some((event, (watch, typed)))
+    let events = unfold((Some(watch), typed, door), move |(watch, mut typed, door)| async move {
+        let (event, watch) = next(watch?, form, typed.as_mut(), &door.flight).await;
+        Some((event, (watch, typed, door)))
     });
     Ok(Sse::new(first.chain(events)))
 }
@@ -100,6 +102,7 @@ async fn next(
     mut watch: Watch,
     form: Form,
     mut typed: Option<&mut Typed>,
+    flight: &Arc<Flight>,
 ) -> (Result<Event, Infallible>, Option<Watch>) {
     let Ok(batch) = timeout(PLACE_EVERY, watch.next()).await else {
         let place = watch.resume().map(|place| place.to_string()).unwrap_or_default();
@@ -117,18 +120,18 @@ async fn next(
                 json!({ "timestamp": change.timestamp.to_string(), "key": change.key, "value": value })
             };
             let changes: Json = changes.iter().map(change).collect();
-            let event = Event::default()
-                .id(resume.to_string())
-                .data(json!({ "changes": changes }).to_string());
-            (Ok(event), Some(watch))
+            let data = format!(r#"{{"changes":{changes}}}"#);
+            match flight.check(data.len()) {
+                Ok(()) => (Ok(Event::default().id(resume.to_string()).data(data)), Some(watch)),
+                Err(problem) => (Ok(end(&problem)), None),
+            }
         }
-        Err(error) => {
-            let reason = error.to_string();
-            let status = Problem::from(error).status.as_u16();
-            let event = Event::default()
-                .event("end")
-                .data(json!({ "status": status, "reason": reason }).to_string());
-            (Ok(event), None)
-        }
+        Err(error) => (Ok(end(&error.into())), None),
     }
+}
+
+/// The last event of a watch that cannot continue.
+fn end(problem: &Problem) -> Event {
+    let data = json!({ "status": problem.status.as_u16(), "reason": problem.reason() });
+    Event::default().event("end").data(data.to_string())
 }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::fs;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -12,7 +11,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use plimsoll::net::Address;
 use plimsoll::protocol::config::Profile;
-use plimsoll_http::{Access, InvalidTokens};
+use plimsoll_http::{Access, InvalidTokens, Origin};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
@@ -93,6 +92,16 @@ pub(crate) struct Flags {
     /// none, and data is served only on loopback addresses
     #[arg(long, value_name = "FILE", env = "PLIMSOLL_HTTP_TOKENS", hide_env_values = true)]
     http_tokens: Option<PathBuf>,
+    /// Origins whose web pages may read and write over HTTP, separated by commas, such as
+    /// `https://shop.example.org`. Default: none
+    #[arg(
+        long,
+        value_name = "ORIGIN,..",
+        env = "PLIMSOLL_HTTP_ORIGINS",
+        hide_env_values = true
+    )]
+    #[arg(value_delimiter = ',')]
+    http_origins: Option<Vec<Origin>>,
     /// Format of the log on standard error. Default: human
     #[arg(long, value_enum, env = "PLIMSOLL_LOG", hide_env_values = true)]
     log: Option<LogForm>,
@@ -124,6 +133,7 @@ struct File {
     http: Option<SocketAddr>,
     https: Option<SocketAddr>,
     http_tokens: Option<PathBuf>,
+    http_origins: Option<Vec<Parsed<Origin>>>,
     log: Option<LogForm>,
     log_level: Option<Parsed<LogFilter>>,
 }
@@ -199,6 +209,7 @@ pub(crate) struct Settings {
     http: Option<SocketAddr>,
     https: Option<SocketAddr>,
     http_tokens: Option<PathBuf>,
+    http_origins: Vec<Origin>,
     log: LogForm,
     log_level: LogFilter,
 }
@@ -227,13 +238,14 @@ pub(crate) struct Config {
     pub(crate) cache_bytes: Option<usize>,
     pub(crate) evaluation_threads: Option<NonZeroUsize>,
     pub(crate) http: Vec<HttpEnd>,
+    pub(crate) http_origins: Vec<Origin>,
     pub(crate) log: LogForm,
     pub(crate) log_level: LogFilter,
 }
 
 fn read(path: &Path) -> Result<File, Failure> {
     let shown = path.display();
-    let text = fs::read_to_string(path).map_err(|error| Failure::Usage(format!("{shown}: cannot be read: {error}")))?;
+    let text = plimsoll::text::read(path).map_err(|error| Failure::Usage(format!("{shown}: cannot be read: {error}")))?;
     let mut file: File = toml::from_str(&text).map_err(|error| Failure::Usage(format!("{shown}: {error}")))?;
     // Paths in a file are relative to the folder of the file.
     let beside = path.parent().unwrap_or(Path::new(""));
@@ -255,6 +267,7 @@ impl Settings {
         let of_file = |peers: BTreeMap<Number, Parsed<Address>>| peers.into_iter().map(|(n, at)| (n.0, at.0)).collect();
         let span = |flag: Option<Span>, key: Option<Parsed<Span>>| flag.or(key.map(|span| span.0));
         let numbers = |members: Vec<Number>| members.into_iter().map(|member| member.0).collect();
+        let origins = |origins: Vec<Parsed<Origin>>| origins.into_iter().map(|origin| origin.0).collect();
         let of_flags = |peers: Vec<Place>| peers.into_iter().map(|peer| (peer.number, peer.address)).collect();
         Ok(Self {
             folder: flags.folder.or(file.folder),
@@ -279,6 +292,10 @@ impl Settings {
             http: flags.http.or(file.http),
             https: flags.https.or(file.https),
             http_tokens: flags.http_tokens.or(file.http_tokens),
+            http_origins: flags
+                .http_origins
+                .or(file.http_origins.map(origins))
+                .unwrap_or_default(),
             log: flags.log.or(file.log).unwrap_or_default(),
             log_level: flags
                 .log_level
@@ -342,6 +359,10 @@ impl Settings {
             "http" => self.http.map(|address| string(address.to_string())),
             "https" => self.https.map(|address| string(address.to_string())),
             "http_tokens" => path(&self.http_tokens),
+            "http_origins" => {
+                let origins: Vec<_> = self.http_origins.iter().map(|it| string(it.to_string())).collect();
+                (!origins.is_empty()).then(|| format!("[{}]", origins.join(", ")))
+            }
             "log" => Some(string(word(&self.log))),
             "log_level" => Some(string(self.log_level.to_string())),
             other => unreachable!("{other} is no key"),
@@ -376,7 +397,7 @@ impl Settings {
     fn http(&self) -> Result<Vec<HttpEnd>, Failure> {
         let tokens = self.http_tokens.as_ref().map(|path| {
             let failed = |error: String| Failure::Usage(format!("{}: {error}", path.display()));
-            let text = fs::read_to_string(path).map_err(|error| failed(format!("cannot be read: {error}")))?;
+            let text = plimsoll::text::read(path).map_err(|error| failed(format!("cannot be read: {error}")))?;
             text.parse()
                 .map(Access::Tokens)
                 .map_err(|error: InvalidTokens| failed(error.to_string()))
@@ -431,6 +452,7 @@ impl Settings {
             cache_bytes: self.cache_mb.map(|mb| (mb as usize) << 20),
             evaluation_threads: self.evaluation_threads,
             http,
+            http_origins: self.http_origins,
             log: self.log,
             log_level: self.log_level.clone(),
         })
@@ -439,6 +461,8 @@ impl Settings {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn settings(text: &str, flags: Flags) -> Result<Settings, String> {
@@ -479,6 +503,7 @@ mod tests {
             ("peers = { x = \"db2:7400\" }", "line 1", "`x` is not a valid node id"),
             ("[peers]\n2 = \"db2\"", "line 2", "is not a valid address"),
             ("profile = \"moon\"", "line 1", "unknown variant `moon`"),
+            ("http_origins = ['*']", "line 1", "is not an origin"),
             ("deadline_ms = 0", "line 1", "nonzero"),
             ("tick = 5", "line 1", "expected a string"),
             ("\ntick = \"5\"", "line 2", "an integer and a unit"),
@@ -492,7 +517,7 @@ mod tests {
     fn what_is_printed_is_a_file_that_says_the_same() {
         let text = "folder = '/var/lib/\"p\"'\ncredentials = '/etc/p'\nlisten = '[::1]:7401'\nadvertise = 'db1:7401'\n\
                     peers = { 2 = 'db2:7400', 3 = '10.0.0.3:7400' }\nmembers = [1, 2, 3]\nprofile = 'wan'\ntick = '2ms'\nidle_tick = '50ms'\n\
-                    suspect_after = '1500ms'\nclock_offset_max = '1s'\ndeadline_ms = 5\nmemory = '1536MiB'\ncache_mb = 64\nevaluation_threads = 3\nhttp = '127.0.0.1:7480'\nhttps = '127.0.0.1:7443'\nhttp_tokens = '/etc/t'\nlog = 'json'\nlog_level = 'off'\n";
+                    suspect_after = '1500ms'\nclock_offset_max = '1s'\ndeadline_ms = 5\nmemory = '1536MiB'\ncache_mb = 64\nevaluation_threads = 3\nhttp = '127.0.0.1:7480'\nhttps = '127.0.0.1:7443'\nhttp_tokens = '/etc/t'\nhttp_origins = ['https://a.example', 'http://[::1]:3000']\nlog = 'json'\nlog_level = 'off'\n";
         let printed = settings(text, Flags::default()).unwrap().file();
         let again = settings(&printed, Flags::default()).unwrap();
         assert_eq!(again.file(), printed);

@@ -8,12 +8,16 @@ use std::os::fd::AsFd;
 use futures_util::future::{pending, select_all};
 use plimsoll::Plimsoll;
 use plimsoll::net::{Certificate, Credentials};
-use plimsoll_http::{Access, router, serve, serve_tls, while_opening};
-use tokio::net::TcpListener;
+use plimsoll_http::{Access, Api, Origin, serve, serve_tls, while_opening};
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinSet;
 
 use super::config::{Config, HttpEnd};
 use crate::command::Failure;
+
+/// Connections that may wait to be accepted. The kernel drops further ones, and a client tries again
+/// only after a second, so the queue must hold a burst.
+const BACKLOG: u32 = 4_096;
 
 /// An open address. It is displayed as clients name it.
 pub(super) struct Open {
@@ -30,9 +34,19 @@ impl fmt::Display for Open {
     }
 }
 
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
 /// Opens the addresses of the settings. Returns an error if one is in use, or if no client could
 /// verify the node's certificate.
-pub(super) async fn listen(config: &Config, certificate: &Certificate) -> Result<Vec<Open>, Failure> {
+pub(super) fn listen(config: &Config, certificate: &Certificate) -> Result<Vec<Open>, Failure> {
     if certificate.hosts.is_empty() && config.http.iter().any(|end| end.is_tls) {
         let folder = config.credentials.display();
         return Err(Failure::Failed(format!(
@@ -54,8 +68,7 @@ pub(super) async fn listen(config: &Config, certificate: &Certificate) -> Result
                 "HTTP is not encrypted, so tokens and data can be intercepted; use --https, or a TLS proxy"
             );
         }
-        let listener = TcpListener::bind(address).await;
-        let listener = listener.and_then(|listener| Ok((listener.local_addr()?, listener)));
+        let listener = bind(address).and_then(|listener| Ok((listener.local_addr()?, listener)));
         let failed = |error| Failure::Failed(format!("cannot serve HTTP at {address}: {error}"));
         let (address, listener) = listener.map_err(failed)?;
         open.push(Open {
@@ -95,18 +108,11 @@ pub(super) fn answer_while_opening(ends: &[Open], credentials: &Credentials) -> 
 }
 
 /// Answers requests for ever. Ends if that fails at one of the addresses.
-pub(super) async fn answer(ends: Vec<Open>, database: &Plimsoll) -> io::Result<()> {
+pub(super) async fn answer(ends: Vec<Open>, origins: &[Origin], database: &Plimsoll) -> io::Result<()> {
+    let api = Api::new(database.clone()).allow_origins(origins.iter().cloned());
     let answering = ends.into_iter().map(|end| {
-        let router = router(database.clone(), end.access);
-        Box::pin(async move {
-            match end.is_tls {
-                true => {
-                    let tls = database.tls().expect("a node has a certificate");
-                    serve_tls(end.listener, tls, router).await
-                }
-                false => serve(end.listener, router).await,
-            }
-        })
+        let tls = end.is_tls.then(|| database.tls().expect("a node has a certificate"));
+        Box::pin(api.serve(end.listener, tls, api.router(end.access)))
     });
     let answering: Vec<_> = answering.collect();
     match answering.is_empty() {

@@ -1,7 +1,7 @@
 //! The keys of a configuration file, as `--print-config` describes them.
 
 /// The name, the default and the description of each key.
-pub(super) const KEYS: [(&str, &str, &str); 20] = [
+pub(super) const KEYS: [(&str, &str, &str); 21] = [
     (
         "folder",
         "none, required",
@@ -94,6 +94,11 @@ pub(super) const KEYS: [(&str, &str, &str); 20] = [
         "none",
         "The file of tokens for the HTTP data API: on each line a role, a token, and optionally a name and a scope. \
          Without it, data is served only on loopback addresses.",
+    ),
+    (
+        "http_origins",
+        "none",
+        "The origins whose web pages may read and write over HTTP, as in [\"https://shop.example.org\"].",
     ),
     (
         "log",

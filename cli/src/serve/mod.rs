@@ -69,7 +69,7 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
             "n{member} is among the members, but has no address; add `--peer {member}=HOST:PORT`"
         )));
     }
-    let ends = http::listen(&config, credentials.certificate()).await?;
+    let ends = http::listen(&config, credentials.certificate())?;
     let interim = http::answer_while_opening(&ends, &credentials)?;
     let mut node = Plimsoll::node(credentials)
         .folder(&config.folder)
@@ -110,7 +110,7 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
     interim.end().await;
     say_that_it_serves(members.as_ref(), own, &config, &urls);
     tokio::select! {
-        ended = http::answer(ends, &database) => {
+        ended = http::answer(ends, &config.http_origins, &database) => {
             let why = ended.err().map_or_else(String::new, |error| format!(": {error}"));
             return Err(Failure::Failed(format!("{own} stopped serving HTTP{why}")));
         }

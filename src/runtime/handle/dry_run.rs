@@ -14,7 +14,7 @@ use crate::protocol::ReadMode;
 use crate::runtime::mail::calls::Calls;
 use crate::thunk::Thunk;
 use crate::time::Hlc;
-use crate::transaction::{Abort, ThunkId, Transaction};
+use crate::transaction::{Abort, Outcome, ThunkId, Transaction};
 
 /// What a transaction would have done at a snapshot. None of it was done.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,9 +53,27 @@ impl Plimsoll {
     ///
     /// See [`DryRunError`]. Nothing has happened.
     pub async fn dry_run_at<T: Thunk>(&self, mode: ReadMode, thunk: &T) -> Result<DryRun<T::Output>, DryRunError> {
-        let arguments = client::arguments(thunk)?;
-        let (registry, thunk) = (self.registry(), ThunkId::of::<T>());
-        let admit = |may_wrap| client::admit_dry_run(&registry, self.next_id(), (&thunk, &arguments), may_wrap);
+        let (thunk, arguments) = (ThunkId::of::<T>(), client::arguments(thunk)?);
+        let run = self.dry_run_encoded(mode, &thunk, &arguments).await?;
+        let outcome = run.outcome.map_or_else(Outcome::Aborted, Outcome::Committed);
+        Ok(DryRun {
+            at: run.at,
+            outcome: client::output::<T>(&outcome)?,
+            writes: run.writes,
+            cost: run.cost,
+        })
+    }
+
+    /// The same for a thunk that is known by name, with encoded arguments and output.
+    #[doc(hidden)]
+    pub async fn dry_run_encoded(
+        &self,
+        mode: ReadMode,
+        thunk: &ThunkId,
+        arguments: &Value,
+    ) -> Result<DryRun<Value>, DryRunError> {
+        let registry = self.registry();
+        let admit = |may_wrap| client::admit_dry_run(&registry, self.next_id(), (thunk, arguments), may_wrap);
         let (at, run) = match self.try_out(mode, &admit(self.shared.may_wrap())?).await {
             Err(ReadError::Refused(refusal)) if lacks_wrapper(&refusal) => self.try_out(mode, &admit(false)?).await?,
             tried => tried?,
@@ -63,7 +81,10 @@ impl Plimsoll {
         let run = run.ok_or_else(|| DryRunError::NotRegistered(thunk.clone()))?;
         Ok(DryRun {
             at,
-            outcome: client::output::<T>(&run.outcome)?,
+            outcome: match run.outcome {
+                Outcome::Committed(output) => Ok(output),
+                Outcome::Aborted(abort) => Err(abort),
+            },
             writes: run.writes,
             cost: run.cost,
         })

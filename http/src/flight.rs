@@ -193,7 +193,8 @@ mod tests {
         let output = hold(&flight, 17 * MIB, Need::Unconditional).unwrap();
         assert!(flight.check_overdraft().is_err());
         drop((held, output));
-        assert_eq!((flight.table().used, flight.table().transfers.len()), (0, 0));
+        assert_eq!(flight.table().used, 0);
+        assert!(flight.table().transfers.is_empty());
         assert!(flight.check(30 * MIB).is_ok(), "it fits when it is alone");
     }
 

@@ -32,6 +32,8 @@ mod limits;
 mod metrics;
 mod openapi;
 mod origin;
+#[cfg(test)]
+mod overload;
 mod parameters;
 mod problem;
 mod schema;

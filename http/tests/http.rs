@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
+mod semantics;
+
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -54,6 +56,16 @@ struct Answer {
 }
 
 impl Answer {
+    async fn of(mut stream: TcpStream) -> Self {
+        let mut answer = Vec::new();
+        stream.read_to_end(&mut answer).await.unwrap();
+        let end = answer.windows(4).position(|window| window == b"\r\n\r\n").unwrap();
+        let head = String::from_utf8(answer[..end].to_vec()).unwrap();
+        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
+        let body = answer[end + 4..].to_vec();
+        Self { status, head, body }
+    }
+
     fn json(&self) -> Value {
         let text = String::from_utf8_lossy(&self.body);
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {text}"))
@@ -88,14 +100,7 @@ impl Service {
     }
 
     async fn asked(&self, method: &str, path: &str, headers: &str, body: &[u8]) -> Answer {
-        let mut answer = Vec::new();
-        let mut stream = self.sent(method, path, headers, body).await;
-        stream.read_to_end(&mut answer).await.unwrap();
-        let end = answer.windows(4).position(|window| window == b"\r\n\r\n").unwrap();
-        let head = String::from_utf8(answer[..end].to_vec()).unwrap();
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        let body = answer[end + 4..].to_vec();
-        Answer { status, head, body }
+        Answer::of(self.sent(method, path, headers, body).await).await
     }
 
     async fn get(&self, path: &str) -> Answer {

@@ -1,19 +1,15 @@
-//! `serve --http` and `--https`: programs in other languages against three real processes, one of
-//! which is killed, and certificates.
+//! `serve --http` and `--https`: real processes and their certificates. The clients have their own
+//! suite in `clients/tests`.
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use crate::support::{Cluster, PATIENCE, plimsoll, refused, succeeded};
 use reqwest::{Certificate, Client};
 use rustix::process::Signal;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 /// Where a node answers HTTP, as it said.
@@ -33,66 +29,6 @@ fn name_hosts(cluster: &Cluster, node: u32, hosts: &[&str]) {
     let mut arguments = vec!["certs", "renew", folder, "--authority", authority];
     arguments.extend(hosts.iter().flat_map(|host| ["--host", host]));
     succeeded(&plimsoll(&arguments));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_program_in_python_goes_on_when_the_node_dies_that_it_asks() {
-    let program = |authority: &Path| {
-        let mut program = Command::new("python3");
-        program.args(["-B", "test_plimsoll.py"]).arg(authority);
-        program
-    };
-    goes_on_when_the_node_dies_that_it_asks(program, "python").await;
-}
-
-/// Where there is no Node.js, this says so and tests nothing.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_program_in_javascript_goes_on_when_the_node_dies_that_it_asks() {
-    if Command::new("node").arg("--version").output().await.is_err() {
-        eprintln!("`node` is not there: the client in JavaScript is not tested");
-        return;
-    }
-    let program = |authority: &Path| {
-        let mut program = Command::new("node");
-        program.arg("test_plimsoll.js").env("NODE_EXTRA_CA_CERTS", authority);
-        program
-    };
-    goes_on_when_the_node_dies_that_it_asks(program, "javascript").await;
-}
-
-/// The first node, which dies, answers HTTP, and the others HTTPS.
-async fn goes_on_when_the_node_dies_that_it_asks(program: impl FnOnce(&Path) -> Command, folder: &str) {
-    let mut cluster = Cluster::new(3);
-    for node in 1..=3 {
-        let scheme = if node == 1 { "http" } else { "https" };
-        name_hosts(&cluster, node, &["127.0.0.1"]);
-        let settings = format!("{scheme} = \"127.0.0.1:0\"\n");
-        let says = format!("it answers {scheme}://");
-        cluster.start_with(node, &[1, 2, 3], &settings, &says).await;
-    }
-    let mut program = program(&cluster.credentials("client").join("authority.pem"));
-    let clients = Path::new(env!("CARGO_MANIFEST_DIR")).join("../clients");
-    let mut program = program
-        .args((1..=3).map(|node| http(&cluster, node)))
-        .current_dir(clients.join(folder))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("the language is there");
-    let (mut input, output) = (program.stdin.take().unwrap(), program.stdout.take().unwrap());
-    let mut lines = BufReader::new(output).lines();
-    let said = timeout(PATIENCE * 2, lines.next_line())
-        .await
-        .expect("it comes so far soon");
-    assert_eq!(said.unwrap().as_deref(), Some("ready"));
-    cluster.kill(1).await;
-    input.write_all(b"killed\n").await.unwrap();
-    let said = timeout(PATIENCE * 2, lines.next_line())
-        .await
-        .expect("another node answers soon");
-    assert_eq!(said.unwrap().as_deref(), Some("done"));
-    assert!(program.wait().await.unwrap().success());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,172 +1,342 @@
-/**
- * A client of Plimsoll over HTTP (docs/reference/http.md). It needs `fetch`, as in browsers, Node.js 18, Deno and Bun, and nothing else.
- *
- *     import { Plimsoll } from "./plimsoll.js";
- *
- *     const bank = new Plimsoll(["http://127.0.0.1:7480", "http://127.0.0.1:7481"]);
- *     await bank.put("greeting", "hello");
- *     await bank.call("bank.transfer", { from: "ann", to: "bob", amount: 30 });
- *
- * For `https://` the runtime must trust the cluster's authority: in Node.js, set NODE_EXTRA_CA_CERTS to its certificate.
- *
- * When a node does not answer, the client asks the next one. A transaction keeps its id, so it takes effect once however often it is sent.
- * `tsc --checkJs` checks the types. Those for TypeScript are in `plimsoll.d.ts`.
- */
+// Generated from clients/javascript/src by `bash .ci/run client_bundle`. Do not edit.
+var ParseError=class extends Error{constructor(message,options){super(message);this.name="ParseError";
+this.type=options.type;this.field=options.field;this.value=options.value;this.line=options.line}};var LF=10;var CR=13;var SPACE=32;var MAX_FIELD_PREFIX_LENGTH=6;function createParser(config2){if(typeof config2===
+"function"){throw new TypeError("`config` must be an object, got a function instead. Did you mean `c\
+reateParser({onEvent: fn})`?")}const{maxBufferSize,onComment,onError,onEvent,onId,onRetry}=config2;const pendingFragments=[];
+let pendingFragmentsLength=0;let bomPrefix="";let id;let data;let eventType;let terminated=false;let skippingLine=false;
+let skipNextLineFeed=false;function feed(chunk){if(terminated){throw new Error("Cannot feed parser: \
+it was terminated after exceeding the configured max buffer size. Call `reset()` to resume parsing.")}
+if(bomPrefix!==void 0){chunk=bomPrefix+chunk;if(chunk===""||chunk==="\xEF"||chunk==="\xEF\xBB"){bomPrefix=
+chunk;return}bomPrefix=void 0;chunk=chunk.replace(/^(?:\uFEFF|\xEF\xBB\xBF)/,"")}if(skippingLine||skipNextLineFeed){
+chunk=resumeAfterSkip(chunk);if(!chunk){return}}if(!pendingFragments.length){const trailing=processLines(
+chunk);if(trailing!==""){storeTrailing(trailing)}checkForBufferOverflow();return}if(chunk.indexOf("\n")===
+-1&&chunk.indexOf("\r")===-1){if(pendingFragmentsLength<MAX_FIELD_PREFIX_LENGTH){const head=pendingFragments.
+join("")+chunk.slice(0,MAX_FIELD_PREFIX_LENGTH-pendingFragmentsLength);if(!shouldBufferTrailing(head)){
+pendingFragments.length=0;pendingFragmentsLength=0;skippingLine=true;return}}pendingFragments.push(chunk);
+pendingFragmentsLength+=chunk.length;checkForBufferOverflow();return}pendingFragments.push(chunk);const input=pendingFragments.
+join("");pendingFragments.length=0;pendingFragmentsLength=0;storeTrailing(processLines(input));checkForBufferOverflow()}
+function resumeAfterSkip(chunk){if(chunk.length===0){return chunk}if(skipNextLineFeed){skipNextLineFeed=
+false;return chunk.charCodeAt(0)===LF?chunk.slice(1):chunk}const crIndex=chunk.indexOf("\r");const lfIndex=chunk.
+indexOf("\n");const lineEnd=crIndex===-1?lfIndex:lfIndex===-1?crIndex:crIndex<lfIndex?crIndex:lfIndex;
+if(lineEnd===-1){return""}if(lineEnd===chunk.length-1&&chunk.charCodeAt(lineEnd)===CR){skippingLine=
+false;skipNextLineFeed=true;return""}skippingLine=false;return chunk.slice(lineEnd+(chunk.charCodeAt(
+lineEnd)===CR&&chunk.charCodeAt(lineEnd+1)===LF?2:1))}function storeTrailing(trailing){if(!trailing)
+return;if(trailing.charCodeAt(trailing.length-1)===CR){parseLine(trailing,0,trailing.length-1);if(checkForBufferOverflow())
+return;skipNextLineFeed=true;return}if(shouldBufferTrailing(trailing)){pendingFragments.push(trailing);
+pendingFragmentsLength=trailing.length;return}skippingLine=true}function shouldBufferTrailing(trailing){
+const firstCharCode=trailing.charCodeAt(0);return firstCharCode===58&&!!onComment||firstCharCode===100&&
+isPotentialField(trailing,"data")||firstCharCode===101&&isPotentialField(trailing,"event")||firstCharCode===
+105&&isPotentialField(trailing,"id")||firstCharCode===114&&isPotentialField(trailing,"retry")}function checkForBufferOverflow(){
+if(terminated)return true;if(maxBufferSize===void 0)return false;if(pendingFragmentsLength+(data?data.
+length-1:0)<=maxBufferSize)return false;terminated=true;pendingFragments.length=0;pendingFragmentsLength=
+0;id=void 0;data=void 0;eventType=void 0;skippingLine=false;skipNextLineFeed=false;onError===null||onError===
+void 0?void 0:onError(new ParseError(`Buffered data exceeded max buffer size of ${maxBufferSize} cha\
+racters`,{type:"max-buffer-size-exceeded"}));return true}function processLines(chunk){let searchIndex=0;
+if(chunk.indexOf("\r")===-1){let lfIndex2=chunk.indexOf("\n",searchIndex);while(lfIndex2!==-1){if(searchIndex===
+lfIndex2){dispatchEvent();searchIndex=lfIndex2+1;lfIndex2=chunk.indexOf("\n",searchIndex);continue}const firstCharCode=chunk.
+charCodeAt(searchIndex);if(isDataPrefix(chunk,searchIndex,firstCharCode)){const valueStart=chunk.charCodeAt(
+searchIndex+5)===SPACE?searchIndex+6:searchIndex+5;const value=chunk.slice(valueStart,lfIndex2);if(data===
+void 0&&chunk.charCodeAt(lfIndex2+1)===LF){dispatchEvent(value);searchIndex=lfIndex2+2;lfIndex2=chunk.
+indexOf("\n",searchIndex);continue}appendData(value)}else if(isEventPrefix(chunk,searchIndex,firstCharCode)){
+eventType=chunk.slice(chunk.charCodeAt(searchIndex+6)===SPACE?searchIndex+7:searchIndex+6,lfIndex2)||
+void 0}else{parseLine(chunk,searchIndex,lfIndex2)}if(checkForBufferOverflow())return"";searchIndex=lfIndex2+
+1;lfIndex2=chunk.indexOf("\n",searchIndex)}return chunk.slice(searchIndex)}let crIndex=chunk.indexOf(
+"\r",searchIndex);let lfIndex=chunk.indexOf("\n",searchIndex);while(searchIndex<chunk.length){let lineEnd=-1;
+if(crIndex!==-1&&lfIndex!==-1){lineEnd=crIndex<lfIndex?crIndex:lfIndex}else if(crIndex!==-1){if(crIndex===
+chunk.length-1){lineEnd=-1}else{lineEnd=crIndex}}else if(lfIndex!==-1){lineEnd=lfIndex}if(lineEnd===
+-1){break}parseLine(chunk,searchIndex,lineEnd);if(checkForBufferOverflow())return"";searchIndex=lineEnd+
+1;if(chunk.charCodeAt(searchIndex-1)===CR&&chunk.charCodeAt(searchIndex)===LF){searchIndex++}if(crIndex!==
+-1&&crIndex<searchIndex){crIndex=chunk.indexOf("\r",searchIndex)}if(lfIndex!==-1&&lfIndex<searchIndex){
+lfIndex=chunk.indexOf("\n",searchIndex)}}return chunk.slice(searchIndex)}function parseLine(chunk,start,end){
+if(start===end){dispatchEvent();return}const firstCharCode=chunk.charCodeAt(start);if(isDataPrefix(chunk,
+start,firstCharCode)){const valueStart=chunk.charCodeAt(start+5)===SPACE?start+6:start+5;appendData(
+chunk.slice(valueStart,end));return}if(isEventPrefix(chunk,start,firstCharCode)){eventType=chunk.slice(
+chunk.charCodeAt(start+6)===SPACE?start+7:start+6,end)||void 0;return}if(firstCharCode===105&&chunk.
+charCodeAt(start+1)===100&&chunk.charCodeAt(start+2)===58){const value2=chunk.slice(chunk.charCodeAt(
+start+3)===SPACE?start+4:start+3,end);if(!value2.includes("\0"))id=value2;return}if(firstCharCode===
+58){if(onComment){const line2=chunk.slice(start,end);onComment(line2.slice(chunk.charCodeAt(start+1)===
+SPACE?2:1))}return}const line=chunk.slice(start,end);const fieldSeparatorIndex=line.indexOf(":");if(fieldSeparatorIndex===
+-1){processField(line,"",line);return}const field=line.slice(0,fieldSeparatorIndex);const offset=line.
+charCodeAt(fieldSeparatorIndex+1)===SPACE?2:1;const value=line.slice(fieldSeparatorIndex+offset);processField(
+field,value,line)}function appendData(value){if(maxBufferSize===void 0){data=data===void 0?value:data+
+"\n"+value;return}const prefix=data!==null&&data!==void 0?data:"";data=prefix+(prefix.length+value.length<=
+maxBufferSize?[value,"\n"].join(""):value+"\n")}function processField(field,value,line){switch(field){case"\
+event":eventType=value||void 0;break;case"data":appendData(value);break;case"id":if(!value.includes(
+"\0"))id=value;break;case"retry":if(/^\d+$/.test(value)){onRetry===null||onRetry===void 0?void 0:onRetry(
+parseInt(value,10))}else{onError===null||onError===void 0?void 0:onError(new ParseError(`Invalid \`re\
+try\` value: "${value}"`,{type:"invalid-retry",value,line}))}break;default:onError===null||onError===
+void 0?void 0:onError(new ParseError(`Unknown field "${field.length>20?`${field.slice(0,20)}\u2026`:
+field}"`,{type:"unknown-field",field,value,line}));break}}function dispatchEvent(payload=maxBufferSize===
+void 0||data===void 0?data:data.slice(0,-1)){const eventId=id;const event=eventType;id=void 0;data=void 0;
+eventType=void 0;if(eventId!==void 0){onId===null||onId===void 0?void 0:onId(eventId)}if(payload!==void 0){
+onEvent===null||onEvent===void 0?void 0:onEvent({id:eventId,event,data:payload})}}function reset(options={}){
+if(options.consume&&pendingFragments.length>0){const incompleteLine=pendingFragments.join("");parseLine(
+incompleteLine,0,incompleteLine.length)}bomPrefix="";id=void 0;data=void 0;eventType=void 0;pendingFragments.
+length=0;pendingFragmentsLength=0;terminated=false;skippingLine=false;skipNextLineFeed=false}return{
+feed,reset}}function isDataPrefix(chunk,i,firstCharCode){return firstCharCode===100&&chunk.charCodeAt(
+i+1)===97&&chunk.charCodeAt(i+2)===116&&chunk.charCodeAt(i+3)===97&&chunk.charCodeAt(i+4)===58}function isEventPrefix(chunk,i,firstCharCode){
+return firstCharCode===101&&chunk.charCodeAt(i+1)===118&&chunk.charCodeAt(i+2)===101&&chunk.charCodeAt(
+i+3)===110&&chunk.charCodeAt(i+4)===116&&chunk.charCodeAt(i+5)===58}function isPotentialField(line,field){
+let i=1;while(i<line.length&&i<field.length){if(line.charCodeAt(i)!==field.charCodeAt(i)){return false}
+i++}return line.length<=field.length||line.charCodeAt(field.length)===58}var SILENCE_MAX_MS=7e3;async function*readEvents(response){if(!response.body)return;const reader=response.
+body.getReader();const close=()=>void reader.cancel().catch(()=>void 0);const decoder=new TextDecoder;
+const events=[];const parser=createParser({onId:id=>events.push({id}),onEvent:event=>{if(event.id!==
+void 0)events.pop();events.push(event)}});try{for(;;){const timer=setTimeout(close,SILENCE_MAX_MS);const chunk=await reader.
+read().catch(()=>void 0);clearTimeout(timer);if(!chunk||chunk.done)return;parser.feed(decoder.decode(
+chunk.value,{stream:true}));yield*events.splice(0)}}finally{close()}}function isInteger(value){return INTEGER_REGEX.test(value)}var INTEGER_REGEX=/^-?[0-9]+$/;function isNumber(value){
+return NUMBER_REGEX.test(value)}var NUMBER_REGEX=/^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;function isSafeNumber(value,config2){
+if(isInteger(value)){return Number.isSafeInteger(Number.parseInt(value,10))}const num=Number.parseFloat(
+value);if(Number.isInteger(num)&&!Number.isSafeInteger(num)){return false}const parsed=String(num);if(value===
+parsed){return true}const valueDigits=extractSignificantDigits(value);const parsedDigits=extractSignificantDigits(
+parsed);if(valueDigits===parsedDigits){return true}if(config2?.approx===true){const requiredDigits=14;
+if(parsedDigits.length>=requiredDigits&&valueDigits.startsWith(parsedDigits.substring(0,requiredDigits))){
+return true}}return false}var UnsafeNumberReason=(function(UnsafeNumberReason2){UnsafeNumberReason2["\
+underflow"]="underflow";UnsafeNumberReason2["overflow"]="overflow";UnsafeNumberReason2["truncate_int\
+eger"]="truncate_integer";UnsafeNumberReason2["truncate_float"]="truncate_float";return UnsafeNumberReason2})(
+{});function getUnsafeNumberReason(value){if(isSafeNumber(value,{approx:false})){return void 0}if(isInteger(
+value)){return UnsafeNumberReason.truncate_integer}const num=Number.parseFloat(value);if(!Number.isFinite(
+num)){return UnsafeNumberReason.overflow}if(num===0){return UnsafeNumberReason.underflow}return UnsafeNumberReason.
+truncate_float}function extractSignificantDigits(value){const{start,end}=getSignificantDigitRange(value);const digits=value.
+substring(start,end);const dot=digits.indexOf(".");if(dot===-1){return digits}return digits.substring(
+0,dot)+digits.substring(dot+1)}function getSignificantDigitRange(value){let start=0;if(value[0]==="-"){
+start++}while(value[start]==="0"||value[start]==="."){start++}let end=value.lastIndexOf("e");if(end===
+-1){end=value.lastIndexOf("E")}if(end===-1){end=value.length}while((value[end-1]==="0"||value[end-1]===
+".")&&end>start){end--}return{start,end}}var losslessNumberMarker=Symbol.for("lossless-json.LosslessNumber");var LosslessNumber=class{value;isLosslessNumber=true;get[losslessNumberMarker](){
+return true}constructor(value){if(!isNumber(value)){throw new Error(`Invalid number (value: "${value}\
+")`)}this.value=value}valueOf(){const unsafeReason=getUnsafeNumberReason(this.value);if(unsafeReason===
+void 0||unsafeReason===UnsafeNumberReason.truncate_float){return Number.parseFloat(this.value)}if(isInteger(
+this.value)){return BigInt(this.value)}throw new Error(`Cannot safely convert to number: the value '${this.
+value}' would ${unsafeReason} and become ${Number.parseFloat(this.value)}`)}toString(){return this.value}};
+function isLosslessNumber(value){return value!==null&&typeof value==="object"&&value[losslessNumberMarker]===
+true}function parseLosslessNumber(value){return new LosslessNumber(value)}function revive(json,reviver){return reviveValue({"":json},"",json,reviver)}function reviveValue(context,key,value,reviver){
+if(Array.isArray(value)){return reviver.call(context,key,reviveArray(value,reviver))}if(value&&typeof value===
+"object"&&!isLosslessNumber(value)){return reviver.call(context,key,reviveObject(value,reviver))}return reviver.
+call(context,key,value)}function reviveObject(object,reviver){for(const key of Object.keys(object)){
+const value=reviveValue(object,key,object[key],reviver);if(value!==void 0){object[key]=value}else{delete object[key]}}
+return object}function reviveArray(array,reviver){for(let i=0;i<array.length;i++){const value=reviveValue(
+array,String(i),array[i],reviver);if(value===void 0){delete array[i]}else{array[i]=value}}return array}function parse(text,reviver,options){const optionsObj=typeof options==="function"?{parseNumber:options}:
+options;const parseNumber2=optionsObj?.parseNumber??parseLosslessNumber;const onDuplicateKey=optionsObj?.
+onDuplicateKey??throwDuplicateKey;let i=0;const value=parseValue();expectValue(value);expectEndOfInput();
+return reviver?revive(value,reviver):value;function parseObject(){if(text.charCodeAt(i)===codeOpeningBrace){
+i++;skipWhitespace();const object={};let initial=true;while(i<text.length&&text.charCodeAt(i)!==codeClosingBrace){
+if(!initial){eatComma();skipWhitespace()}else{initial=false}const start=i;const key=parseString();if(key===
+void 0){throwObjectKeyExpected();return}skipWhitespace();eatColon();const value2=parseValue();if(value2===
+void 0){throwObjectValueExpected();return}if(Object.prototype.hasOwnProperty.call(object,key)&&!isDeepEqual(
+value2,object[key])){const returnedValue=onDuplicateKey({key,position:start+1,oldValue:object[key],newValue:value2});
+if(returnedValue!==void 0){setObjectKey(object,key,returnedValue)}}else{setObjectKey(object,key,value2)}}
+if(text.charCodeAt(i)!==codeClosingBrace){throwObjectKeyOrEndExpected()}i++;return object}}function parseArray(){
+if(text.charCodeAt(i)===codeOpeningBracket){i++;skipWhitespace();const array=[];let initial=true;while(i<
+text.length&&text.charCodeAt(i)!==codeClosingBracket){if(!initial){eatComma()}else{initial=false}const value2=parseValue();
+expectArrayItem(value2);array.push(value2)}if(text.charCodeAt(i)!==codeClosingBracket){throwArrayItemOrEndExpected()}
+i++;return array}}function parseValue(){skipWhitespace();const value2=parseString()??parseNumeric()??
+parseObject()??parseArray()??parseKeyword("true",true)??parseKeyword("false",false)??parseKeyword("n\
+ull",null);skipWhitespace();return value2}function parseKeyword(name,value2){if(text.slice(i,i+name.
+length)===name){i+=name.length;return value2}}function skipWhitespace(){while(isWhitespace(text.charCodeAt(
+i))){i++}}function parseString(){if(text.charCodeAt(i)===codeDoubleQuote){i++;let result="";while(i<
+text.length&&text.charCodeAt(i)!==codeDoubleQuote){if(text.charCodeAt(i)===codeBackslash){const char=text[i+
+1];const escapeChar=escapeCharacters[char];if(escapeChar!==void 0){result+=escapeChar;i++}else if(char===
+"u"){if(isHex(text.charCodeAt(i+2))&&isHex(text.charCodeAt(i+3))&&isHex(text.charCodeAt(i+4))&&isHex(
+text.charCodeAt(i+5))){result+=String.fromCharCode(Number.parseInt(text.slice(i+2,i+6),16));i+=5}else{
+throwInvalidUnicodeCharacter(i)}}else{throwInvalidEscapeCharacter(i)}}else{if(isValidStringCharacter(
+text.charCodeAt(i))){result+=text[i]}else{throwInvalidCharacter(text[i])}}i++}expectEndOfString();i++;
+return result}}function parseNumeric(){const start=i;if(text.charCodeAt(i)===codeMinus){i++;expectDigit(
+start)}if(text.charCodeAt(i)===codeZero){i++}else if(isNonZeroDigit(text.charCodeAt(i))){i++;while(isDigit(
+text.charCodeAt(i))){i++}}else{return void 0}if(text.charCodeAt(i)===codeDot){i++;expectDigit(start);
+while(isDigit(text.charCodeAt(i))){i++}}if(text.charCodeAt(i)===codeLowercaseE||text.charCodeAt(i)===
+codeUppercaseE){i++;if(text.charCodeAt(i)===codeMinus||text.charCodeAt(i)===codePlus){i++}expectDigit(
+start);while(isDigit(text.charCodeAt(i))){i++}}if(i>start){return parseNumber2(text.slice(start,i))}}
+function eatComma(){if(text.charCodeAt(i)!==codeComma){throw new SyntaxError(`Comma ',' expected aft\
+er value ${gotAt()}`)}i++}function eatColon(){if(text.charCodeAt(i)!==codeColon){throw new SyntaxError(
+`Colon ':' expected after property name ${gotAt()}`)}i++}function expectValue(value2){if(value2===void 0){
+throw new SyntaxError(`JSON value expected ${gotAt()}`)}}function expectArrayItem(value2){if(value2===
+void 0){throw new SyntaxError(`Array item expected ${gotAt()}`)}}function expectEndOfInput(){if(i<text.
+length){throw new SyntaxError(`Expected end of input ${gotAt()}`)}}function expectDigit(start){if(!isDigit(
+text.charCodeAt(i))){const numSoFar=text.slice(start,i);throw new SyntaxError(`Invalid number '${numSoFar}\
+', expecting a digit ${gotAt()}`)}}function expectEndOfString(){if(text.charCodeAt(i)!==codeDoubleQuote){
+throw new SyntaxError(`End of string '"' expected ${gotAt()}`)}}function throwObjectKeyExpected(){throw new SyntaxError(
+`Quoted object key expected ${gotAt()}`)}function throwDuplicateKey({key,position}){throw new SyntaxError(
+`Duplicate key '${key}' encountered at position ${position}`)}function throwObjectKeyOrEndExpected(){
+throw new SyntaxError(`Quoted object key or end of object '}' expected ${gotAt()}`)}function throwArrayItemOrEndExpected(){
+throw new SyntaxError(`Array item or end of array ']' expected ${gotAt()}`)}function throwInvalidCharacter(char){
+throw new SyntaxError(`Invalid character '${char}' ${pos()}`)}function throwInvalidEscapeCharacter(start){
+const chars=text.slice(start,start+2);throw new SyntaxError(`Invalid escape character '${chars}' ${pos()}`)}
+function throwObjectValueExpected(){throw new SyntaxError(`Object value expected after ':' ${pos()}`)}
+function throwInvalidUnicodeCharacter(start){const chars=text.slice(start,start+6);throw new SyntaxError(
+`Invalid unicode character '${chars}' ${pos()}`)}function pos(){return`at position ${i}`}function got(){
+return i<text.length?`but got '${text[i]}'`:"but reached end of input"}function gotAt(){return`${got()}\
+ ${pos()}`}}function setObjectKey(object,key,value){if(key==="__proto__"){Object.defineProperty(object,
+key,{value,writable:true,enumerable:true,configurable:true})}else{object[key]=value}}function isWhitespace(code){
+return code===codeSpace||code===codeNewline||code===codeTab||code===codeReturn}function isHex(code){
+return code>=codeZero&&code<=codeNine||code>=codeUppercaseA&&code<=codeUppercaseF||code>=codeLowercaseA&&
+code<=codeLowercaseF}function isDigit(code){return code>=codeZero&&code<=codeNine}function isNonZeroDigit(code){
+return code>=codeOne&&code<=codeNine}function isValidStringCharacter(code){return code>=32&&code<=1114111}
+function isDeepEqual(a,b){if(a===b){return true}if(Array.isArray(a)&&Array.isArray(b)){return a.length===
+b.length&&a.every((item,index)=>isDeepEqual(item,b[index]))}if(isObject(a)&&isObject(b)){const keys=[
+...new Set([...Object.keys(a),...Object.keys(b)])];return keys.every(key=>isDeepEqual(a[key],b[key]))}
+return false}function isObject(value){return typeof value==="object"&&value!==null}var escapeCharacters={
+'"':'"',"\\":"\\","/":"/",b:"\b",f:"\f",n:"\n",r:"\r",t:"	"};var codeBackslash=92;var codeOpeningBrace=123;
+var codeClosingBrace=125;var codeOpeningBracket=91;var codeClosingBracket=93;var codeSpace=32;var codeNewline=10;
+var codeTab=9;var codeReturn=13;var codeDoubleQuote=34;var codePlus=43;var codeMinus=45;var codeZero=48;
+var codeOne=49;var codeNine=57;var codeComma=44;var codeDot=46;var codeColon=58;var codeUppercaseA=65;
+var codeLowercaseA=97;var codeUppercaseE=69;var codeLowercaseE=101;var codeUppercaseF=70;var codeLowercaseF=102;function stringify(value,replacer,space,numberStringifiers){const resolvedSpace=resolveSpace(space);
+const replacedValue=typeof replacer==="function"?replacer.call({"":value},"",value):value;return stringifyValue(
+replacedValue,"");function stringifyValue(value2,indent){if(Array.isArray(numberStringifiers)){const stringifier=numberStringifiers.
+find(item=>item.test(value2));if(stringifier){const str=stringifier.stringify(value2);if(typeof str!==
+"string"||!isNumber(str)){throw new Error(`Invalid JSON number: output of a number stringifier must \
+be a string containing a JSON number (output: ${str})`)}return str}}if(typeof value2==="boolean"||typeof value2===
+"number"||typeof value2==="string"||value2===null||value2 instanceof Date||value2 instanceof Boolean||
+value2 instanceof Number||value2 instanceof String){return JSON.stringify(value2)}if(isLosslessNumber(
+value2)){return value2.toString()}if(typeof value2==="bigint"){return value2.toString()}if(Array.isArray(
+value2)){return stringifyArray(value2,indent)}if(value2&&typeof value2==="object"){return stringifyObject(
+value2,indent)}return void 0}function stringifyArray(array,indent){if(array.length===0){return"[]"}const childIndent=resolvedSpace?
+indent+resolvedSpace:void 0;let str=resolvedSpace?"[\n":"[";for(let i=0;i<array.length;i++){const item=typeof replacer===
+"function"?replacer.call(array,String(i),array[i]):array[i];if(resolvedSpace){str+=childIndent}if(typeof item!==
+"undefined"&&typeof item!=="function"){const serialized=stringifyValue(item,childIndent);str+=serialized===
+void 0?"null":serialized}else{str+="null"}if(i<array.length-1){str+=resolvedSpace?",\n":","}}str+=resolvedSpace?
+`
+${indent}]`:"]";return str}function stringifyObject(object,indent){if(typeof object.toJSON==="functi\
+on"){return stringifyValue(object.toJSON(),indent)}const keys=Array.isArray(replacer)?[...new Set(replacer.
+map(String))]:Object.keys(object);if(keys.length===0){return"{}"}const childIndent=resolvedSpace?indent+
+resolvedSpace:void 0;let first=true;let str=resolvedSpace?"{\n":"{";for(const key of keys){const value2=typeof replacer===
+"function"?replacer.call(object,key,object[key]):object[key];if(includeProperty(key,value2)){const serialized=stringifyValue(
+value2,childIndent);if(serialized===void 0){continue}if(first){first=false}else{str+=resolvedSpace?"\
+,\n":","}const keyStr=JSON.stringify(key);str+=resolvedSpace?`${childIndent+keyStr}: `:`${keyStr}:`;
+str+=serialized}}str+=resolvedSpace?`
+${indent}}`:"}";return str}function includeProperty(_key,value2){return typeof value2!=="undefined"&&
+typeof value2!=="function"&&typeof value2!=="symbol"}}var MAX_SPACE_LENGTH=10;function resolveSpace(space){
+if(typeof space==="number"){const count=Math.min(Math.trunc(space),MAX_SPACE_LENGTH);return count>=1?
+" ".repeat(count):void 0}if(typeof space==="string"&&space!==""){return space.slice(0,MAX_SPACE_LENGTH)}
+return void 0}function hex(bytes){return Array.from(bytes,byte=>byte.toString(16).padStart(2,"0")).join("")}function parseNumber(text){
+const number=Number(text);return Number.isSafeInteger(number)||/[.e]/i.test(text)?number:BigInt(text)}
+function parse2(text){return/(?:^|[\s:,[])-?\d{16}/.test(text)?parse(text,null,parseNumber):JSON.parse(
+text)}function stringify2(value){return stringify(value,(_,item)=>item instanceof Uint8Array?{hex:hex(
+item)}:item)}var HEDGE_MIN_MS=200;var BACKOFF_MIN_MS=20;var BACKOFF_MAX_MS=250;var Racer=class{#latencies=new Array(
+16).fill(0);#hedgeMs(deadlineMs){const usual=[...this.#latencies].sort((a,b)=>b-a)[3]??0;return Math.
+max(HEDGE_MIN_MS,Math.min(2*usual,deadlineMs/4))}async run({nodes,deadlineMs,attempt,isFinal:isFinal2,
+timedOut}){let nextStart=performance.now();const end=nextStart+deadlineMs;const hedge=this.#hedgeMs(
+deadlineMs);const targets=nodes.map(node=>({node,due:nextStart,backoff:BACKOFF_MIN_MS,open:0}));const running=new Set;
+const decided=[];let last;let wake;const start=async(target,began)=>{const control=new AbortController;
+running.add(control);target.due=began+hedge*3**++target.open;nextStart=began+hedge;const ended={node:target.
+node,began,control,result:attempt(target.node,control.signal)};try{await ended.result;decided.unshift(
+ended)}catch(error){if(isFinal2(error))decided.push(ended);running.delete(control);last=error;nextStart=
+performance.now();target.open--;target.due=nextStart+target.backoff*(1+Math.random())/2;target.backoff=
+Math.min(2*target.backoff,BACKOFF_MAX_MS)}wake?.()};try{for(;;){const now=performance.now();const[winner]=decided;
+if(winner){running.delete(winner.control);nodes.push(...nodes.splice(0,nodes.indexOf(winner.node)));
+this.#latencies.shift();this.#latencies.push(now-winner.began);return await winner.result}if(!(now<end))
+throw timedOut(last);const target=targets.reduce((best,other)=>other.due<best.due?other:best);const due=Math.
+max(nextStart,target.due);if(due<=now){void start(target,now);continue}await new Promise(resolve=>{const timer=setTimeout(
+resolve,Math.min(due,end)-now);wake=()=>{clearTimeout(timer);resolve()}})}}finally{for(const control of running)
+control.abort()}}};var DOUBTS_MAX=1e4;var Failed=class extends Error{status;answer;constructor(status,answer){super(answer.
+reason??"no answer");this.status=status;this.answer=answer}};var Aborted=class extends Failed{};var Unknown=class extends Failed{id=this.
+answer.id??""};function newId(){const random=hex(crypto.getRandomValues(new Uint8Array(10)));const variant=(8+
+(parseInt(random.charAt(4),16)&3)).toString(16);const time=Date.now().toString(16).padStart(12,"0");
+const digits=`${time}7${random.slice(1,4)}${variant}${random.slice(5)}`;return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/,
+"$1-$2-$3-$4-")}function toBytes(data){if(data instanceof Uint8Array)return data;if(isHex2(data)){if(data.
+hex.length%2||/[^\da-f]/i.test(data.hex)){throw new TypeError("`hex` must have two hexadecimal digit\
+s for each byte")}return Uint8Array.from(data.hex.match(/../g)??[],pair=>parseInt(pair,16))}if(/\p{Surrogate}/u.
+test(data))throw new TypeError("the text has an unpaired surrogate");return new TextEncoder().encode(
+data)}function isHex2(data){return typeof data==="object"&&data!==null&&"hex"in data}function keyPath(key){
+return`/v1/kv/${hex(key)}?hex=true`}function baseOf(node){const page=globalThis.location?.href;const base=page!==
+void 0||node.includes("://")?node:"http://"+node;try{const url=new URL(base,page);if(/^https?:$/.test(
+url.protocol)&&!url.username)return base.replace(/\/+$/,"")}catch{}throw new TypeError(`"${node}" is\
+ not a node's address; give one like http://127.0.0.1:7480`)}function objectOf(text){try{const answer=parse2(
+text);return typeof answer==="object"&&answer!==null?answer:void 0}catch{return void 0}}async function failureOf(response){
+const text=await response.text();const reason=`HTTP ${String(response.status)}: ${JSON.stringify(text.
+slice(0,200))}`;return new Failed(response.status,objectOf(text)??{reason})}async function expectJson(response,field){
+if(!response.ok)throw await failureOf(response);const answer=objectOf(await response.text());if(answer&&
+field in answer)return answer;throw new Failed(null,{reason:`invalid response from ${response.url}`})}
+function isFinal(error){if(!(error instanceof Failed)||error.status===null)return false;if(error.status===
+500)return"outcome"in error.answer;return error.status<500&&error.status!==408&&error.status!==429}function isUnsent(cause){
+if(cause instanceof AggregateError)return cause.errors.every(isUnsent);const{syscall,code}=cause??{};
+const handshake=/CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^UND_ERR_CONNECT_TIMEOUT$/;return syscall===
+"connect"||syscall==="getaddrinfo"||handshake.test(code??"")}function hadNoEffect(error){if(!(error instanceof
+Failed))return error instanceof Error&&isUnsent(error.cause);const{outcome}=error.answer;if(outcome===
+"aborted")return!error.message.startsWith("the transaction id has expired");const status=error.status??
+0;return outcome==="refused"||outcome===void 0&&status>=400&&status<500}function unknown(id,cause){const reason=`\
+the outcome of ${id} is unknown; resend it under this id, or resolve it: ${cause.message}`;return new Unknown(
+cause.status,{outcome:"unknown",id,reason})}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;constructor(nodes,{
+token,deadlineMs=1e4}={}){if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an\
+ array of at least one node, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){
+throw new TypeError("the token contains a line break or another invalid character")}this.nodes=[...nodes].
+map(node=>baseOf(String(node)));this.headers=token?{Authorization:"Bearer "+token.trim()}:{};this.deadlineMs=
+deadlineMs}async call(thunk,args,id){const path="/v1/call/"+encodeURIComponent(thunk);return(await this.#submit(
+"POST",path,stringify2(args),id)).output}async operations(operations,id){const{output}=await this.#submit(
+"POST","/v1/txn",stringify2({operations}),id);return output}async put(key,value,id){const bytes=toBytes(
+key);const body=isHex2(value)||value instanceof Uint8Array?new Uint8Array(toBytes(value)):value;if(bytes.
+length>0)return(await this.#submit("PUT",keyPath(bytes),body,id)).timestamp;const operations=[{put:{
+key:bytes,value:body}}];return(await this.#submit("POST","/v1/txn",stringify2({operations}),id)).timestamp}async delete(key,id){
+const bytes=toBytes(key);if(bytes.length===0)return(await this.operations([{delete:{key}}],id))[0]===
+true;return(await this.#submit("DELETE",keyPath(bytes),void 0,id)).removed===true}async get(key,mode="\
+strict"){const bytes=toBytes(key);if(bytes.length===0){const[entry]=(await this.#page({to:"00",mode})).
+entries;return entry?toBytes(entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(
+mode)}`;return this.#race(async(node,signal)=>{const response=await fetch(node+path,{signal,headers:this.
+headers});if(response.ok)return new Uint8Array(await response.arrayBuffer());const failed=await failureOf(
+response);const isOfNode=response.headers.has("plimsoll-at")||response.type==="cors";if(response.status===
+404&&isOfNode)return null;throw failed})}async*scan(prefix="",mode="strict"){const query={prefix:hex(
+toBytes(prefix)),mode};for(;;){const page=await this.#page(query);for(const{key,value}of page.entries)
+yield[key,value];if(page.next===null)return;query.after=page.next;query.mode="at:"+page.at}}async*watch(prefix="",after){
+const query=new URLSearchParams({hex:"true",prefix:hex(toBytes(prefix))});if(after)query.set("after",
+after);for(;;){const{node,first,events}=await this.#openWatch(query);try{for(let next=first;!next.done;next=
+await events.next()){const{id,event,data}=next.value;const said=data?parse2(data):{};if(event==="end"){
+const failed=new Failed(said.status??null,said);if(isFinal(failed))throw failed;break}if(id)query.set(
+"after",id);if(said.changes)yield{changes:said.changes,place:id??""}}}finally{await events.return()}
+this.nodes.sort((a,b)=>Number(a===node)-Number(b===node));await new Promise(resolve=>setTimeout(resolve,
+BACKOFF_MIN_MS))}}async status(id){return await this.#fetch("GET","/v1/transactions/"+encodeURIComponent(
+id),"outcome")}async resolve(id){try{const path=`/v1/transactions/${encodeURIComponent(id)}/resolve`;
+return await this.#fetch("POST",path,"outcome")}catch(error){throw error instanceof Failed&&error.status!==
+400?unknown(id,error):error}}#race(attempt){const{nodes,deadlineMs}=this;const timedOut=last=>{if(last instanceof
+Failed)return last;const why=last instanceof Error?`: ${String(last.cause instanceof Error?last.cause:
+last)}`:"";return new Failed(null,{reason:`no node answers within ${String(deadlineMs)} ms${why}`})};
+return this.#racer.run({nodes,deadlineMs,attempt,isFinal,timedOut})}#fetch(method,path,field){return this.#race(
+async(node,signal)=>expectJson(await fetch(node+path,{method,signal,headers:this.headers}),field))}async#page(query){
+const parameters=new URLSearchParams({hex:"true",limit:"1000",...query});return await this.#fetch("G\
+ET",`/v1/scan?${parameters.toString()}`,"entries")}#openWatch(query){return this.#race(async(node,signal)=>{
+const response=await fetch(`${node}/v1/watch?${query.toString()}`,{signal,headers:this.headers});if(!response.
+ok)throw await failureOf(response);const events=readEvents(response);const first=await events.next();
+if(first.done)throw new Error(`${node} sent no event`);return{node,first,events}})}async#submit(method,path,body,given){
+const id=given??newId();const headers=new Headers({...this.headers,"Idempotency-Key":id});if(method===
+"POST")headers.set("Content-Type","application/json");let inDoubt=0;try{const committed=await this.#race(
+async(node,signal)=>{inDoubt++;try{const response=await fetch(node+path,{method,body:body??null,signal,
+headers});return await expectJson(response,"timestamp")}catch(error){if(hadNoEffect(error))inDoubt--;
+throw error}});this.#doubts.delete(id);return committed}catch(error){if(!(error instanceof Failed))throw error;
+const isAborted=error.answer.outcome==="aborted"&&hadNoEffect(error);if(isAborted&&!error.message.startsWith(
+"the transaction id was created")){this.#doubts.delete(id)}else if(inDoubt>0||this.#doubts.has(id)){
+this.#rememberDoubt(id);throw unknown(id,error)}throw isAborted?new Aborted(error.status,error.answer):
+error}}#rememberDoubt(id){this.#doubts.add(id);const[oldest=id]=this.#doubts;if(this.#doubts.size>DOUBTS_MAX)
+this.#doubts.delete(oldest)}};export{Aborted,Failed,Plimsoll,Unknown,newId,toBytes};
+/*! Includes eventsource-parser:
 
-/** @typedef {string | { hex: string }} Bytes A key or value: text, or the digits of bytes that are no text. */
-/** @typedef {{ timestamp: string, key: Bytes, value: Bytes | null }} Change The value is null if the key was deleted. */
+MIT License
 
-/** There is no answer. `status` is that of HTTP, or null if no node answered. `answer` has the reason. */
-export class Failed extends Error {
-  /** @param {number | null} status @param {any} answer */
-  constructor(status, answer) {
-    super(answer.reason ?? "no answer");
-    this.status = status;
-    this.answer = answer;
-  }
-}
+Copyright (c) 2026 Espen Hovlandsdal <espen@hovlandsdal.com>
 
-/** The transaction was refused, and changed nothing. */
-export class Aborted extends Failed {}
+Permission is hereby granted, free of charge, to any person obtaining a copy
+of this software and associated documentation files (the "Software"), to deal
+in the Software without restriction, including without limitation the rights
+to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
+copies of the Software, and to permit persons to whom the Software is
+furnished to do so, subject to the following conditions:
 
-/** The transaction may take effect or not: send it again under the id in `answer`, or ask for its status. */
-export class Unknown extends Failed {}
+The above copyright notice and this permission notice shall be included in all
+copies or substantial portions of the Software.
 
-/** The id of a transaction: a UUID of version 7. */
-export function newId() {
-  const random = [...crypto.getRandomValues(new Uint8Array(10))];
-  random[0] = (random[0] & 0x0f) | 0x70;
-  random[2] = (random[2] & 0x3f) | 0x80;
-  const rest = random.map((byte) => byte.toString(16).padStart(2, "0")).join("");
-  const digits = Date.now().toString(16).padStart(12, "0") + rest;
-  return digits.replace(/^(.{8})(.{4})(.{4})(.{4})(.{12})$/, "$1-$2-$3-$4-$5");
-}
+THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
+IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
+FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
+AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
+LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
+OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE
+SOFTWARE.
+*/
+/*! Includes lossless-json:
 
-const pause = (/** @type {number} */ ms) => new Promise((resolve) => setTimeout(resolve, ms));
-const path = (/** @type {string} */ key) => "/v1/kv/" + encodeURIComponent(key).replaceAll("%2F", "/");
+The MIT License (MIT)
 
-export class Plimsoll {
-  /**
-   * @param {string[]} nodes Where nodes answer, as in `http://127.0.0.1:7480`.
-   * @param {{ token?: string, deadlineMs?: number }} [options] The deadline is how long a call tries all nodes.
-   */
-  constructor(nodes, { token, deadlineMs = 10_000 } = {}) {
-    if (nodes.length === 0) throw new TypeError("give a node at least, as in http://127.0.0.1:7480");
-    this.nodes = [...nodes];
-    /** @type {Record<string, string>} */
-    this.headers = token ? { Authorization: "Bearer " + token } : {};
-    this.deadlineMs = deadlineMs;
-  }
+Copyright (c) 2016-2026 Jos de Jong
 
-  /**
-   * Runs a transaction by its thunk's name, as `bank.transfer` or `bank.transfer@2`. Returns its output.
-   * @param {string} thunk @param {any} args @param {string} [id]
-   */
-  async call(thunk, args, id) {
-    return (await this.#submit("POST", "/v1/call/" + thunk, JSON.stringify(args), id)).output;
-  }
+Permission is hereby granted, free of charge, to any person obtaining a copy of this software and associated documentation files (the "Software"), to deal in the Software without restriction, including without limitation the rights to use, copy, modify, merge, publish, distribute, sublicense, and/or sell copies of the Software, and to permit persons to whom the Software is furnished to do so, subject to the following conditions:
 
-  /**
-   * Several operations as one, such as `{ add: { key: "n", number: 1 } }`. Returns what each gave.
-   * @param {object[]} operations @param {string} [id] @returns {Promise<any[]>}
-   */
-  async operations(operations, id) {
-    return (await this.#submit("POST", "/v1/txn", JSON.stringify({ operations }), id)).output;
-  }
+The above copyright notice and this permission notice shall be included in all copies or substantial portions of the Software.
 
-  /** Writes a text or bytes. Returns the timestamp. @param {string} key @param {string | Uint8Array} value @param {string} [id] @returns {Promise<string>} */
-  async put(key, value, id) {
-    return (await this.#submit("PUT", path(key), value, id)).timestamp;
-  }
-
-  /** Returns whether there was a value. @param {string} key @param {string} [id] @returns {Promise<boolean>} */
-  async delete(key, id) {
-    return (await this.#submit("DELETE", path(key), undefined, id)).removed;
-  }
-
-  /** The bytes at a key, or null. @param {string} key @param {string} [mode] */
-  async get(key, mode = "strict") {
-    try {
-      const answer = await this.#send("GET", path(key) + "?mode=" + mode);
-      return new Uint8Array(await answer.arrayBuffer());
-    } catch (error) {
-      if (error instanceof Failed && error.status === 404) return null;
-      throw error;
-    }
-  }
-
-  /** Every key and value behind a prefix, in order and of one snapshot. @param {string} [prefix] @param {string} [mode] @returns {AsyncGenerator<[Bytes, Bytes]>} */
-  async *scan(prefix = "", mode = "strict") {
-    for (let /** @type {string | null} */ after = ""; after !== null; ) {
-      /** @type {URLSearchParams} */
-      const query = new URLSearchParams({ prefix, mode, limit: "1000", ...(after && { after }) });
-      /** @type {any} */
-      const page = await (await this.#send("GET", "/v1/scan?" + query)).json();
-      for (const { key, value } of page.entries) yield [key, value];
-      after = page.next;
-      mode = "at:" + page.at;
-    }
-  }
-
-  /**
-   * Every change behind a prefix from now on, or behind the place `after`, without end. Goes on at another node if one fails.
-   * Each item has the changes of one moment, and the `place` to go on behind.
-   * @param {string} [prefix] @param {string} [after] @returns {AsyncGenerator<{ changes: Change[], place: string }>}
-   */
-  async *watch(prefix = "", after) {
-    for (;;) {
-      const query = new URLSearchParams({ prefix, ...(after && { after }) });
-      const answer = await this.#send("GET", "/v1/watch?" + query);
-      try {
-        let text = "";
-        // @ts-ignore: streams are iterable wherever `fetch` runs outside of a browser's page.
-        for await (const bytes of answer.body.pipeThrough(new TextDecoderStream())) {
-          const events = (text + bytes).split("\n\n");
-          text = events.pop() ?? "";
-          for (const event of events) {
-            const field = (/** @type {string} */ name) => event.match(new RegExp(`^${name}: ?(.*)$`, "m"))?.[1];
-            after = field("id") ?? after;
-            const data = JSON.parse(field("data") ?? "{}");
-            if (data.changes) yield { changes: data.changes, place: after ?? "" };
-            if (data.status === 410) throw new Failed(410, data);
-          }
-        }
-      } catch (error) {
-        if (error instanceof Failed) throw error;
-      }
-      this.nodes.push(/** @type {string} */ (this.nodes.shift()));
-    }
-  }
-
-  /** @param {string} method @param {string} path @param {any} body @param {string} [id] @returns {Promise<any>} */
-  async #submit(method, path, body, id) {
-    return (await this.#send(method, path, body, { "Idempotency-Key": id ?? newId() })).json();
-  }
-
-  /** @param {string} method @param {string} path @param {any} [body] @param {Record<string, string>} [headers] */
-  async #send(method, path, body, headers) {
-    const until = Date.now() + this.deadlineMs;
-    let last = new Failed(null, {});
-    while (Date.now() < until) {
-      const waiting = new AbortController();
-      const timer = setTimeout(() => waiting.abort(), this.deadlineMs / 2);
-      try {
-        const signal = waiting.signal;
-        const answer = await fetch(this.nodes[0] + path, { method, body, signal, headers: { ...this.headers, ...headers } });
-        if (answer.ok) return answer;
-        const kinds = /** @type {Record<number, typeof Failed>} */ ({ 409: Aborted, 504: Unknown });
-        last = new (kinds[answer.status] ?? Failed)(answer.status, await answer.json());
-        if (answer.status !== 503 && answer.status !== 504) throw last;
-      } catch (error) {
-        if (error === last) throw error;
-        last = new Failed(null, { reason: `no node answers: ${error}` });
-      } finally {
-        clearTimeout(timer);
-      }
-      // Another node, or the same one after a while.
-      this.nodes.push(/** @type {string} */ (this.nodes.shift()));
-      await pause(20);
-    }
-    throw last;
-  }
-}
+THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY, FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM, OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE SOFTWARE.
+*/

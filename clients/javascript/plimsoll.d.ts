@@ -1,0 +1,127 @@
+// Generated from clients/javascript/src by `bash .ci/run client_bundle`. Do not edit.
+/**
+ * A client for Plimsoll's HTTP API.
+ *
+ *     const bank = new Plimsoll(["http://127.0.0.1:7480", "http://127.0.0.1:7481"]);
+ *     await bank.put("greeting", "hello");
+ *     await bank.call("bank.transfer", { from: "ann", to: "bob", amount: 30 });
+ *
+ * When a node fails or is slow, the request also goes to the next one. A transaction keeps its id,
+ * so it takes effect at most once however often it is sent.
+ */
+/** A key or value in a result: text, or the digits of bytes that are not UTF-8. */
+export type Bytes = string | {
+    hex: string;
+};
+/** A key or value as an argument. Text is stored as UTF-8. */
+export type Data = Bytes | Uint8Array;
+/** A write that a watch reports. The value is null if the key was deleted. */
+export interface Change {
+    timestamp: string;
+    key: Bytes;
+    value: Bytes | null;
+}
+export type Operation = {
+    get: {
+        key: Data;
+    };
+} | {
+    put: {
+        key: Data;
+        value: Data;
+    };
+} | {
+    delete: {
+        key: Data;
+    };
+} | {
+    add: {
+        key: Data;
+        number: number | bigint;
+    };
+} | {
+    expect: {
+        key: Data;
+        value: Data | null;
+    };
+};
+/** A value for `get`, the sum for `add`, and a boolean otherwise. */
+export type OperationResult = Bytes | null | number | bigint | boolean;
+/** What is known of a transaction. `output` is in the thunk's binary encoding. */
+export interface Outcome {
+    id: string;
+    outcome: "committed" | "aborted" | "cancelled" | "expired" | "none";
+    timestamp?: string;
+    reason?: string;
+    output?: {
+        hex: string;
+    } | null;
+    by?: string;
+    evaluated?: string;
+}
+export interface Options {
+    /** Sent as a bearer token. */
+    token?: string | undefined;
+    /** How long a call keeps trying, 10 seconds by default. */
+    deadlineMs?: number | undefined;
+}
+/** The JSON of a response that reports a failure. */
+export interface Answer {
+    reason?: string;
+    outcome?: string;
+    id?: string;
+    [field: string]: unknown;
+}
+/** A request failed. Unless this is an `Unknown`, it had no effect. */
+export declare class Failed extends Error {
+    /** The HTTP status, or null if no node answered. */
+    status: number | null;
+    answer: Answer;
+    constructor(status: number | null, answer: Answer);
+}
+/** The transaction was evaluated and changed nothing. */
+export declare class Aborted extends Failed {
+}
+/** The transaction may have taken effect, or still may: resend it under `id`, or resolve it. */
+export declare class Unknown extends Failed {
+    readonly id: string;
+}
+/** Returns a new transaction id, a UUID of version 7. */
+export declare function newId(): string;
+/** Returns the bytes of a key or value, in whichever form a result has it. */
+export declare function toBytes(data: Data): Uint8Array;
+/** A database. Any number of calls may be under way at once. */
+export declare class Plimsoll {
+    #private;
+    /** The node that is asked first comes first. */
+    nodes: string[];
+    /** Sent with every request. */
+    headers: Record<string, string>;
+    deadlineMs: number;
+    /** @param nodes Addresses like `http://127.0.0.1:7480`. */
+    constructor(nodes: readonly string[], { token, deadlineMs }?: Options);
+    /** Runs a thunk, such as `bank.transfer` or `bank.transfer@2`, and returns its output. */
+    call<Output = unknown>(thunk: string, args: unknown, id?: string): Promise<Output>;
+    /** Atomically runs operations like `{ add: { key: "n", number: 1 } }`. Returns their results. */
+    operations(operations: readonly Operation[], id?: string): Promise<OperationResult[]>;
+    /** Writes a value, and returns the transaction's timestamp. */
+    put(key: Data, value: Data, id?: string): Promise<string>;
+    /** Deletes a key, and returns whether it existed. */
+    delete(key: Data, id?: string): Promise<boolean>;
+    /** Returns the value of a key, or null. */
+    get(key: Data, mode?: string): Promise<Uint8Array | null>;
+    /** Yields the keys and values with a prefix, in order and from one snapshot. */
+    scan(prefix?: Data, mode?: string): AsyncGenerator<[Bytes, Bytes], void>;
+    /**
+     * Yields batches of changes to keys with a prefix, each with its cursor `place`, without end.
+     * It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
+     */
+    watch(prefix?: Data, after?: string): AsyncGenerator<{
+        changes: Change[];
+        place: string;
+    }, void>;
+    /** Returns what one node knows of a transaction. After `none`, it may still take effect. */
+    status(id: string): Promise<Outcome>;
+    /** Returns a transaction's outcome. One that has none yet is cancelled for good. */
+    resolve(id: string): Promise<Outcome>;
+}

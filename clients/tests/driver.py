@@ -1,0 +1,88 @@
+"""Runs the suite's jobs on the Python client: `driver.py sync` or `driver.py async`.
+
+Each line of input is a list of jobs, which run at once, and is answered by a line. A job makes a
+client and runs its calls in order. `{"$bytes": HEX}` and `{"$int": DIGITS}` stand for what JSON
+lacks. A watch takes the number of changes to collect as its last argument.
+"""
+
+import asyncio
+import json
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+from plimsoll import AsyncPlimsoll, Failed, Plimsoll
+
+
+def decode(item):
+    if "$bytes" in item:
+        return bytes.fromhex(item["$bytes"])
+    return int(item["$int"]) if "$int" in item else item
+
+
+def failure(error):
+    said = {"error": type(error).__name__, "message": str(error)}
+    if isinstance(error, Failed):
+        said.update(status=error.status, answer=error.answer, id=getattr(error, "id", None))
+    return said
+
+
+def invoke(db, method, arguments):
+    if method == "operations":
+        return db.operations(*arguments[0], id=(arguments[1:] or [None])[0])
+    return getattr(db, method)(*(arguments[:-1] if method == "watch" else arguments))
+
+
+def run_sync(job):
+    results = []
+    with Plimsoll(*job["nodes"], **job["options"]) as db:
+        for method, *arguments in job["calls"]:
+            try:
+                value = invoke(db, method, arguments)
+                if method == "scan":
+                    value = list(value)
+                elif method == "watch":
+                    batches, value = value, []
+                    for cursor, changes in batches:
+                        value += [{**change, "cursor": cursor} for change in changes]
+                        if len(value) >= arguments[-1]:
+                            break
+                results.append({"value": value})
+            except Exception as error:  # noqa: BLE001
+                results.append(failure(error))
+    return results
+
+
+async def run_async(job):
+    results = []
+    async with AsyncPlimsoll(*job["nodes"], **job["options"]) as db:
+        for method, *arguments in job["calls"]:
+            try:
+                value = invoke(db, method, arguments)
+                if method == "scan":
+                    value = [entry async for entry in value]
+                elif method == "watch":
+                    batches, value = value, []
+                    async for cursor, changes in batches:
+                        value += [{**change, "cursor": cursor} for change in changes]
+                        if len(value) >= arguments[-1]:
+                            break
+                else:
+                    value = await value
+                results.append({"value": value})
+            except Exception as error:  # noqa: BLE001
+                results.append(failure(error))
+    return results
+
+
+async def run_all(jobs):
+    return await asyncio.gather(*map(run_async, jobs))
+
+
+for line in sys.stdin:
+    jobs = json.loads(line, object_hook=decode)
+    if sys.argv[1] == "async":
+        answers = asyncio.run(run_all(jobs))
+    else:
+        with ThreadPoolExecutor(len(jobs)) as pool:
+            answers = list(pool.map(run_sync, jobs))
+    print(json.dumps(answers, default=lambda data: {"$bytes": data.hex()}), flush=True)

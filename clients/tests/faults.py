@@ -1,0 +1,115 @@
+"""What stands between a client and a node: a faulty proxy, or a server with scripted responses."""
+
+from __future__ import annotations
+
+import json
+import select
+import socket
+import threading
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+
+@dataclass(frozen=True)
+class Fault:
+    kind: str  # "cut" or "stall"
+    direction: str  # "request" or "response"
+    offset: int  # How many bytes pass before it.
+
+
+class Proxy:
+    """Forwards to a port. The first connection meets the fault, and later ones pass.
+
+    With `once`, later connections are refused instead.
+    """
+
+    def __init__(self, port: int, fault: Fault | None = None, once: bool = False) -> None:
+        self.has_fired = False
+        # What the first connection has forwarded.
+        self.passed = {"request": 0, "response": 0}
+        self._port, self._once = port, once
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
+        self._is_closed = threading.Event()
+        threading.Thread(target=self._accept, args=(fault,), daemon=True).start()
+
+    def close(self) -> None:
+        self._is_closed.set()
+        with suppress(OSError):
+            self._listener.shutdown(socket.SHUT_RDWR)
+        self._listener.close()
+
+    def _accept(self, fault: Fault | None) -> None:
+        passed = self.passed
+        with suppress(OSError):
+            while True:
+                client, _ = self._listener.accept()
+                if self._once:
+                    # It stays bound, so that no other proxy gets the port.
+                    self._listener.shutdown(socket.SHUT_RDWR)
+                threading.Thread(
+                    target=self._relay, args=(client, fault, passed), daemon=True
+                ).start()
+                fault, passed = None, dict.fromkeys(passed, 0)
+
+    def _relay(self, client: socket.socket, fault: Fault | None, passed: dict[str, int]) -> None:
+        with suppress(OSError), client, socket.create_connection(("127.0.0.1", self._port)) as node:
+            routes = {client.fileno(): (client, node, "request")}
+            routes[node.fileno()] = node, client, "response"
+            poll = select.poll()
+            for descriptor in routes:
+                poll.register(descriptor, select.POLLIN)
+            while not self._is_closed.is_set():
+                for descriptor, _ in poll.poll(500):
+                    source, sink, direction = routes[descriptor]
+                    if not (data := source.recv(1 << 16)):
+                        return
+                    if fault and fault.direction == direction:
+                        left = fault.offset - passed[direction]
+                        if len(data) > left:
+                            sink.sendall(data[:left])
+                            self.has_fired = True
+                            if fault.kind == "stall":
+                                self._is_closed.wait()
+                            return
+                    passed[direction] += len(data)
+                    sink.sendall(data)
+
+
+class Scripted(ThreadingHTTPServer):
+    """Gives these statuses and bodies in order, and then repeats the last."""
+
+    def __init__(self, *responses: tuple[int, object], delay: float = 0) -> None:
+        # The id and the body of each request.
+        self.requests: list[tuple[str | None, bytes]] = []
+        requests = self.requests
+
+        class Handler(BaseHTTPRequestHandler):
+            def answer(self) -> None:
+                body = self.rfile.read(int(self.headers.get("content-length", 0)))
+                status, said = responses[min(len(requests), len(responses) - 1)]
+                requests.append((self.headers.get("idempotency-key"), body))
+                text = (said if isinstance(said, str) else json.dumps(said)).encode()
+                time.sleep(delay)
+                with suppress(OSError):
+                    self.send_response(status)
+                    if text.startswith(b"id:"):
+                        self.send_header("content-type", "text/event-stream")
+                    self.send_header("content-length", str(len(text)))
+                    self.end_headers()
+                    self.wfile.write(text)
+
+            do_GET = do_POST = do_PUT = answer
+
+            def log_message(self, *_: object) -> None:
+                pass
+
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+
+    def __exit__(self, *_: object) -> None:
+        self.shutdown()
+        self.server_close()

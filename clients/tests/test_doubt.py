@@ -1,0 +1,106 @@
+"""Once an attempt may have arrived, the only failure is `Unknown` with the id."""
+
+import pytest
+from calls import add, assert_unknown, new_id
+from cluster import eventually
+from faults import Scripted
+
+COMMITTED = 200, {"outcome": "committed", "timestamp": "1", "output": [1]}
+REFUSED = 503, {"outcome": "refused", "reason": "overloaded"}
+UNKNOWN = 504, {"outcome": "unknown", "reason": "no majority"}
+DENIED = 401, {"reason": "no token"}
+ABORTED = 409, {"outcome": "aborted", "reason": "sold out"}
+EXPIRED = 409, {"outcome": "aborted", "reason": "the transaction id has expired: it was created"}
+EARLY = 409, {"outcome": "aborted", "reason": "the transaction id was created 70000 ms after"}
+
+SCRIPTS = [
+    ([UNKNOWN, REFUSED], "Unknown"),
+    ([UNKNOWN, DENIED], "Unknown"),
+    ([UNKNOWN, EARLY], "Unknown"),
+    ([UNKNOWN, ABORTED], "Aborted"),
+    ([UNKNOWN, REFUSED, COMMITTED], None),
+    ([EXPIRED], "Unknown"),
+    ([(502, "<h1>Bad gateway</h1>"), REFUSED], "Unknown"),
+    ([(503, "no upstream")], "Unknown"),
+    ([(500, {"reason": "internal error"})], "Unknown"),
+    ([(200, "<h1>Welcome</h1>")], "Unknown"),
+    ([(200, [])], "Unknown"),
+    ([(502, ""), (429, ""), (408, ""), COMMITTED], None),
+    ([REFUSED, DENIED], "Failed"),
+    ([(413, "too large")], "Failed"),
+    ([(500, {"outcome": "refused", "reason": "key discovery failed"})], "Failed"),
+    ([EARLY], "Aborted"),
+]
+
+
+def test_responses_decide_the_failure_and_every_attempt_has_the_same_id(client):
+    for responses, error in SCRIPTS:
+        # On a loaded machine a deadline passes early, or a second attempt is still under way. Both
+        # rightly give Unknown, so only that is tried again.
+        for deadline in (0.3, 3, 10, 10):
+            with Scripted(*responses) as node:
+                [result] = client.results([node.url], add("n"), deadline=deadline)
+            is_complete = len(node.requests) >= len(responses)
+            if is_complete and (error == "Unknown" or result.get("error") != "Unknown"):
+                break
+        assert result.get("error") == error, (responses, result)
+        [id] = {id for id, _ in node.requests}
+        if error == "Unknown":
+            assert_unknown(result, id)
+
+
+def test_a_request_that_reached_no_node_is_a_plain_failure(client, dead):
+    with Scripted(REFUSED) as node:
+
+        def fails_plainly():
+            # Unknown only if the deadline falls into an attempt.
+            results = client.results([dead], add("n"), deadline=0.3)
+            results += client.results([dead, node.url], add("n"), deadline=0.3)
+            return [result["error"] for result in results] == ["Failed"] * 2
+
+        eventually(fails_plainly, "a plain failure")
+
+
+def test_a_refused_resend_or_resolve_leaves_the_outcome_unknown(client):
+    id = new_id()
+    with Scripted(UNKNOWN, DENIED) as node:
+        for result in client.results([node.url], add("n", 1, id), add("n", 1, id), ("resolve", id)):
+            assert_unknown(result, id)
+
+
+def test_an_expired_id_is_unknown(client, cluster, prefix):
+    id = new_id(age=3600)
+    assert_unknown(client.results(cluster.urls, add(prefix, 1, id), deadline=2)[0], id)
+    assert client.values(cluster.urls, ("resolve", id))[0]["outcome"] == "expired"
+
+
+def test_without_a_majority_the_outcome_is_unknown_until_it_is_resolved(client, cluster, prefix):
+    with cluster.frozen(1, 2):
+        [result] = client.results(cluster.urls, add(prefix), deadline=2)
+    assert_unknown(result)
+    [resolved] = client.values(cluster.urls, ("resolve", result["id"]))
+    assert cluster.number(prefix) == {"committed": 1, "cancelled": 0}[resolved["outcome"]]
+
+
+def test_a_slow_transaction_is_not_given_up(client):
+    with Scripted(COMMITTED, delay=1) as one, Scripted(COMMITTED, delay=1) as two:
+        assert client.values([one.url, two.url], add("n")) == [[1]]
+        assert len({id for id, _ in one.requests + two.requests}) == 1
+
+
+def test_a_gateways_404_is_not_an_absent_key(client):
+    with Scripted((404, "no such service")) as gateway:
+        [result] = client.results([gateway.url], ("get", "k"))
+    assert (result["error"], result["status"]) == ("Failed", 404)
+
+
+@pytest.mark.parametrize("status", [410, 503])
+def test_a_watch_that_a_node_ends_fails_only_if_no_other_can_continue(client, status):
+    end = f'id: 1\n\nevent: end\ndata: {{"status": {status}, "reason": "ended"}}\n\n'
+    change = 'id: 2\ndata: {"changes": [{"key": "k"}]}\n\n'
+    with Scripted(*[(200, end)] * 5, (200, change)) as node:
+        [result] = client.results([node.url], ("watch", "", None, 1))
+    if status == 410:
+        assert (result["error"], result["status"]) == ("Failed", 410)
+    else:
+        assert result == {"value": [{"key": "k", "cursor": "2"}]}

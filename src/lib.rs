@@ -86,6 +86,8 @@ pub mod guide;
 pub mod net;
 pub mod prelude;
 pub mod runtime;
+#[doc(hidden)]
+pub mod text;
 
 #[doc(hidden)]
 pub use plimsoll_core::{client, codec, driver, executor, handoff, lattice, protocol, quorum, replica, store};

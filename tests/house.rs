@@ -26,7 +26,7 @@ const FLOORS: &[&[&str]] = &[
 ];
 
 /// The roof: it may name every floor, and what is impure.
-const ROOF: &[&str] = &["net", "runtime", "prelude", "guide", "bin"];
+const ROOF: &[&str] = &["net", "runtime", "prelude", "guide", "text", "bin"];
 
 /// What no file below the roof names, nor anything in it.
 const IMPURE: &[&str] = &[

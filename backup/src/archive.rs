@@ -15,7 +15,7 @@ use plimsoll::store::disk::FolderDisk;
 use tokio::time::{Instant, sleep};
 use url::Url;
 
-use crate::error::BackupError;
+use crate::error::{BackupError, with_causes};
 use crate::progress::{Progress, Tracker};
 
 /// How many objects are read or written at the same time.
@@ -88,7 +88,8 @@ impl Archive {
                         tracing::warn!("{name} is not supported, and is ignored; set {instead}");
                     }
                 }
-                let (store, prefix) = parse_url_opts(&url, settings()).map_err(|error| unusable(error.to_string()))?;
+                let (store, prefix) =
+                    parse_url_opts(&url, settings()).map_err(|error| unusable(with_causes(&error)))?;
                 return Ok(Self {
                     place: place.to_owned(),
                     ..Self::in_store(store.into(), prefix)
@@ -163,6 +164,7 @@ impl Archive {
                 Err(error)
                     if began.elapsed() < self.patience && !matches!(error, object_store::Error::NotFound { .. }) =>
                 {
+                    let error = with_causes(&error);
                     tracing::warn!(place = self.place, %error, "the backup store has failed; trying again");
                     self.tracker.on_store_error();
                     sleep(pause).await;

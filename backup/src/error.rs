@@ -21,7 +21,7 @@ pub enum BackupError {
         reason: String,
     },
     /// The archive could not be read or written.
-    #[error("{place}: {error}")]
+    #[error("{place}: {}", with_causes(error))]
     Store {
         /// The place of the archive.
         place: String,
@@ -80,6 +80,19 @@ pub enum BackupError {
     /// An entry could not be written into the database. The restore can be run again.
     #[error("the restore is incomplete: {0}. Run the restore again")]
     Write(SubmitError),
+}
+
+/// An error with those of its causes that it does not mention itself. An HTTP client says only
+/// "builder error" or "error sending request", and leaves the reason to its causes.
+pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |cause| cause.source()) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
 }
 
 fn nothing_of(at: Option<Hlc>, covered: &[(Hlc, Hlc)]) -> String {

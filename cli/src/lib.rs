@@ -36,6 +36,8 @@ use command::certs::CertsArguments;
 use command::compact::CompactArguments;
 use command::completions::CompletionsArguments;
 use command::doubt::{ResolveArguments, TxnStatusArguments};
+use command::export::ExportArguments;
+use command::import::ImportArguments;
 use command::init::InitArguments;
 use command::man::ManArguments;
 use command::members::{MemberArguments, SkipArguments, StatusArguments};
@@ -45,7 +47,6 @@ use command::recover::RecoverArguments;
 use command::repair::RepairArguments;
 use command::serve::ServeArguments;
 use command::trace::TraceArguments;
-use command::transport::{ExportArguments, ImportArguments};
 use command::watch::WatchArguments;
 use command::write::{DeleteArguments, PutArguments, TxnArguments};
 use command::{Answer, DONE, Failure, USAGE};
@@ -119,7 +120,10 @@ pub fn main_with(registry: Registry) -> ExitCode {
         Err(error) => {
             // Asking for help or the version is not an error. If this output cannot be printed,
             // nothing else can be done.
-            let _ = error.print();
+            match std::env::args_os().any(|word| word.to_string_lossy().contains(char::is_control)) {
+                true if error.use_stderr() => command::say(error.to_string().trim_end()),
+                _ => drop(error.print()),
+            }
             return ExitCode::from(if error.use_stderr() { USAGE } else { DONE });
         }
     };
@@ -146,7 +150,7 @@ pub fn main_with(registry: Registry) -> ExitCode {
         Command::Status(status) => tell(ask::run(status, &registry)),
         Command::Member(member) => tell(ask::run(member, &registry)),
         Command::Skip(skip) => tell(ask::run(skip, &registry)),
-        Command::Export(export) => command::transport::export(export, &registry),
+        Command::Export(export) => command::export::run(export, &registry),
         Command::Import(import) => tell(ask::run(import, &registry)),
         Command::Backup(backup) => tell(backup.run(&registry)),
         Command::Restore(restore) => tell(ask::run(restore, &registry)),

@@ -10,6 +10,7 @@ mod certs;
 mod cluster;
 mod data;
 mod deploys;
+mod files;
 mod full;
 mod history;
 mod http;

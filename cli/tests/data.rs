@@ -270,7 +270,7 @@ async fn what_is_exported_is_imported_as_it_was() {
     assert_eq!(other.asked(&[1], &["export"]).await, exported);
     let told = refused(&run("{\"key\": \"a\", \"value\": \"1\"}\n{\"key\": 5}\n"), 1);
     assert!(
-        told.contains("line 2: ") && told.contains("0 rows are written"),
+        told.contains("line 2: ") && told.contains("; 1 rows are written"),
         "{told}"
     );
 }

@@ -87,6 +87,14 @@ pub enum InvalidTokens {
         /// Which, from 1.
         line: usize,
     },
+    /// A prefix of a scope looks like a list.
+    #[error("line {line}: {reason}")]
+    Prefix {
+        /// Which, from 1.
+        line: usize,
+        /// What is wrong with it.
+        reason: String,
+    },
     /// There is no token.
     #[error("the file has no tokens; add lines such as `writer 9f86d081884c7d659a2feaa0c55ad015`")]
     None,
@@ -99,11 +107,7 @@ impl FromStr for Tokens {
 
     fn from_str(text: &str) -> Result<Self, InvalidTokens> {
         let mut holders = BTreeMap::new();
-        for (place, content) in text.lines().enumerate() {
-            let (line, content) = (place + 1, content.trim());
-            if content.is_empty() || content.starts_with('#') {
-                continue;
-            }
+        for (line, content) in plimsoll::text::entries(text) {
             let mut words = content.split_whitespace();
             let role = words.next().and_then(|word| {
                 let mut known = [Role::Reader, Role::Writer].into_iter();
@@ -134,12 +138,13 @@ fn client<'a>(mut words: impl Iterator<Item = &'a str>, line: usize) -> Result<O
     let Some(name) = words.next() else { return Ok(None) };
     let client = name.parse::<Client>();
     let mut client = client.map_err(|error| InvalidTokens::Name { line, error })?;
+    let prefix = |text| plimsoll::text::prefix(text).map_err(|reason| InvalidTokens::Prefix { line, reason });
     for limit in words {
         match limit.split_once('=') {
             // An empty prefix would allow everything.
             Some((_, "")) => return Err(InvalidTokens::Line { line }),
-            Some(("keys", prefix)) => client.scope.keys.push(prefix.into()),
-            Some(("thunks", prefix)) => client.scope.thunks.push(prefix.to_owned()),
+            Some(("keys", text)) => client.scope.keys.push(prefix(text)?.as_str().into()),
+            Some(("thunks", text)) => client.scope.thunks.push(prefix(text)?),
             _ => return Err(InvalidTokens::Line { line }),
         }
     }

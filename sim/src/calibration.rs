@@ -4,7 +4,6 @@
 //! `docs/reference/scenarios.md#worldmachine`.
 
 use std::collections::BTreeMap;
-use std::fs;
 
 use plimsoll_workload::trial::{Probes, Thread};
 use serde::{Deserialize, Serialize};
@@ -130,7 +129,7 @@ impl Calibration {
     pub fn load(name: &str) -> Result<Self, String> {
         let text = match name {
             BUNDLED => include_str!("../data/two-cores.toml").to_owned(),
-            _ => fs::read_to_string(name).map_err(|error| {
+            _ => plimsoll::text::read(name).map_err(|error| {
                 format!(
                     "{name} cannot be read: {error}; use `{BUNDLED}`, or a file written by `plimsoll-sim calibrate`"
                 )

@@ -76,7 +76,10 @@ fn main() -> ExitCode {
         Err(error) => {
             // Asking for help or the version is not an error. If this output cannot be printed,
             // nothing else can be done.
-            let _ = error.print();
+            match std::env::args_os().any(|word| word.to_string_lossy().contains(char::is_control)) {
+                true if error.use_stderr() => command::say(error.to_string().trim_end()),
+                _ => drop(error.print()),
+            }
             return ExitCode::from(if error.use_stderr() { UNUSABLE } else { PASSED });
         }
     };

@@ -8,6 +8,7 @@ mod clocks;
 mod command_line;
 mod deployments;
 mod fail_over;
+mod files;
 mod found;
 mod groups;
 mod kit;

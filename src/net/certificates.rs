@@ -14,6 +14,7 @@ use rcgen::{
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 
+use super::credentials::tidy_pem;
 use super::name::{Caller, Name, Subject, address, hosts, is_host, limits};
 use super::tended::caller_of;
 use crate::id::{ClusterId, NodeId};
@@ -110,13 +111,13 @@ impl Authority {
     /// One of the two is not of a Plimsoll authority, or they do not belong together.
     pub fn from_pem(certificate: &str, key: &str) -> Result<Self, IssueError> {
         let unusable = |why: String| IssueError::Certificate(why);
-        let der = CertificateDer::from_pem_slice(certificate.as_bytes())
+        let der = CertificateDer::from_pem_slice(tidy_pem(certificate).as_bytes())
             .map_err(|error| unusable(format!("it is not a PEM certificate: {error}")))?;
         let name = Name::read(&der).map_err(unusable)?;
         if name.subject != Subject::Authority {
             return Err(unusable(format!("it belongs to {name}, not to an authority")));
         }
-        let key = KeyPair::from_pem(key).map_err(|error| IssueError::Key(error.to_string()))?;
+        let key = KeyPair::from_pem(&tidy_pem(key)).map_err(|error| IssueError::Key(error.to_string()))?;
         let parsed = webpki::EndEntityCert::try_from(&der).map_err(|error| unusable(error.to_string()))?;
         let spki = parsed.subject_public_key_info();
         // The bits of the key are at the end of the structure that holds it.
@@ -262,7 +263,7 @@ impl Authority {
     /// [`Authority::node`].
     pub fn renew(&self, certificate: &str, expires: Option<SystemTime>) -> Result<String, IssueError> {
         let unusable = |why: String| IssueError::NotRenewed(why);
-        let der = CertificateDer::from_pem_slice(certificate.as_bytes())
+        let der = CertificateDer::from_pem_slice(tidy_pem(certificate).as_bytes())
             .map_err(|error| unusable(format!("it is not a PEM certificate: {error}")))?;
         let caller = caller_of(self.cluster, &der).map_err(unusable)?;
         let parsed = webpki::EndEntityCert::try_from(&der).map_err(|error| unusable(error.to_string()))?;

@@ -2,18 +2,18 @@
 //! certificates of the authorities that it trusts.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 use std::sync::Arc;
 
 use rustls_pki_types::pem::{self, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::name::{Caller, Name, Subject, hosts};
+use super::serial::Serial;
 use super::validity::Validity;
 use crate::id::ClusterId;
+use crate::text;
 
 /// The parts of [`Credentials`], as errors name them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,64 +138,16 @@ impl Certificate {
     }
 }
 
-/// The serial number of a certificate, as in lists of revoked certificates: pairs of hexadecimal
-/// digits.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Serial(Vec<u8>);
-
-impl Serial {
-    pub(super) fn of(certificate: &CertificateDer<'_>) -> Result<Self, String> {
-        let parsed = webpki::EndEntityCert::try_from(certificate);
-        let parsed = parsed.map_err(|error| format!("it cannot be read: {error}"))?;
-        Ok(Self(parsed.serial().to_vec()))
-    }
-}
-
-impl fmt::Display for Serial {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl FromStr for Serial {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let pairs = text.as_bytes().chunks(2);
-        let byte = |pair: &[u8]| {
-            let digits = std::str::from_utf8(pair).ok().filter(|pair| pair.len() == 2)?;
-            u8::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'))
-        };
-        let bytes: Option<Vec<u8>> = pairs.map(byte).collect();
-        let bytes = bytes.filter(|bytes| !bytes.is_empty());
-        bytes.map(Self).ok_or_else(|| {
-            format!(
-                "{text:?} is not a valid serial number (pairs of hexadecimal digits); `plimsoll certs show` prints it"
-            )
-        })
-    }
-}
-
 /// The name of the file that lists revoked certificates, beside the authority's certificate. Each
 /// line has a serial number and, after a blank, any remark. Empty lines and lines that begin with
 /// `#` are ignored.
 pub const REVOKED: &str = "revoked.txt";
 
-/// The serial numbers in a list of revoked certificates.
-fn revoked_in(text: &str) -> Result<BTreeSet<Serial>, String> {
-    let lines = text.lines().map(str::trim);
-    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines
-        .filter_map(|line| line.split_whitespace().next())
-        .map(str::parse)
-        .collect()
-}
-
 fn revoked_beside(authority: &Path) -> Result<BTreeSet<Serial>, CredentialsError> {
     let path = authority.with_file_name(REVOKED);
     let part = Part::Revoked;
-    match std::fs::read_to_string(&path) {
-        Ok(text) => revoked_in(&text).map_err(|reason| {
+    match text::read(&path) {
+        Ok(text) => Serial::list(&text).map_err(|reason| {
             let origin = format!("{}: ", path.display());
             CredentialsError::Unusable { origin, part, reason }
         }),
@@ -256,10 +208,10 @@ impl Credentials {
     /// A file cannot be read, has the wrong content, or is a private key that others can read. The
     /// error names the file and says what to do.
     pub fn read(files: &CredentialsFiles) -> Result<Self, CredentialsError> {
-        let certificate = text(&files.certificate, Part::Certificate)?;
-        let key = text(&files.key, Part::Key)?;
+        let certificate = read(&files.certificate, Part::Certificate)?;
+        let key = read(&files.key, Part::Key)?;
         check_private(&files.key)?;
-        let authority = text(&files.authority, Part::Authority)?;
+        let authority = read(&files.authority, Part::Authority)?;
         let revoked = revoked_beside(&files.authority)?;
         let credentials = Self::from_pem(&certificate, &key, &authority).map_err(|error| match error {
             CredentialsError::Unusable { part, reason, .. } => {
@@ -277,7 +229,8 @@ impl Credentials {
     }
 
     /// Reads the credentials from three PEM texts. `authority` may hold several certificates: each
-    /// of them is trusted.
+    /// of them is trusted. One that has no name in any cluster, such as a company's root, is
+    /// trusted for the certificates that it issues with names in this cluster.
     ///
     /// # Errors
     ///
@@ -289,8 +242,9 @@ impl Credentials {
             let reason = "it is an authority's, not a node's or a client's";
             return Err(unusable(Part::Certificate, reason.to_owned()));
         };
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|error| {
+        let key = PrivateKeyDer::from_pem_slice(tidy_pem(key).as_bytes()).map_err(|error| {
             let reason = match error {
+                _ if key.contains("ENCRYPTED") => "it is encrypted; decrypt it with `openssl pkey`".to_owned(),
                 pem::Error::NoItemsFound => "it contains no private key".to_owned(),
                 other => format!("it is not valid PEM: {other}"),
             };
@@ -298,6 +252,11 @@ impl Credentials {
         })?;
         let authorities = certificates(authority, Part::Authority)?;
         for authority in &authorities {
+            if !Name::is_in(authority) {
+                let anchor = webpki::anchor_from_trusted_cert(authority);
+                anchor.map_err(|error| unusable(Part::Authority, format!("it cannot be read: {error}")))?;
+                continue;
+            }
             let trusted = Name::read(authority).map_err(|reason| unusable(Part::Authority, reason))?;
             if trusted.subject != Subject::Authority {
                 return Err(unusable(
@@ -366,17 +325,22 @@ fn check_private(_: &Path) -> Result<(), CredentialsError> {
     Ok(())
 }
 
-fn text(path: &Path, part: Part) -> Result<String, CredentialsError> {
-    std::fs::read_to_string(path).map_err(|error| CredentialsError::File {
+fn read(path: &Path, part: Part) -> Result<String, CredentialsError> {
+    text::read(path).map_err(|error| CredentialsError::File {
         path: path.to_owned(),
         part,
         source: Arc::new(error),
     })
 }
 
+/// Removes the byte order marks, spacing and blank lines that PEM parsers reject.
+pub(super) fn tidy_pem(pem: &str) -> String {
+    text::entries(pem).flat_map(|(_, line)| [line, "\n"]).collect()
+}
+
 /// Reads the certificates in a PEM text; there must be at least one.
 fn certificates(text: &str, part: Part) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(tidy_pem(text).as_bytes()).collect();
     let found = found.map_err(|error| unusable(part, format!("it is not valid PEM: {error}")))?;
     if found.is_empty() {
         return Err(unusable(part, "it contains no certificate".to_owned()));

@@ -107,6 +107,12 @@ impl Name {
         Self { cluster, subject }
     }
 
+    /// Whether a certificate has a name in any cluster, valid or not.
+    pub(super) fn is_in(certificate: &CertificateDer<'_>) -> bool {
+        let parsed = webpki::EndEntityCert::try_from(certificate);
+        parsed.is_ok_and(|parsed| !parsed.valid_dns_names().all(is_host))
+    }
+
     /// Reads the name in a certificate. The error says in words what is wrong with the certificate.
     pub(super) fn read(certificate: &CertificateDer<'_>) -> Result<Self, String> {
         let parsed =
@@ -115,7 +121,7 @@ impl Name {
         let name = match names.as_slice() {
             [name] => Self::parse(name).ok_or_else(|| format!("its name, {name:?}, is not a Plimsoll name")),
             _ => Err(format!(
-                "it has {} names that end in .{SUFFIX}, but must have exactly one",
+                "it has {} names that end in .{SUFFIX}, but must have exactly one, such as node-1.CLUSTER.{SUFFIX}",
                 names.len()
             )),
         }?;

@@ -18,10 +18,11 @@ use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use tokio::sync::watch;
 
-use super::credentials::{Credentials, Serial};
+use super::credentials::Credentials;
 use super::distrust::Distrust;
 use super::name::{Caller, Name, Subject};
 use super::refused::Refusals;
+use super::serial::Serial;
 use super::validity::Validity;
 use crate::id::ClusterId;
 

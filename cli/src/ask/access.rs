@@ -57,7 +57,7 @@ impl FromStr for Place {
             .split_once('=')
             .ok_or("expected a node id and its address, as in 1=db1.example.org:7400")?;
         let number = node_number(number)?;
-        let address = address.parse().map_err(|error| format!("{error}"))?;
+        let address = address.trim().parse().map_err(|error| format!("{error}"))?;
         Ok(Self { number, address })
     }
 }
@@ -70,7 +70,7 @@ pub(crate) fn socket(text: &str) -> Result<SocketAddr, String> {
 
 /// Parses the number of a node.
 pub(crate) fn node_number(text: &str) -> Result<u32, String> {
-    match text.parse() {
+    match text.trim().parse() {
         Ok(number) if number > 0 && number < u32::MAX => Ok(number),
         _ => Err(format!("`{text}` is not a valid node id; nodes are numbered from 1")),
     }

@@ -2,6 +2,8 @@
 //! of a transaction.
 
 pub(crate) mod access;
+mod fields;
+pub(crate) mod input;
 pub(crate) mod script;
 pub(crate) mod shown;
 pub(crate) mod source;

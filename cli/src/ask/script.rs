@@ -1,8 +1,10 @@
 //! Several operations as one transaction: the words in which a user writes [`Operations`].
 
-use plimsoll::key::Key;
+use plimsoll::key::{Key, Value};
+use plimsoll::text::content;
 use plimsoll::thunk::{Entry, Expected, Intent, Operation, Operations, Operator};
 
+use super::fields::{Field, split};
 use super::shown::Form;
 
 /// The word for an operation.
@@ -33,33 +35,39 @@ pub(crate) fn from_words(words: &[String], form: Form) -> Result<Operations, Str
     let mut words = words.iter().map(String::as_str);
     while let Some(word) = words.next() {
         let at = operations.len() + 1;
-        let operation = operation(word, &mut words, form).map_err(|problem| format!("operation {at}: {problem}"))?;
+        let mut fields = words.by_ref().map(|word| Field(word.into()));
+        let operation = operation(word, &mut fields, form).map_err(|problem| format!("operation {at}: {problem}"))?;
         operations.push(operation);
     }
     Ok(Operations { operations })
 }
 
-/// Parses the operations in a text, one on each line. A value continues to the end of its line,
-/// including blanks. Lines that are empty or begin with `#` are ignored. The error says which line
-/// is wrong, counted from 1.
+/// Parses the operations in a text, one on each line, with the fields of [`split`]. The error says
+/// which line is wrong, counted from 1.
 pub(crate) fn from_lines(text: &str, form: Form) -> Result<Operations, String> {
-    let mut operations = Vec::new();
-    for (line, number) in text.lines().zip(1..) {
-        if line.trim().is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let mut words = line.splitn(3, ' ');
-        let word = words.next().unwrap_or_default();
-        let parsed = operation(word, &mut words, form).and_then(|operation| match words.next() {
-            None => Ok(operation),
-            Some(more) => Err(format!("unexpected `{more}`: `{word}` takes only a key")),
-        });
-        operations.push(parsed.map_err(|problem| format!("line {number}: {problem}"))?);
-    }
+    let lines = (1..).zip(text.lines()).filter(|(_, line)| content(line).is_some());
+    let parsed = lines.map(|(number, line)| from_line(line, form).map_err(|why| format!("line {number}: {why}")));
+    let operations = parsed.collect::<Result<_, _>>()?;
     Ok(Operations { operations })
 }
 
-fn operation<'a>(word: &str, words: &mut impl Iterator<Item = &'a str>, form: Form) -> Result<Operation, String> {
+fn from_line(line: &str, form: Form) -> Result<Operation, String> {
+    let line = line.trim_start();
+    let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    let mut fields = split(rest)?.into_iter();
+    // A script that prints `put KEY VALUE` with an empty value leaves only the space before it.
+    let empty = (fields.len() == 1 && rest.ends_with(' ')).then(|| Field(Vec::new()));
+    let operation = operation(word, &mut fields.by_ref().chain(empty), form)?;
+    match fields.next() {
+        None => Ok(operation),
+        Some(Field(more)) => Err(format!(
+            "unexpected `{}`: `{word}` takes only a key; put quotes around one that has spaces",
+            String::from_utf8_lossy(&more)
+        )),
+    }
+}
+
+fn operation(word: &str, fields: &mut impl Iterator<Item = Field>, form: Form) -> Result<Operation, String> {
     const WORDS: &str = "get, put, delete, add, min, max, append, union, expect, expect-number and absent";
     let known = [
         "get",
@@ -77,9 +85,14 @@ fn operation<'a>(word: &str, words: &mut impl Iterator<Item = &'a str>, form: Fo
     if !known.contains(&word) {
         return Err(format!("unknown operation `{word}`; the operations are {WORDS}"));
     }
-    let mut next = |what: &str| words.next().ok_or_else(|| format!("`{word}` is missing its {what}"));
-    let key = form.key(next("key")?)?;
-    let number = |text: &str| {
+    let mut next = |what: &str| fields.next().ok_or_else(|| format!("`{word}` is missing its {what}"));
+    let value = |Field(bytes)| match form.hex {
+        true => form.value(&String::from_utf8_lossy(&bytes)),
+        false => Ok(Value::new(bytes)),
+    };
+    let key = Key::new(value(next("key")?)?.as_bytes());
+    let number = |Field(bytes)| {
+        let text = String::from_utf8_lossy(&bytes);
         let number = text.parse().map(Operator::of_number);
         number.map_err(|_| format!("`{text}` is not a 64-bit integer"))
     };
@@ -88,12 +101,12 @@ fn operation<'a>(word: &str, words: &mut impl Iterator<Item = &'a str>, form: Fo
         "get" => Operation::Get { key },
         "delete" => Operation::Delete { key },
         "absent" => expect(key, Expected::Absent),
-        "put" => Operation::put(key, form.value(next("value")?)?),
-        "expect" => expect(key, Expected::Value(form.value(next("value")?)?)),
+        "put" => Operation::put(key, value(next("value")?)?),
+        "expect" => expect(key, Expected::Value(value(next("value")?)?)),
         "expect-number" => expect(key, Expected::Value(number(next("number")?)?)),
-        "append" => Operation::merge(key, Operator::Append, form.value(next("bytes")?)?),
+        "append" => Operation::merge(key, Operator::Append, value(next("bytes")?)?),
         "union" => {
-            let element = vec![form.value(next("element")?)?.as_bytes().to_vec()];
+            let element = vec![value(next("element")?)?.as_bytes().to_vec()];
             let operand = plimsoll::codec::encode_value(&element).map_err(|error| error.to_string())?;
             Operation::merge(key, Operator::Union, operand)
         }
@@ -110,8 +123,6 @@ fn operation<'a>(word: &str, words: &mut impl Iterator<Item = &'a str>, form: Fo
 
 #[cfg(test)]
 mod tests {
-    use plimsoll::key::Value;
-
     use super::*;
 
     fn words(text: &str) -> Result<Operations, String> {
@@ -136,10 +147,44 @@ mod tests {
     }
 
     #[test]
-    fn a_value_on_a_line_keeps_its_blanks() {
-        let script = from_lines("put a  b c ", Form::default()).unwrap();
-        let value = Value::from(" b c ");
-        assert_eq!(script.operations, [Operation::put("a".into(), value)]);
+    fn spacing_separates_fields_and_quotes_keep_it() {
+        for (line, key, value) in [
+            ("put  name Ann", "name", "Ann"),
+            ("  put\tname \t Ann  Lee ", "name", "Ann  Lee"),
+            (r#"put "my key" v"#, "my key", "v"),
+            (r#"put 'C:\my' " a\n\"b\" " "#, r"C:\my", " a\n\"b\" "),
+            (r#"put it's {"a": "b"} # c"#, "it's", r#"{"a": "b"} # c"#),
+            ("put 山\u{3000}田 ''", "山\u{3000}田", ""),
+            ("put a ", "a", ""),
+        ] {
+            let script = from_lines(line, Form::default()).unwrap();
+            assert_eq!(script.operations, [Operation::put(key.into(), Value::from(value))]);
+        }
+        assert_eq!(from_lines("get a ", Form::default()), words("get a"));
+    }
+
+    #[test]
+    fn what_is_printed_in_quotes_is_read_back() {
+        let bytes: Vec<u8> = (0..=255).collect();
+        let shown = Form::default().line(&bytes);
+        let script = from_lines(&format!("put {shown} {shown}"), Form::default()).unwrap();
+        let put = Operation::put(Key::new(bytes.clone()), Value::new(bytes));
+        assert_eq!(script.operations, [put]);
+    }
+
+    #[test]
+    fn a_doubtful_quote_is_refused() {
+        for (line, expected) in [
+            (r#"put "my key v"#, "the closing \" is missing"),
+            (r#"put "a"b v"#, "unexpected `b v` after the closing quote"),
+            (r#"put a "b" # c"#, "unexpected `# c` after the closing quote"),
+            (r#"put a "C:\dir""#, "unknown escape"),
+            (r#"put a "\xf""#, "unknown escape"),
+            ("put “my key” v", "typographic quote"),
+        ] {
+            let told = from_lines(line, Form::default()).unwrap_err();
+            assert!(told.starts_with("line 1: ") && told.contains(expected), "{told}");
+        }
     }
 
     #[test]

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use super::{Answer, Failure};
 use crate::ask::Ask;
 use crate::ask::access::Access;
+use crate::ask::shown::json_line;
 use crate::ask::submit::Identity;
 
 /// How long to wait for the cluster's time, before an id is made from this machine's.
@@ -53,7 +54,7 @@ impl Ask for CallArguments {
         }
         let id = self.identity.id.unwrap_or_else(|| database.next_id());
         match plimsoll_http::call(database, id, &self.thunk, &self.arguments).await {
-            Ok(json) => Ok(Answer::new(format!("{}\n", json["output"]), json)),
+            Ok(json) => Ok(Answer::new(json_line(&json["output"]), json)),
             Err(CallError::Submit(error)) => Ok(Answer::new("", shown::not_answered(&error)).failed(error.to_string())),
             Err(error) => Err(Failure::Usage(error.to_string())),
         }

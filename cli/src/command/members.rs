@@ -15,7 +15,7 @@ use plimsoll_http::shown::{self, Standing, silent, word};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Answer, Failure, code};
+use super::{Answer, Failure, code, say};
 use crate::ask::Ask;
 use crate::ask::access::{Access, node_number};
 
@@ -322,7 +322,7 @@ fn with_code(mut answer: Answer, nodes: &[ReplicaStatus], code: &BTreeMap<NodeId
         }
     }
     // Scripts read the table line by line.
-    code::lines(nodes, code).iter().for_each(|line| eprintln!("{line}"));
+    code::lines(nodes, code).iter().for_each(say);
     answer
 }
 
@@ -354,7 +354,7 @@ async fn tell_progress(database: &Plimsoll, learner: Option<NodeId>) {
         sleep(TELL_EVERY).await;
         let found = Found::ask(database).await;
         let status = found.answered.iter().find(|status| status.node == learner);
-        eprintln!("{}", progress(learner, status));
+        say(progress(learner, status));
     }
 }
 

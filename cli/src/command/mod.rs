@@ -8,6 +8,8 @@ pub(crate) mod code;
 pub(crate) mod compact;
 pub(crate) mod completions;
 pub(crate) mod doubt;
+pub(crate) mod export;
+pub(crate) mod import;
 pub(crate) mod init;
 pub(crate) mod man;
 pub(crate) mod members;
@@ -18,11 +20,15 @@ pub(crate) mod repair;
 pub(crate) mod serve;
 pub(crate) mod tables;
 pub(crate) mod trace;
-pub(crate) mod transport;
 pub(crate) mod watch;
 pub(crate) mod write;
 
+use std::fmt::Display;
 use std::io::{self, Write};
+
+use plimsoll::text::escaped;
+
+use crate::ask::shown::json_line;
 
 /// Done, and everything that was checked holds.
 pub(crate) const DONE: u8 = 0;
@@ -60,7 +66,7 @@ pub(crate) fn conclude(result: Result<(), Failure>) -> u8 {
         Err(Failure::Told) => FAILED,
         Err(Failure::Closed) => DONE,
         Err(failure) => {
-            eprintln!("{failure}");
+            say(&failure);
             match failure {
                 Failure::Usage(_) => USAGE,
                 Failure::Absent(_) => ABSENT,
@@ -68,6 +74,11 @@ pub(crate) fn conclude(result: Result<(), Failure>) -> u8 {
             }
         }
     }
+}
+
+/// Prints a message to standard error. It may quote files, keys and refusals, so it is escaped.
+pub(crate) fn say(message: impl Display) {
+    eprintln!("{}", escaped(&message.to_string()));
 }
 
 /// Writes to standard output. That may fail, for example on a full disk or a closed pipe.
@@ -91,9 +102,14 @@ pub(crate) struct Answer {
 
 impl Answer {
     /// The answer of a successful command.
-    pub(crate) fn new(text: impl Into<Vec<u8>>, json: serde_json::Value) -> Self {
+    pub(crate) fn new(text: impl AsRef<str>, json: serde_json::Value) -> Self {
+        Self::raw(escaped(text.as_ref()).into_owned().into_bytes(), json)
+    }
+
+    /// An answer whose bytes the user wants unescaped.
+    pub(crate) fn raw(text: Vec<u8>, json: serde_json::Value) -> Self {
         Self {
-            text: text.into(),
+            text,
             json,
             failure: None,
         }
@@ -118,7 +134,7 @@ impl Answer {
     /// Prints the answer.
     pub(crate) fn tell(self, as_json: bool) -> Result<(), Failure> {
         match as_json {
-            true => print(format!("{}\n", self.json).as_bytes())?,
+            true => print(json_line(&self.json).as_bytes())?,
             false => print(&self.text)?,
         }
         self.failure.map_or(Ok(()), Err)

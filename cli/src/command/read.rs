@@ -141,7 +141,7 @@ impl GetArguments {
             true => bytes.to_vec(),
             false => (self.found.line(&found.value) + "\n").into_bytes(),
         };
-        Ok(Answer::new(text, json))
+        Ok(Answer::raw(text, json))
     }
 }
 

@@ -10,7 +10,7 @@ use plimsoll_http::typed::Typed;
 use serde_json::json;
 
 use super::read::Span;
-use super::{Failure, print};
+use super::{Failure, print, say};
 use crate::ask::access::Access;
 use crate::ask::shown::{Found, json_line};
 use crate::ask::with_database;
@@ -83,7 +83,7 @@ impl WatchArguments {
                     row["timestamp"] = json!(change.timestamp.to_string());
                     json_line(&row)
                 }
-                None => self.line(change, as_json) + "\n",
+                None => self.line(change, as_json),
             };
             let lines: String = changes.iter().map(line).collect();
             print(lines.as_bytes())?;
@@ -98,7 +98,7 @@ impl WatchArguments {
             match watch.next().await {
                 // If the watch has made progress, a node has answered before.
                 Err(error @ (WatchError::Refused(_) | WatchError::Deadline(_))) if watch.resume() != Some(begun) => {
-                    eprintln!("{error}; retrying");
+                    say(format_args!("{error}; retrying"));
                     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
                 }
                 other => return other.map_err(failed),
@@ -112,12 +112,12 @@ impl WatchArguments {
         if as_json {
             let value = value.as_ref().map(|value| self.found.json(value));
             let key = form.json(key.as_bytes());
-            return json!({ "timestamp": timestamp.to_string(), "key": key, "value": value }).to_string();
+            return json_line(&json!({ "timestamp": timestamp.to_string(), "key": key, "value": value }));
         }
         let key = form.line(key.as_bytes());
         match value {
-            Some(value) => format!("{timestamp}\tput\t{key}\t{}", self.found.line(value)),
-            None => format!("{timestamp}\tdelete\t{key}"),
+            Some(value) => format!("{timestamp}\tput\t{key}\t{}\n", self.found.line(value)),
+            None => format!("{timestamp}\tdelete\t{key}\n"),
         }
     }
 }

@@ -1,13 +1,13 @@
 //! `put`, `delete` and `txn`: transactions.
 
-use std::fs::File;
-use std::io::{IsTerminal, Read};
-use std::path::PathBuf;
+use std::io::{self, IsTerminal, Read};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use plimsoll::Plimsoll;
 use plimsoll::limits::{EVALUATION_COST_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 use plimsoll::runtime::Committed;
+use plimsoll::text;
 use plimsoll::thunk::{Delete, DeleteRange, Gave, Operation, Operations, Operator, Put, Written};
 use serde_json::{Map, Value, json};
 
@@ -15,6 +15,7 @@ use super::read::Span;
 use super::{Answer, Failure};
 use crate::ask::Ask;
 use crate::ask::access::Access;
+use crate::ask::input::Input;
 use crate::ask::script;
 use crate::ask::shown::{Form, Found};
 use crate::ask::submit::{Identity, submit};
@@ -38,8 +39,9 @@ Operations run atomically and in order, and each sees the effects of the earlier
   expect-number KEY N    abort the transaction unless the key has this number
   absent KEY             abort the transaction if the key exists
 
-Without arguments, operations are read from standard input, one per line. There a value extends to
-the end of its line, and lines that are empty or begin with # are ignored.
+A file or standard input has one operation per line. There a value extends to the end of its line,
+and lines that are blank or begin with # are ignored. Quote a key or value to keep its spaces:
+'single quotes' are literal, and \"double quotes\" allow escapes such as \\n and \\xff.
 
 A number is stored in eight bytes, not as text, so `add c 1` after `put c 7` aborts, as does
 `expect c 7` on a counter. This command cannot scan a range (see `plimsoll scan`), branch, or
@@ -87,9 +89,9 @@ pub(crate) struct DeleteArguments {
 #[derive(Args)]
 #[command(after_help = format!("{OPERATIONS}\n\n{EXIT_STATUS}"))]
 pub(crate) struct TxnArguments {
-    /// The operations, as in `put a 1 delete b add counter 5`; see below. Default: from standard
-    /// input.
-    #[arg(value_name = "OPERATION", allow_negative_numbers = true)]
+    /// The operations, as in `put a 1 delete b add counter 5`; see below. Or a file that holds
+    /// them, where `-` is standard input. Default: -
+    #[arg(value_name = "OPERATION|FILE", allow_negative_numbers = true)]
     operations: Vec<String>,
     #[command(flatten)]
     found: Found,
@@ -120,19 +122,14 @@ impl PutArguments {
     fn value(&self) -> Result<plimsoll::key::Value, Failure> {
         match (&self.value, &self.file) {
             (Some(value), _) => self.form.value(value).map_err(Failure::Usage),
-            (None, Some(file)) if file.as_os_str() == "-" => read(std::io::stdin().lock(), "standard input"),
-            (None, Some(path)) => {
-                let name = path.display().to_string();
-                let file = File::open(path).map_err(|error| Failure::Usage(format!("{name}: {error}")))?;
-                read(file, &name)
-            }
+            (None, Some(path)) => read(Input::open(path)?),
             (None, None) => unreachable!("one of them is required"),
         }
     }
 }
 
 /// Reads the bytes of a value, up to the limit.
-fn read(source: impl Read, name: &str) -> Result<plimsoll::key::Value, Failure> {
+fn read(Input { name, source }: Input) -> Result<plimsoll::key::Value, Failure> {
     let mut bytes = Vec::new();
     let read = source.take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| Failure::Usage(format!("{name}: {error}")))?;
@@ -177,11 +174,16 @@ fn place<O>(committed: &Committed<O>) -> String {
 
 impl TxnArguments {
     fn script(&self) -> Result<Operations, Failure> {
-        let script = match self.operations.is_empty() {
-            false => script::from_words(&self.operations, self.found.form),
-            true => script::from_lines(&standard_input()?, self.found.form),
+        let form = self.found.form;
+        let script = match &self.operations[..] {
+            [] => read_script(Path::new("-"), form)?,
+            // Every operation has a key, so a single word can only be a file.
+            [file] if file == "-" || Path::new(file).exists() => read_script(Path::new(file), form)?,
+            words => script::from_words(words, form).map_err(|why| match words {
+                [file] => Failure::Usage(format!("{file}: no such file, and {why}")),
+                _ => Failure::Usage(why),
+            })?,
         };
-        let script = script.map_err(Failure::Usage)?;
         match script.operations.is_empty() {
             true => Err(Failure::Usage("no operations were given; give at least one".to_owned())),
             false => Ok(script),
@@ -274,20 +276,16 @@ impl TxnArguments {
     }
 }
 
-/// Reads standard input, up to a little more than one transaction can hold.
-fn standard_input() -> Result<String, Failure> {
-    const BYTES_MAX: u64 = 4 * RECORD_BYTES_MAX as u64;
-    let mut text = String::new();
-    if std::io::stdin().is_terminal() {
+/// Reads a script, up to a little more than one transaction can hold.
+fn read_script(path: &Path, form: Form) -> Result<Operations, Failure> {
+    let Input { name, source } = Input::open(path)?;
+    if path.as_os_str() == "-" && io::stdin().is_terminal() {
         eprintln!("enter one operation per line, then Ctrl-D:");
     }
-    let read = std::io::stdin().lock().take(BYTES_MAX).read_to_string(&mut text);
-    match read {
-        Ok(bytes) if (bytes as u64) < BYTES_MAX => Ok(text),
-        Ok(_) => Err(Failure::Usage(format!(
-            "standard input has {BYTES_MAX} bytes or more, but a transaction is limited to {RECORD_BYTES_MAX}; \
-             split it"
-        ))),
-        Err(error) => Err(Failure::Usage(format!("standard input cannot be read: {error}"))),
-    }
+    let text = text::read_from(source, 4 * RECORD_BYTES_MAX).map_err(|error| match error.kind() {
+        io::ErrorKind::FileTooLarge => format!("{error}, but a transaction is limited to {RECORD_BYTES_MAX}; split it"),
+        _ => format!("cannot be read: {error}"),
+    });
+    let script = text.and_then(|text| script::from_lines(&text, form));
+    script.map_err(|why| Failure::Usage(format!("{name}: {why}")))
 }

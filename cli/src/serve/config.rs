@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::fs;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -246,7 +245,8 @@ pub(crate) struct Config {
 
 fn read(path: &Path) -> Result<File, Failure> {
     let shown = path.display();
-    let text = fs::read_to_string(path).map_err(|error| Failure::Usage(format!("{shown}: cannot be read: {error}")))?;
+    let text =
+        plimsoll::text::read(path).map_err(|error| Failure::Usage(format!("{shown}: cannot be read: {error}")))?;
     let mut file: File = toml::from_str(&text).map_err(|error| Failure::Usage(format!("{shown}: {error}")))?;
     // Paths in a file are relative to the folder of the file.
     let beside = path.parent().unwrap_or(Path::new(""));
@@ -398,7 +398,7 @@ impl Settings {
     fn http(&self) -> Result<Vec<HttpEnd>, Failure> {
         let tokens = self.http_tokens.as_ref().map(|path| {
             let failed = |error: String| Failure::Usage(format!("{}: {error}", path.display()));
-            let text = fs::read_to_string(path).map_err(|error| failed(format!("cannot be read: {error}")))?;
+            let text = plimsoll::text::read(path).map_err(|error| failed(format!("cannot be read: {error}")))?;
             text.parse()
                 .map(Access::Tokens)
                 .map_err(|error: InvalidTokens| failed(error.to_string()))
@@ -462,6 +462,8 @@ impl Settings {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn settings(text: &str, flags: Flags) -> Result<Settings, String> {

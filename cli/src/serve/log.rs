@@ -5,9 +5,12 @@ use std::io::IsTerminal;
 use std::str::FromStr;
 
 use clap::ValueEnum;
+use plimsoll::text::escaped;
 use serde::Deserialize;
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::fmt::layer;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+use tracing_subscriber::fmt::{FormatFields, layer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -73,11 +76,25 @@ impl fmt::Display for LogFilter {
     }
 }
 
+/// The usual form of an event's fields, which may hold users' text, made safe for a terminal.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escaped(&text))
+    }
+}
+
 /// From now on the log of this process goes to standard error.
 pub(crate) fn begin(filter: &LogFilter, form: LogForm) -> Result<(), Failure> {
     let (log, to) = (registry().with(filter.0.clone()), layer().with_writer(std::io::stderr));
     let set = match form {
-        LogForm::Human => log.with(to.with_ansi(std::io::stderr().is_terminal())).try_init(),
+        LogForm::Human => {
+            let to = to.with_ansi(std::io::stderr().is_terminal());
+            log.with(to.fmt_fields(EscapedFields)).try_init()
+        }
         LogForm::Json => log.with(to.json()).try_init(),
     };
     set.map_err(|error| Failure::Failed(format!("cannot set up logging: {error}")))

@@ -1,6 +1,5 @@
 //! `calibrate`: measures this machine, writes its calibration, and compares predictions with it.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -9,7 +8,7 @@ use plimsoll_sim::calibration::Calibration;
 use plimsoll_workload::trial::Trial;
 use serde::de::DeserializeOwned;
 
-use super::{NOT_WRITTEN, PASSED, UNUSABLE, print, write_file};
+use super::{NOT_WRITTEN, PASSED, UNUSABLE, print, say, write_file};
 
 const HELP: &str = "\
 Measuring needs Linux, an otherwise idle machine, and the programs plimsoll-nemesis and plimsoll. In Plimsoll's repository:
@@ -66,7 +65,7 @@ pub(crate) fn calibrate(arguments: &CalibrateArguments) -> u8 {
     match run(arguments) {
         Ok(()) => PASSED,
         Err((status, why)) => {
-            eprintln!("{}", why.trim_end());
+            say(why.trim_end());
             status
         }
     }
@@ -86,13 +85,13 @@ fn run(arguments: &CalibrateArguments) -> Result<(), Failure> {
             eprintln!("fitting the cost model");
             let text = fit(&measurements, jobs).map_err(unusable)?.to_toml();
             write_file(&arguments.out, &text).map_err(not_written)?;
-            eprintln!("wrote {}", arguments.out.display());
+            say(format_args!("wrote {}", arguments.out.display()));
             // The file is rounded, and it is what scenarios will use.
             toml::from_str(&text).expect("it was just written")
         }
     };
     let row = |trial| {
-        eprintln!("predicting {}", name_of(trial));
+        say(format_args!("predicting {}", name_of(trial)));
         validate(trial, &measurements, &calibration, arguments.runs.into(), jobs).map_err(unusable)
     };
     match predicted.iter().map(row).collect::<Result<Vec<_>, _>>()?.as_slice() {
@@ -148,7 +147,7 @@ fn json(value: &impl serde::Serialize) -> String {
 }
 
 fn read(path: &Path) -> Result<Measurements, String> {
-    let text = fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
+    let text = plimsoll::text::read(path).map_err(|error| format!("cannot be read: {error}"))?;
     serde_json::from_str(&text).map_err(|error| format!("is not a measurements file: {error}; choose a new file"))
 }
 
@@ -158,7 +157,7 @@ fn ask<T: DeserializeOwned>(nemesis: &Path, trial: Option<&Trial>) -> Result<T, 
         nemesis.display(),
         trial.map_or("the scheduler and the disk".to_owned(), name_of),
     );
-    eprintln!("measuring {what}");
+    say(format_args!("measuring {what}"));
     let ended = Command::new(nemesis).arg("measure").args(trial.map(json)).output();
     let ended =
         ended.map_err(|error| format!("{name} cannot be run: {error}: build it as --help says, or give --nemesis"))?;

@@ -10,7 +10,7 @@ use plimsoll_sim::bundled;
 use plimsoll_sim::run::logs_at_epoch_end;
 use plimsoll_sim::scenario::ScenarioError;
 
-use super::{NOT_WRITTEN, PASSED, UNUSABLE, print};
+use super::{NOT_WRITTEN, PASSED, UNUSABLE, print, say};
 
 #[derive(clap::Args)]
 pub(crate) struct LogsArguments {
@@ -35,7 +35,7 @@ pub(crate) fn write_logs(arguments: &LogsArguments) -> u8 {
     let logs = match simulate(arguments) {
         Ok(logs) => logs,
         Err(message) => {
-            eprintln!("{message}");
+            say(message);
             return UNUSABLE;
         }
     };
@@ -50,7 +50,7 @@ pub(crate) fn write_logs(arguments: &LogsArguments) -> u8 {
     match written.and_then(|()| print(&lines.collect::<String>())) {
         Ok(()) => PASSED,
         Err(message) => {
-            eprintln!("{message}");
+            say(message);
             NOT_WRITTEN
         }
     }

@@ -8,10 +8,12 @@ pub(crate) mod study;
 pub(crate) mod sweep;
 pub(crate) mod watch;
 
+use std::fmt::Display;
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use plimsoll::text::escaped;
 use plimsoll_sim::report::Judgement;
 use serde::Serialize;
 
@@ -75,10 +77,16 @@ impl ManyRuns {
     }
 }
 
-/// Writes to standard output. That may fail, for example on a full disk or a closed pipe.
+/// Prints a message to standard error. It may quote the user's files, so it is escaped.
+pub(crate) fn say(message: impl Display) {
+    eprintln!("{}", escaped(&message.to_string()));
+}
+
+/// Writes escaped text to standard output. That may fail, for example on a full disk or a closed
+/// pipe.
 pub(crate) fn print(text: &str) -> Result<(), String> {
     let mut out = io::stdout().lock();
-    let written = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+    let written = out.write_all(escaped(text).as_bytes()).and_then(|()| out.flush());
     written.map_err(|error| format!("standard output cannot be written: {error}"))
 }
 
@@ -91,7 +99,7 @@ pub(crate) fn conclude(judgement: Judgement, written: Result<(), String>) -> u8 
     };
     match (judged, written) {
         (PASSED | INCONCLUSIVE, Err(message)) => {
-            eprintln!("{message}");
+            say(message);
             NOT_WRITTEN
         }
         (judged, _) => judged,

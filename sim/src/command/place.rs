@@ -1,7 +1,6 @@
 //! `place`: finds the regions for replicas.
 
 use std::fmt::Write;
-use std::fs;
 use std::path::PathBuf;
 
 use clap::ValueEnum;
@@ -9,7 +8,7 @@ use plimsoll_sim::page;
 use plimsoll_sim::placement::trial::{Trial, try_out};
 use plimsoll_sim::placement::{Aim, Proposal, Wish, propose};
 
-use super::{ManyRuns, UNUSABLE, conclude, print, quoted};
+use super::{ManyRuns, UNUSABLE, conclude, print, quoted, say};
 
 const FILE: &str = "\
 The file, in TOML:
@@ -44,12 +43,12 @@ pub(crate) struct PlaceArguments {
 /// Finds the best regions and prints them. Returns the exit status.
 pub(crate) fn place(arguments: &PlaceArguments) -> u8 {
     let file = arguments.clients.display();
-    let read = fs::read_to_string(&arguments.clients).map_err(|error| format!("cannot be read: {error}"));
+    let read = plimsoll::text::read(&arguments.clients).map_err(|error| format!("cannot be read: {error}"));
     let wish = read.and_then(|text| toml::from_str::<Wish>(&text).map_err(|error| error.to_string()));
     let (proposals, trials) = match wish.and_then(|wish| search(arguments, &wish)) {
         Ok(found) => found,
         Err(error) => {
-            eprintln!("{file}: {}", error.trim_end());
+            say(format_args!("{file}: {}", error.trim_end()));
             return UNUSABLE;
         }
     };

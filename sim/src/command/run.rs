@@ -14,7 +14,9 @@ use plimsoll_sim::swarm::draw;
 use plimsoll_sim::world::Progress;
 use plimsoll_sim::{bundled, page};
 
-use super::{FAILED, INCONCLUSIVE, NOT_WRITTEN, PASSED, Settings, UNUSABLE, print, replay, write_file, write_json};
+use super::{
+    FAILED, INCONCLUSIVE, NOT_WRITTEN, PASSED, Settings, UNUSABLE, print, replay, say, write_file, write_json,
+};
 
 /// How many of the last events are shown for a failed run.
 const EVENTS_SHOWN_MAX: usize = 20;
@@ -56,7 +58,7 @@ pub(crate) struct RunArguments {
 /// Runs one scenario and prints the result. Returns the exit status.
 pub(crate) fn run_scenario(arguments: &RunArguments) -> u8 {
     if let Some(message) = arguments.history.as_deref().and_then(unusable_history) {
-        eprintln!("{message}");
+        say(message);
         return UNUSABLE;
     }
     if let Some(level) = arguments.log {
@@ -69,21 +71,21 @@ pub(crate) fn run_scenario(arguments: &RunArguments) -> u8 {
         .ok()
         .and_then(|scenario| unusable_checker(arguments, scenario))
     {
-        eprintln!("{message}");
+        say(message);
         return UNUSABLE;
     }
     let run = loaded.and_then(|scenario| simulate(arguments, &scenario).map(|finished| (scenario, finished)));
     let (scenario, finished) = match run {
         Ok(run) => run,
         Err(error) => {
-            eprintln!("{error}");
+            say(error);
             return UNUSABLE;
         }
     };
     if arguments.twice
         && let Some(message) = differs(arguments, &scenario, &finished)
     {
-        eprintln!("{message}");
+        say(message);
         return FAILED;
     }
     let printed = print(&finished.report.table());
@@ -91,12 +93,12 @@ pub(crate) fn run_scenario(arguments: &RunArguments) -> u8 {
     let judged = conclude(arguments, &finished);
     match (judged, written) {
         (PASSED, Err(message)) => {
-            eprintln!("{message}");
+            say(message);
             NOT_WRITTEN
         }
         (judged, written) => {
             if let Err(message) = written {
-                eprintln!("{message}");
+                say(message);
             }
             judged
         }
@@ -190,19 +192,22 @@ fn conclude(arguments: &RunArguments, finished: &Finished) -> u8 {
         }
         Judgement::Fail => {
             for violation in &report.violations {
-                eprintln!("\n{} failed: {}", violation.check, violation.violation);
+                say(format_args!("\n{} failed: {}", violation.check, violation.violation));
             }
             print_undecided(report);
             eprintln!("\nthe last events (virtual microseconds, kind, node or client):");
             let events = &finished.last_events;
             for event in &events[events.len().saturating_sub(EVENTS_SHOWN_MAX)..] {
-                eprintln!("  {:>12}  {:?}  {}", event.time_us, event.kind, event.place);
+                say(format_args!(
+                    "  {:>12}  {:?}  {}",
+                    event.time_us, event.kind, event.place
+                ));
             }
-            eprintln!(
+            say(format_args!(
                 "\nseed {}; replay with:\n  {}",
                 arguments.seed,
                 replay(&arguments.scenario, arguments.seed, &arguments.settings.all())
-            );
+            ));
             FAILED
         }
     }
@@ -210,7 +215,7 @@ fn conclude(arguments: &RunArguments, finished: &Finished) -> u8 {
 
 fn print_undecided(report: &Report) {
     for (check, why) in &report.undecided {
-        eprintln!("\n{check} could not decide: {why}");
+        say(format_args!("\n{check} could not decide: {why}"));
     }
 }
 

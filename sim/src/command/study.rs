@@ -7,7 +7,7 @@ use plimsoll_sim::study::{Earlier, Variable, columns, study};
 use plimsoll_sim::{bundled, page};
 
 use super::sweep::{seeds, style_of_runs};
-use super::{ManyRuns, UNUSABLE, conclude, print, quoted};
+use super::{ManyRuns, UNUSABLE, conclude, print, quoted, say};
 
 #[derive(clap::Args)]
 pub(crate) struct StudyArguments {
@@ -34,7 +34,7 @@ pub(crate) struct StudyArguments {
 pub(crate) fn run_study(arguments: &StudyArguments) -> u8 {
     let columns = columns(&arguments.scenarios, &arguments.variables);
     let earlier = arguments.against.as_ref().map(|path| Earlier::load(path, &columns));
-    let Ok(earlier) = earlier.transpose().inspect_err(|message| eprintln!("{message}")) else {
+    let Ok(earlier) = earlier.transpose().inspect_err(|message| say(message)) else {
         return UNUSABLE;
     };
     let (first, end) = arguments.seeds;
@@ -57,7 +57,7 @@ pub(crate) fn run_study(arguments: &StudyArguments) -> u8 {
     let mut study = match result {
         Ok(study) => study,
         Err(error) => {
-            eprintln!("{error}");
+            say(error);
             return UNUSABLE;
         }
     };

@@ -11,7 +11,7 @@ use plimsoll_sim::swarm::draw;
 use plimsoll_sim::sweep::sweep;
 use plimsoll_sim::{bundled, page};
 
-use super::{ManyRuns, Settings, UNUSABLE, command, conclude, print, replay};
+use super::{ManyRuns, Settings, UNUSABLE, command, conclude, print, replay, say};
 
 /// How many of the failures are made smaller.
 const SHRUNK_MAX: usize = 3;
@@ -58,7 +58,7 @@ pub(crate) fn run_sweep(arguments: &SweepArguments) -> u8 {
     let scenario = match bundled::load(&arguments.scenario, &arguments.settings.all()) {
         Ok(scenario) => scenario,
         Err(error) => {
-            eprintln!("{error}");
+            say(error);
             return UNUSABLE;
         }
     };
@@ -86,7 +86,7 @@ pub(crate) fn run_sweep(arguments: &SweepArguments) -> u8 {
         Ok(summary) => summary,
         Err(problems) => {
             let file = arguments.scenario.clone();
-            eprintln!("{}", ScenarioError { file, problems });
+            say(ScenarioError { file, problems });
             return UNUSABLE;
         }
     };
@@ -117,9 +117,9 @@ fn save(folder: &Path, name: &str, seed: u64, shrunk: &Shrunk) -> Result<(), Str
     let written = fs::create_dir_all(folder).and_then(|()| fs::write(&path, text));
     let (path, faults) = (path.display(), shrunk.scenario.faults.count());
     written.map_err(|error| format!("{path} cannot be written: {error}"))?;
-    eprintln!(
+    say(format_args!(
         "seed {seed}: {} fails with {faults} faults after {} runs; replay with\n  plimsoll-sim run {path} --seed {seed}",
         shrunk.check, shrunk.runs
-    );
+    ));
     Ok(())
 }

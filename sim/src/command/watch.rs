@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use plimsoll_sim::bundled;
 use plimsoll_sim::watch::{Session, serve};
 
-use super::{NOT_WRITTEN, UNUSABLE, print};
+use super::{NOT_WRITTEN, UNUSABLE, print, say};
 
 #[derive(clap::Args)]
 pub(crate) struct WatchArguments {
@@ -31,7 +31,7 @@ pub(crate) fn watch(arguments: &WatchArguments) -> u8 {
         ),
         Err(message) => (UNUSABLE, message),
     };
-    eprintln!("{message}");
+    say(message);
     status
 }
 

@@ -69,7 +69,7 @@ impl Scenario {
     /// The file cannot be read, or is no valid scenario: see [`Scenario::parse`].
     pub fn load(path: &Path, settings: &[String]) -> Result<Self, ScenarioError> {
         let file = path.display().to_string();
-        match std::fs::read_to_string(path) {
+        match plimsoll::text::read(path) {
             Ok(text) => Self::parse(&file, &text, settings),
             Err(error) => Err(ScenarioError {
                 problems: vec![Problem {

@@ -1,10 +1,12 @@
 //! The files in folders of credentials. They are written once, or replaced in one step.
 
+use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use plimsoll::net::{Authority, Issued, REVOKED};
+use plimsoll::net::{Authority, Issued, REVOKED, Serial};
+use plimsoll::text;
 
 use super::{AUTHORITY, CERTIFICATE, KEY};
 use crate::command::Failure;
@@ -35,7 +37,7 @@ impl Kept {
     pub(super) fn read(folder: &Path) -> Result<Self, Failure> {
         let read = |name: &str| {
             let path = folder.join(name);
-            fs::read_to_string(&path).map_err(|error| {
+            text::read(&path).map_err(|error| {
                 let path = path.display();
                 Failure::Failed(format!(
                     "{path}: cannot be read: {error}; --authority must be a directory created by `plimsoll certs \
@@ -47,20 +49,23 @@ impl Kept {
             .map_err(|error| Failure::Failed(format!("{}: {error}", folder.display())))?;
         let trusted = Trusted {
             authorities: read(AUTHORITY)?,
-            revoked: revoked(folder)?,
+            revoked: revoked(folder)?.0,
         };
         Ok(Self { authority, trusted })
     }
 }
 
-/// Reads the list of revoked certificates in a folder; empty if there is none.
-pub(super) fn revoked(folder: &Path) -> Result<String, Failure> {
+/// Reads the list of revoked certificates in a folder: its text and its serial numbers, which are
+/// empty if there is none. A list that nodes would refuse is an error, so it is never passed on.
+pub(super) fn revoked(folder: &Path) -> Result<(String, BTreeSet<Serial>), Failure> {
     let path = folder.join(REVOKED);
-    match fs::read_to_string(&path) {
-        Ok(text) => Ok(text),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        Err(error) => Err(unreadable(&path, &error)),
-    }
+    let list = match text::read(&path) {
+        Ok(list) => list,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        Err(error) => return Err(unreadable(&path, &error)),
+    };
+    let serials = Serial::list(&list).map_err(|why| Failure::Failed(format!("{}: {why}", path.display())))?;
+    Ok((list, serials))
 }
 
 /// The files of a folder of credentials.

@@ -10,6 +10,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::net::{Authority, Caller, IssueError, Issued};
 use plimsoll::role::{Client, ClientName, Scope};
+use plimsoll::text;
 use serde_json::json;
 
 use super::{Answer, Failure};
@@ -108,10 +109,10 @@ enum What {
         #[arg(long, value_enum, default_value = "writer")]
         role: ClientRole,
         /// Allow only keys with this prefix; may be repeated. Default: any key.
-        #[arg(long, value_name = "PREFIX")]
+        #[arg(long, value_name = "PREFIX", value_parser = text::prefix)]
         keys: Vec<String>,
         /// Allow only thunks whose names have this prefix; may be repeated. Default: any thunk.
-        #[arg(long, value_name = "PREFIX")]
+        #[arg(long, value_name = "PREFIX", value_parser = text::prefix)]
         thunks: Vec<String>,
         /// Directory of the authority.
         #[arg(long, value_name = "DIR")]

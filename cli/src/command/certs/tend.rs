@@ -1,11 +1,11 @@
 //! Existing certificates: shows, renews and revokes them, and updates whom they trust.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use plimsoll::net::{Certificate, REVOKED, Serial};
 use plimsoll::role::Scope;
+use plimsoll::text;
 use serde_json::json;
 
 use super::files::{Kept, Trusted, replace, revoked, unreadable};
@@ -16,13 +16,8 @@ use crate::command::{Answer, Failure};
 /// Reads the certificate in a folder of credentials.
 fn certificate(folder: &Path) -> Result<Certificate, Failure> {
     let path = folder.join(CERTIFICATE);
-    let text = fs::read_to_string(&path).map_err(|error| unreadable(&path, &error))?;
+    let text = text::read(&path).map_err(|error| unreadable(&path, &error))?;
     Certificate::from_pem(&text).map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))
-}
-
-/// Whether a list of revoked certificates has this serial number.
-fn lists(list: &str, serial: &str) -> bool {
-    list.lines().any(|line| line.split_whitespace().next() == Some(serial))
 }
 
 /// The limits of a scope, in words that follow the name of a client; empty if it has no limits.
@@ -47,7 +42,7 @@ pub(super) fn show(folders: &[PathBuf]) -> Result<Answer, Failure> {
             None => ("authority", "of all".to_owned()),
         };
         let days_left = found.validity.days_left();
-        let state = match (lists(&revoked(folder)?, &serial), found.validity.has_ended()) {
+        let state = match (revoked(folder)?.1.contains(&found.serial), found.validity.has_ended()) {
             (true, _) => "revoked",
             (false, true) => "expired",
             (false, false) => "holds",
@@ -92,7 +87,7 @@ pub(super) fn renew(folders: &[PathBuf], authority: &Path, hosts: &Hosts, ends: 
     let mut renewed = Vec::new();
     for folder in folders {
         let path = folder.join(CERTIFICATE);
-        let old = fs::read_to_string(&path).map_err(|error| unreadable(&path, &error))?;
+        let old = text::read(&path).map_err(|error| unreadable(&path, &error))?;
         let new = authority.renew(&old, Some(ends));
         renewed.push((
             path,
@@ -131,7 +126,7 @@ fn write_trusted(folder: &Path, trusted: &Trusted) -> Result<(), Failure> {
 pub(super) fn revoke(whose: &[String], authority: &Path) -> Result<Answer, Failure> {
     // Only the owner of the authority may write the list.
     Kept::read(authority)?;
-    let mut list = revoked(authority)?;
+    let (mut list, mut listed) = revoked(authority)?;
     let mut serials = Vec::new();
     for who in whose {
         let folder = Path::new(who);
@@ -151,14 +146,10 @@ pub(super) fn revoke(whose: &[String], authority: &Path) -> Result<Answer, Failu
                 (serial.clone(), serial.to_string())
             }
         };
-        let serial = serial.to_string();
-        if !lists(&list, &serial) {
-            if !list.is_empty() && !list.ends_with('\n') {
-                list.push('\n');
-            }
+        serials.push(serial.to_string());
+        if listed.insert(serial) {
             list += &format!("{line}\n");
         }
-        serials.push(serial);
     }
     let path = authority.join(REVOKED);
     replace(&path, &list)?;

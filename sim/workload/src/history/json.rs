@@ -135,7 +135,7 @@ impl History {
     /// The error names the line and the field. The checkers judge whether the entries fit together.
     pub fn read_json_lines(input: impl BufRead) -> Result<Self, ReadHistoryError> {
         let mut reader = Reader::default();
-        for (number, line) in input.lines().enumerate() {
+        for (number, line) in plimsoll::text::Lines::new(input).enumerate() {
             let number = number + 1;
             let line = line.map_err(|source| ReadHistoryError::Input { line: number, source })?;
             if line.trim().is_empty() {

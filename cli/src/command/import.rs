@@ -1,0 +1,139 @@
+//! `import`: writes the keys and values in lines of JSON.
+
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::thread;
+
+use clap::Args;
+use plimsoll::Plimsoll;
+use plimsoll::key::{Key, Value};
+use plimsoll::text::{Lines, content};
+use plimsoll::thunk::Put;
+use serde_json::json;
+use tokio::sync::mpsc::{Receiver, channel};
+use tokio::task::JoinSet;
+
+use super::export::Row;
+use super::{Answer, Failure};
+use crate::ask::Ask;
+use crate::ask::access::Access;
+use crate::ask::input::Input;
+
+const ABOUT: &str = "\
+The input has the format of `plimsoll export`. Up to 100 lines are written per transaction, and
+several transactions run concurrently, so a key that appears twice may get either value. At a bad
+line the import stops, after writing all rows above it. If the import is interrupted, run it again;
+existing values are overwritten.";
+
+/// How much one transaction writes.
+const ROWS_MAX: usize = 100;
+const BYTES_MAX: usize = 256 << 10;
+
+/// How many transactions run at a time.
+const TRANSACTIONS: usize = 16;
+
+/// Write keys and values from JSON Lines.
+#[derive(Args)]
+#[command(after_help = ABOUT)]
+pub(crate) struct ImportArguments {
+    /// The file to read; `-` is standard input.
+    #[arg(value_name = "FILE", default_value = "-")]
+    file: PathBuf,
+    #[command(flatten)]
+    access: Access,
+}
+
+/// The rows of one transaction.
+type Batch = Vec<(Key, Value)>;
+
+impl Ask for ImportArguments {
+    fn access(&self) -> &Access {
+        &self.access
+    }
+
+    async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
+        let Input { name, source } = Input::open(&self.file)?;
+        let mut batches = batches(source);
+        let (mut under_way, mut written, mut failed) = (JoinSet::new(), 0, 0);
+        let (mut is_reading, mut problem) = (true, None);
+        // After a problem the transactions under way are still awaited, so that the count is right.
+        while is_reading || !under_way.is_empty() {
+            tokio::select! {
+                batch = batches.recv(), if is_reading && under_way.len() < TRANSACTIONS => match batch {
+                    Some(Ok(entries)) => {
+                        let (database, put) = (database.clone(), Put { entries });
+                        under_way.spawn(async move {
+                            let result = database.submit_raw(database.next_id(), &put).await;
+                            (put.entries.len(), result.err())
+                        });
+                    }
+                    Some(Err(why)) => (is_reading, problem) = (false, Some(format!("{name}: {why}"))),
+                    None => is_reading = false,
+                },
+                Some(done) = under_way.join_next() => match done.map_err(|error| Failure::Failed(error.to_string()))? {
+                    (rows, None) => written += rows,
+                    (rows, Some(error)) => {
+                        if failed == 0 {
+                            problem = Some(problem.map_or_else(|| error.to_string(), |why| format!("{why}; {error}")));
+                        }
+                        (is_reading, failed) = (false, failed + rows);
+                    }
+                },
+            }
+        }
+        match (problem, failed) {
+            (None, _) => Ok(Answer::new(
+                format!("{written} rows written\n"),
+                json!({ "rows": written }),
+            )),
+            (Some(why), 0) => Err(Failure::Failed(format!("{why}; {written} rows are written"))),
+            (Some(why), _) => Err(Failure::Failed(format!(
+                "{why}; {written} rows are written, and {failed} more were submitted but not confirmed"
+            ))),
+        }
+    }
+}
+
+/// The rows of the input, up to its first problem. They come from a thread of their own, because
+/// waiting for input must not keep the calls from their answers.
+#[allow(clippy::disallowed_methods, reason = "a command may have threads")]
+fn batches(source: impl Read + Send + 'static) -> Receiver<Result<Batch, String>> {
+    let (batches, coming) = channel(1);
+    thread::spawn(move || {
+        let (mut batch, mut bytes, mut problem) = (Batch::new(), 0, None);
+        for (number, line) in (1..).zip(Lines::new(source)) {
+            match row(number, line) {
+                Ok(None) => {}
+                Ok(Some(Row { key, value })) => {
+                    bytes += key.as_bytes().len() + value.as_bytes().len();
+                    batch.push((key, value));
+                }
+                Err(why) => {
+                    problem = Some(why);
+                    break;
+                }
+            }
+            if batch.len() >= ROWS_MAX || bytes >= BYTES_MAX {
+                batches.blocking_send(Ok(std::mem::take(&mut batch))).ok()?;
+                bytes = 0;
+            }
+        }
+        if !batch.is_empty() {
+            batches.blocking_send(Ok(batch)).ok()?;
+        }
+        batches.blocking_send(Err(problem?)).ok()
+    });
+    coming
+}
+
+/// The row on a line; `None` for a blank line or a comment.
+fn row(number: u64, line: io::Result<String>) -> Result<Option<Row>, String> {
+    const FORM: &str = r#"each line must be one JSON object, such as {"key": "a", "value": "1"}"#;
+    let line = line.map_err(|error| error.to_string())?;
+    let Some(line) = content(&line) else { return Ok(None) };
+    serde_json::from_str(line).map(Some).map_err(|error| {
+        // The parser has seen only this line, and so calls it line 1.
+        let why = error.to_string().replace(" at line 1 column ", " at column ");
+        format!("line {number}: {why}; {FORM}")
+    })
+}

@@ -1,0 +1,277 @@
+//! Text that people wrote: how it is read from files, and how it is shown on terminals.
+//!
+//! Every text input of the command line and the simulator is read here, so that all of them accept
+//! the same files: UTF-8 or UTF-16, with or without a byte order mark, with LF, CRLF or CR.
+
+use std::borrow::Cow;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
+
+/// The limit of a line, and of a file that is read whole, so that a device or a dump that is named
+/// by mistake cannot exhaust memory.
+const BYTES_MAX: usize = 64 << 20;
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// Reads a text file. Each line of the result ends with LF, and keeps its number.
+///
+/// # Errors
+///
+/// The file cannot be read, is too large, or is not text.
+pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
+    read_from(File::open(path)?, BYTES_MAX)
+}
+
+/// Like [`read`], for any source of up to `bytes_max` bytes of text.
+///
+/// # Errors
+///
+/// Those of [`read`]. A text that is too large gives [`io::ErrorKind::FileTooLarge`].
+pub fn read_from(source: impl Read, bytes_max: usize) -> io::Result<String> {
+    let mut text = String::new();
+    for line in Lines::new(source) {
+        text += &line?;
+        text.push('\n');
+        if text.len() > bytes_max {
+            let why = format!("it has more than {bytes_max} bytes");
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
+        }
+    }
+    Ok(text)
+}
+
+/// The lines of a text that have [`content`], each with its number, counted from 1.
+pub fn entries(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let lines = text.lines().flat_map(|line| line.split('\r'));
+    (1..)
+        .zip(lines)
+        .filter_map(|(number, line)| Some((number, content(line)?)))
+}
+
+/// A line without the spacing around it; `None` if it is blank or a `#` comment.
+pub fn content(line: &str) -> Option<&str> {
+    let line = line.trim_start_matches(BYTE_ORDER_MARK).trim();
+    (!line.is_empty() && !line.starts_with('#')).then_some(line)
+}
+
+/// Reads one prefix of a client's scope, in which `\,` stands for a comma.
+///
+/// # Errors
+///
+/// It has a bare comma. Taking that literally would deny what a list is meant to allow, and
+/// splitting there could allow more than was meant.
+pub fn prefix(text: &str) -> Result<String, String> {
+    match text.replace("\\,", "").contains(',') {
+        false => Ok(text.replace("\\,", ",")),
+        true => Err(format!(
+            "`{text}` has a comma, but must be one prefix; repeat the option for each prefix, or write `\\,` for a \
+             comma that is part of it"
+        )),
+    }
+}
+
+/// Replaces the control characters that a terminal would obey with escapes such as `\u{1b}`. Line
+/// feeds and tabs stay.
+pub fn escaped(text: &str) -> Cow<'_, str> {
+    let is_obeyed = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
+    if !text.contains(is_obeyed) {
+        return Cow::Borrowed(text);
+    }
+    let mut safe = String::new();
+    for letter in text.chars() {
+        match is_obeyed(letter) {
+            true => safe.extend(letter.escape_default()),
+            false => safe.push(letter),
+        }
+    }
+    Cow::Owned(safe)
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Encoding {
+    Utf8,
+    /// With the function that reads a code unit in the file's byte order.
+    Utf16(fn([u8; 2]) -> u16),
+}
+
+/// The lines of a source of any size, without their endings. An error names its line, and is the
+/// last item.
+#[derive(Debug)]
+pub struct Lines<R> {
+    /// The bytes that were read to detect the encoding, then the rest.
+    source: io::Chain<io::Cursor<Vec<u8>>, BufReader<R>>,
+    encoding: Option<Encoding>,
+    number: usize,
+    /// The last line ended with CR, so an LF that follows belongs to it.
+    is_after_cr: bool,
+    has_failed: bool,
+}
+
+impl<R: Read> Lines<R> {
+    /// Reads nothing before the first line is asked for.
+    pub fn new(source: R) -> Self {
+        Self {
+            source: io::Cursor::default().chain(BufReader::new(source)),
+            encoding: None,
+            number: 0,
+            is_after_cr: false,
+            has_failed: false,
+        }
+    }
+
+    fn encoding(&mut self) -> io::Result<Encoding> {
+        if let Some(encoding) = self.encoding {
+            return Ok(encoding);
+        }
+        let (head, rest) = self.source.get_mut();
+        rest.take(2).read_to_end(head.get_mut())?;
+        Ok(*self.encoding.insert(match head.get_ref()[..] {
+            [0xff, 0xfe] | [1..0x80, 0] => Encoding::Utf16(u16::from_le_bytes),
+            [0xfe, 0xff] | [0, 1..0x80] => Encoding::Utf16(u16::from_be_bytes),
+            _ => Encoding::Utf8,
+        }))
+    }
+
+    /// Reads up to the next CR or LF. Returns the text before it, and which of them it was.
+    fn piece(&mut self) -> io::Result<(String, Option<u8>)> {
+        let encoding = self.encoding()?;
+        let mut bytes = Vec::new();
+        let ending = loop {
+            if bytes.len() > BYTES_MAX {
+                return Err(self.invalid(&format!("has more than {BYTES_MAX} bytes")));
+            }
+            let buffer = match self.source.fill_buf() {
+                Ok([]) => break None,
+                Ok(buffer) => buffer,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(error),
+            };
+            let is_ending = |byte: &u8| matches!(byte, b'\r' | b'\n');
+            // In UTF-16 the bytes of an ending also occur within other characters.
+            let count = match encoding {
+                Encoding::Utf8 => buffer.iter().position(is_ending).map_or(buffer.len(), |at| at + 1),
+                Encoding::Utf16(_) => 1,
+            };
+            bytes.extend_from_slice(&buffer[..count]);
+            self.source.consume(count);
+            let (last, width) = match (encoding, &bytes[..]) {
+                (Encoding::Utf16(unit), [.., a, b]) if bytes.len() % 2 == 0 => (u8::try_from(unit([*a, *b])).ok(), 2),
+                (Encoding::Utf16(_), _) => continue,
+                (Encoding::Utf8, _) => (bytes.last().copied(), 1),
+            };
+            if let Some(ending) = last.filter(is_ending) {
+                bytes.truncate(bytes.len() - width);
+                break Some(ending);
+            }
+        };
+        let text = match encoding {
+            Encoding::Utf8 => String::from_utf8(bytes).ok(),
+            Encoding::Utf16(unit) => {
+                let (pairs, rest) = bytes.as_chunks();
+                let letters = char::decode_utf16(pairs.iter().copied().map(unit));
+                letters.collect::<Result<_, _>>().ok().filter(|_| rest.is_empty())
+            }
+        };
+        let text = text.ok_or_else(|| self.invalid("is not valid UTF-8 or UTF-16; save the file as UTF-8 text"))?;
+        Ok((text, ending))
+    }
+
+    fn line(&mut self) -> io::Result<Option<String>> {
+        self.number += 1;
+        let (mut line, mut ending) = self.piece()?;
+        if self.is_after_cr && line.is_empty() && ending == Some(b'\n') {
+            (line, ending) = self.piece()?;
+        }
+        self.is_after_cr = ending == Some(b'\r');
+        // Files that were concatenated have a mark in front of each part.
+        line.drain(..line.len() - line.trim_start_matches(BYTE_ORDER_MARK).len());
+        Ok((ending.is_some() || !line.is_empty()).then_some(line))
+    }
+
+    fn invalid(&self, why: &str) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, format!("line {} {why}", self.number))
+    }
+}
+
+impl<R: Read> Iterator for Lines<R> {
+    type Item = io::Result<String>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.has_failed {
+            return None;
+        }
+        let line = self.line();
+        self.has_failed = line.is_err();
+        line.transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Delivers one byte at a time, as a pipe may.
+    struct Trickle<'a>(&'a [u8]);
+
+    impl Read for Trickle<'_> {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            (&mut self.0).take(1).read(buffer)
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn every_encoding_and_line_ending_gives_the_same_text(
+            // U+0A0D and U+0D0A have the bytes of CR and LF in UTF-16.
+            lines in prop::collection::vec("[a #\té\u{a0d}\u{d0a}😀]{0,5}", 0..5),
+            ending in prop::sample::select(vec!["\n", "\r\n", "\r"]),
+            mark in prop::sample::select(vec!["", "\u{feff}"]),
+        ) {
+            let clean: String = ["first".to_owned()].iter().chain(&lines).map(|line| format!("{line}\n")).collect();
+            let saved = format!("{mark}{}", clean.replace('\n', ending));
+            prop_assert_eq!(entries(&saved).collect::<Vec<_>>(), entries(&clean).collect::<Vec<_>>());
+            let utf16 = |bytes: fn(u16) -> [u8; 2]| saved.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+            for bytes in [saved.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+                prop_assert_eq!(&read_from(&bytes[..], 1_000).unwrap(), &clean);
+                prop_assert_eq!(&read_from(Trickle(&bytes), 1_000).unwrap(), &clean);
+            }
+        }
+    }
+
+    #[test]
+    fn short_and_concatenated_files_are_read() {
+        for (saved, clean) in [("", ""), ("\u{feff}", ""), ("a", "a\n"), ("a\r\n\u{feff}b", "a\nb\n")] {
+            assert_eq!(read_from(saved.as_bytes(), 10).unwrap(), clean);
+        }
+    }
+
+    #[test]
+    fn what_is_not_text_is_refused_with_its_line() {
+        for bytes in [&b"a\r\nZ\xfcrich\n"[..], b"\xff\xfe\n\0a", b"\xff\xfe\n\0\0\xd8"] {
+            let error = read_from(bytes, 100).unwrap_err().to_string();
+            assert!(error.starts_with("line 2 is not valid UTF-8"), "{error}");
+        }
+        let endless = read_from(io::repeat(b'\n'), 100).unwrap_err();
+        assert_eq!(endless.kind(), io::ErrorKind::FileTooLarge);
+    }
+
+    #[test]
+    fn entries_keep_the_numbers_of_their_lines() {
+        let found: Vec<_> = entries("\u{feff}# title\r\n\r\n  a b \t\r\n \u{a0}\n  # c\nd").collect();
+        assert_eq!(found, [(3, "a b"), (6, "d")]);
+    }
+
+    #[test]
+    fn control_characters_are_escaped_and_layout_is_kept() {
+        assert_eq!(escaped("ä\t\x1b[2J\r\u{9b}\n"), "ä\t\\u{1b}[2J\\r\\u{9b}\n");
+    }
+
+    #[test]
+    fn a_list_is_not_taken_for_a_prefix() {
+        assert!(prefix("a/,b/").unwrap_err().contains("has a comma"));
+        assert_eq!(prefix(r"a\,b").unwrap(), "a,b");
+    }
+}

@@ -1,12 +1,13 @@
-# Three nodes on Kubernetes 1.31 or later, each with a disk of its own. Once, on your own machine:
-#
-#   plimsoll certs all --nodes 3 --out credentials && plimsoll init --nodes 3 --out data
-#   kubectl create secret generic plimsoll-genesis --from-file=data/node-1/genesis
-#   for n in 1 2 3; do kubectl create secret generic plimsoll-node-$n --from-file=credentials/node-$n; done
-#   kubectl apply -f packaging/kubernetes.yaml
-#
-# All nodes began with the same `genesis`. A fourth node: its credentials by `plimsoll certs node`, its secret below, `replicas: 4`, and then
-# `plimsoll member add`. Clients show credentials/client to plimsoll-1.plimsoll:7400 and the others. A renewed certificate is read when its pod starts again.
+# Three nodes on Kubernetes 1.31 or later, each with a volume of its own. docs/operate/kubernetes.md
+# shows how to create the secrets, revoke a certificate, and replace a node whose volume is lost.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: plimsoll
+data:
+  # Which node runs in which pod. A node's number comes from the certificate in its pod's secret.
+  PLIMSOLL_PEERS: 1=plimsoll-1.plimsoll:7400,2=plimsoll-2.plimsoll:7400,3=plimsoll-3.plimsoll:7400
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -38,7 +39,7 @@ metadata:
 spec:
   serviceName: plimsoll
   replicas: 3
-  # Nodes have the numbers from 1 on, and so have their pods.
+  # Pod N uses the secret plimsoll-node-N.
   ordinals: { start: 1 }
   podManagementPolicy: Parallel
   selector:
@@ -56,54 +57,100 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: { app: plimsoll }
+      automountServiceAccountToken: false
       initContainers:
-        # A new disk gets the genesis, and the credentials lie where none but the node can read them.
+        # The key is copied, because a node refuses one that its group can read. The other files are
+        # linked, so that the node sees changes of the secret, and a revoked.txt that appears later.
         - name: prepare
           image: busybox:1.37
           command: [sh, -ceu]
           args:
             - |
               umask 077
-              node="${HOSTNAME##*-}"
+              pod="${HOSTNAME##*-}"
               mkdir -p /disk/node /run/plimsoll/credentials
               chmod 700 /disk/node
-              [ -e /disk/node/identity ] || [ -e /disk/node/genesis ] || cp /genesis/genesis /disk/node/genesis
-              cp "/credentials/$node"/*.pem /run/plimsoll/credentials/
-          volumeMounts: &mounts
+              if [ -e /genesis/genesis ] && [ ! -e /disk/node/identity ] && [ ! -e /disk/node/genesis ]; then
+                cp /genesis/genesis /disk/node/genesis
+              fi
+              cp -f /credentials/*/key.pem /run/plimsoll/credentials/key.pem
+              for file in certificate.pem authority.pem revoked.txt; do
+                ln -sf "/credentials/$pod/$file" "/run/plimsoll/credentials/$file"
+              done
+          volumeMounts:
             - { name: disk, mountPath: /disk }
-            - { name: credentials, mountPath: /run/plimsoll }
+            - { name: run, mountPath: /run/plimsoll }
             - { name: genesis, mountPath: /genesis, readOnly: true }
-            - { name: node-1, mountPath: /credentials/1, readOnly: true }
-            - { name: node-2, mountPath: /credentials/2, readOnly: true }
-            - { name: node-3, mountPath: /credentials/3, readOnly: true }
+            # Only this pod's directory of the volume is mounted.
+            - { name: keys, mountPath: /credentials/own, subPathExpr: "$(POD)", readOnly: true }
+          env:
+            - name: POD
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+          securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
       containers:
         - name: plimsoll
           image: plimsoll
           args: [serve, --folder, /disk/node, --credentials, /run/plimsoll/credentials]
+          envFrom:
+            - configMapRef: { name: plimsoll }
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - { name: PLIMSOLL_ADVERTISE, value: "$(POD).plimsoll:7400" }
-            - { name: PLIMSOLL_PEERS, value: "1=plimsoll-1.plimsoll:7400,2=plimsoll-2.plimsoll:7400,3=plimsoll-3.plimsoll:7400" }
             - { name: PLIMSOLL_HTTP, value: "0.0.0.0:7480" }
+            - { name: PLIMSOLL_HTTP_TOKENS, value: /tokens/tokens }
           ports:
             - { name: quic, containerPort: 7400, protocol: UDP }
             - { name: http, containerPort: 7480, protocol: TCP }
-          livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 5, failureThreshold: 6 }
-          readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 5 }
+          # Ten minutes to start. It asks /livez, because a node that waits to join is not ready.
+          startupProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 120 }
+          livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 6 }
+          readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 5, timeoutSeconds: 5 }
           resources:
             requests: { cpu: "1", memory: 2Gi }
             limits: { memory: 4Gi }
           securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           volumeMounts:
             - { name: disk, mountPath: /disk }
-            - { name: credentials, mountPath: /run/plimsoll, readOnly: true }
+            - { name: run, mountPath: /run/plimsoll, readOnly: true }
+            - { name: certificates, mountPath: /credentials, readOnly: true }
+            - { name: tokens, mountPath: /tokens, readOnly: true }
       volumes:
-        - { name: credentials, emptyDir: { medium: Memory } }
-        - { name: genesis, secret: { secretName: plimsoll-genesis } }
-        - { name: node-1, secret: { secretName: plimsoll-node-1 } }
-        - { name: node-2, secret: { secretName: plimsoll-node-2 } }
-        - { name: node-3, secret: { secretName: plimsoll-node-3 } }
+        - { name: run, emptyDir: { medium: Memory } }
+        - { name: tokens, secret: { secretName: plimsoll-tokens } }
+        # Deleted once the cluster runs, so that pods with empty volumes cannot begin it again.
+        - { name: genesis, secret: { secretName: plimsoll-genesis, optional: true } }
+        - name: keys
+          projected:
+            sources:
+              - secret: { name: plimsoll-node-1, items: [{ key: key.pem, path: plimsoll-1/key.pem }] }
+              - secret: { name: plimsoll-node-2, items: [{ key: key.pem, path: plimsoll-2/key.pem }] }
+              - secret: { name: plimsoll-node-3, items: [{ key: key.pem, path: plimsoll-3/key.pem }] }
+        # Nothing here is secret. The sources are optional because revoked.txt may be missing.
+        - name: certificates
+          projected:
+            sources:
+              - secret:
+                  name: plimsoll-node-1
+                  optional: true
+                  items:
+                    - { key: certificate.pem, path: 1/certificate.pem }
+                    - { key: authority.pem, path: 1/authority.pem }
+                    - { key: revoked.txt, path: 1/revoked.txt }
+              - secret:
+                  name: plimsoll-node-2
+                  optional: true
+                  items:
+                    - { key: certificate.pem, path: 2/certificate.pem }
+                    - { key: authority.pem, path: 2/authority.pem }
+                    - { key: revoked.txt, path: 2/revoked.txt }
+              - secret:
+                  name: plimsoll-node-3
+                  optional: true
+                  items:
+                    - { key: certificate.pem, path: 3/certificate.pem }
+                    - { key: authority.pem, path: 3/authority.pem }
+                    - { key: revoked.txt, path: 3/revoked.txt }
   volumeClaimTemplates:
     - metadata: { name: disk }
       spec:

@@ -94,7 +94,7 @@ async fn list(database: &Plimsoll) -> Result<Answer, ReadError> {
     Ok(Answer::new(text, json!({ "tables": all })))
 }
 
-/// The tables that have rows, found by reading the first row of each.
+/// The users' tables that have rows, found by reading the first row of each.
 async fn with_rows(snapshot: &Snapshot) -> Result<BTreeMap<String, Listed>, ReadError> {
     let (mut tables, mut from) = (BTreeMap::new(), Key::default());
     for _ in 0..READS_MAX {
@@ -108,7 +108,7 @@ async fn with_rows(snapshot: &Snapshot) -> Result<BTreeMap<String, Listed>, Read
         from = name
             .and_then(|name| range_of(name).end().cloned())
             .unwrap_or(key.next());
-        if let Some(name) = name {
+        if let Some(name) = name.filter(|name| !name.starts_with("~plimsoll.")) {
             let listed = Listed {
                 key_type: Annexed::of(found.value.as_bytes()).map(|annexed| KeyType(annexed.key_type).to_string()),
                 fields: fields_of(&found.value),

@@ -10,6 +10,7 @@ mod groups;
 mod jobs;
 mod levels;
 mod room;
+mod throttle;
 mod vitals;
 
 use std::collections::BTreeMap;

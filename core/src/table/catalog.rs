@@ -28,7 +28,8 @@ pub struct TableState {
     pub migrations: Vec<MigrationState>,
     /// How many rows and entries the present build has passed, while there is one.
     pub building: Option<u64>,
-    /// The first rows over which the last build has failed: duplicates, and rows that cannot be read.
+    /// The first rows over which the last build has failed: duplicates, and rows that cannot be
+    /// read.
     pub problems: Vec<String>,
     /// Values of every type that its rows may have.
     #[doc(hidden)]
@@ -93,7 +94,8 @@ impl TableState {
     }
 }
 
-/// The job that builds and migrates the table with this name. Its failures are listed under this id.
+/// The job that builds and migrates the table with this name. Its failures are listed under this
+/// id.
 pub fn job_of(table: &str) -> JobId {
     JobId::named(&format!("~plimsoll.tables\0{table}"))
 }

@@ -14,6 +14,7 @@ use super::{Indexing, KeyType, RowError, Table, TableKey};
 use crate::codec::{self, DecodeError};
 use crate::key::{Key, Value};
 use crate::limits::THUNK_NAME_BYTES_MAX;
+use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::thunk::{Evaluation, Registry, RegistryError, catch};
 use crate::transaction::{Abort, ThunkId};
 
@@ -108,11 +109,12 @@ where
     V: Serialize + DeserializeOwned + 'static,
     I: Indexing<K, V> + Send + Sync + 'static,
 {
-    /// The table with migrations, to be registered. Each is a name and a step. The database runs each
-    /// step once over all rows, in this order and in batches, and records its name.
+    /// The table with migrations, to be registered. Each is a name and a step. The database runs
+    /// each step once over all rows, in this order and in batches, and records its name.
     ///
-    /// A step is part of a transaction, so it must be deterministic. It may read and write any table.
-    /// If it fails, its batch has no effect, and is tried again when the database is next opened.
+    /// A step is part of a transaction, so it must be deterministic. It may read and write any
+    /// table. If it fails, its batch has no effect, and is tried again when the database is next
+    /// opened.
     pub fn migrating<const N: usize>(self, migrations: [(&'static str, Migration<K, V>); N]) -> Definition {
         let erased = |(name, step): (&'static str, Migration<K, V>)| -> (&'static str, ForRow) {
             let step = move |evaluation: &mut Evaluation<'_>, row: &Key, value: &Value| {
@@ -164,7 +166,7 @@ impl Definition {
             &(self.name, &self.key_type, &self.samples, indexes, migrations),
             &mut bytes,
         );
-        let mut name = format!("plimsoll.table.{}", self.name);
+        let mut name = format!("{MAINTENANCE_PREFIX}{}", self.name);
         name.truncate(THUNK_NAME_BYTES_MAX);
         ThunkId {
             name: name.into(),
@@ -183,8 +185,8 @@ impl Definition {
         self.rows.check(row, value).map_err(|error| error.to_string())
     }
 
-    /// The state of the table under this definition, with the work that is then to do. `stored` is what
-    /// the catalog has. The error says why the change is unsafe.
+    /// The state of the table under this definition, with the work that is then to do. `stored` is
+    /// what the catalog has. The error says why the change is unsafe.
     #[doc(hidden)]
     pub fn applied_to(&self, stored: Option<TableState>) -> Result<TableState, String> {
         let (table, own) = (self.name, KeyType(&self.key_type));
@@ -271,12 +273,13 @@ impl Definition {
 }
 
 impl Registry {
-    /// Adds a table. A database that is opened with the registry compares the table with its catalog,
-    /// refuses unsafe changes, and builds indexes and runs migrations in the background.
+    /// Adds a table. A database that is opened with the registry compares the table with its
+    /// catalog, refuses unsafe changes, and builds indexes and runs migrations in the background.
     ///
     /// # Errors
     ///
-    /// The table is registered already, or has indexes that it does not [declare](Table::declaring).
+    /// The table is registered already, or has indexes that it does not
+    /// [declare](Table::declaring).
     pub fn table(&mut self, table: impl Into<Definition>) -> Result<&mut Self, RegistryError> {
         let table = table.into();
         let mut names: Vec<_> = table

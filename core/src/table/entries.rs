@@ -151,8 +151,8 @@ impl IndexEntries {
         self.all.into_keys()
     }
 
-    /// Replaces the entries `before` by these, as the release before did: it takes for granted that the
-    /// row had exactly those, and that a unique entry with the right value is its own.
+    /// Replaces the entries `before` by these, as the release before did: it takes for granted that
+    /// the row had exactly those, and that a unique entry with the right value is its own.
     pub(super) fn write_blindly(self, before: &Self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         if let Some(fault) = self.fault {
             return Err(fault);
@@ -188,7 +188,8 @@ impl Entry {
         Abort::because(&Taken { table, key })
     }
 
-    /// The same abort, with the typed key in its text. Records of the release before keep the raw one.
+    /// The same abort, with the typed key in its text. Records of the release before keep the raw
+    /// one.
     pub(super) fn taken_in_words(&self, key: &Key) -> Abort {
         let mut abort = self.taken(key);
         if let (Abort::Declined { text, .. }, Some(entry)) = (&mut abort, Annexed::of(self.value.as_bytes())) {

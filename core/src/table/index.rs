@@ -61,8 +61,8 @@ impl<K: TableKey, V> Table<K, V> {
     /// module](self).
     ///
     /// `entries` adds the entries of one row. They must follow from the row alone. To have
-    /// them built for rows that exist, and again when the function changes, [declare](Table::declaring)
-    /// the indexes and register the table.
+    /// them built for rows that exist, and again when the function changes,
+    /// [declare](Table::declaring) the indexes and register the table.
     pub const fn indexed(self, entries: EntriesOf<K, V>) -> IndexedTable<K, V> {
         Table {
             name: self.name,
@@ -143,9 +143,9 @@ impl<K: TableKey, V> IndexedTable<K, V> {
     /// is the table that holds their ends. Returns how many ends it has dealt with: if that is
     /// `limit`, there may be more. A row that has not ended by the present rule stays.
     ///
-    /// The database collects expired rows by itself. Only a database with groups needs this, and rows
-    /// of an earlier release in a table that is not registered. Call it in a thunk
-    /// [without declared keys](crate::thunk::Thunk::FINDS_KEYS).
+    /// The database collects expired rows by itself. Only a database with groups needs this, and
+    /// rows of an earlier release in a table that is not registered. Call it in a thunk [without
+    /// declared keys](crate::thunk::Thunk::FINDS_KEYS).
     ///
     /// # Errors
     ///

@@ -134,8 +134,8 @@ pub trait TableKey: Sized + 'static {
     fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError>;
 
     /// Appends a description of the encoding, by which tools show keys and a change of the type is
-    /// noticed. A type that is encoded like others appends their descriptions, in order. The default
-    /// says that the encoding is not known.
+    /// noticed. A type that is encoded like others appends their descriptions, in order. The
+    /// default says that the encoding is not known.
     fn describe(out: &mut Vec<u8>) {
         out.push(b'?');
     }

@@ -131,8 +131,8 @@ impl<'a> KeyType<'a> {
         }
     }
 
-    /// Appends the encoding of a key in the form that [`decode`](KeyType::decode) gives, after a way
-    /// through JSON. Returns `None` if it is not of this type.
+    /// Appends the encoding of a key in the form that [`decode`](KeyType::decode) gives, after a
+    /// way through JSON. Returns `None` if it is not of this type.
     pub fn encode(self, key: &Datum, out: &mut Vec<u8>) -> Option<()> {
         let parts = self.parts()?;
         let components = match key {

@@ -75,13 +75,13 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         }
     }
 
-    /// The rows of the first `limit` entries of `range`, which is a range of one of the table's indexes,
-    /// in the order of that index.
+    /// The rows of the first `limit` entries of `range`, which is a range of one of the table's
+    /// indexes, in the order of that index.
     ///
     /// # Errors
     ///
-    /// The table is not registered with this index, or the index is not built yet. Or the same as for
-    /// [`scan`](Table::scan).
+    /// The table is not registered with this index, or the index is not built yet. Or the same as
+    /// for [`scan`](Table::scan).
     pub fn scan_by(
         &self,
         evaluation: &mut Evaluation<'_>,

@@ -1,5 +1,5 @@
-//! The transactions that keep a registered table in order: they enter it into the catalog, build and
-//! drop its indexes, and run its migrations.
+//! The transactions that keep a registered table in order: they enter it into the catalog, build
+//! and drop its indexes, and run its migrations.
 //!
 //! Each does one batch, saves its place in the catalog and schedules the next. Writes maintain an
 //! index from the transaction that enters it on, so a build need pass each row only once. Tests:
@@ -57,7 +57,8 @@ impl Maintenance for Definition {
             self.build(evaluation, &mut state)?;
         }
         self.save_indexes(evaluation, &state)?;
-        // A step that fails must not keep the database from opening, unless it has no row to fail on.
+        // A step that fails must not keep the database from opening, unless it has no row to fail
+        // on.
         let may_migrate = is_batch || evaluation.scan(&range_of(self.name), 1, Direction::Forward)?.is_empty();
         while may_migrate && !state.is_settled() && evaluation.cost() < until {
             self.migrate(evaluation, &mut state)?;
@@ -104,8 +105,8 @@ impl Definition {
         }
     }
 
-    /// Takes a build a few rows or entries further: first it writes all rows again, and then it removes
-    /// the entries that no row lists.
+    /// Takes a build a few rows or entries further: first it writes all rows again, and then it
+    /// removes the entries that no row lists.
     fn build(&self, evaluation: &mut Evaluation<'_>, state: &mut TableState) -> Result<(), Abort> {
         let table = match state.to_clean.last() {
             _ if !state.is_cleaning => self.name,

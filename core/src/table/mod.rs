@@ -3,8 +3,8 @@
 //! A [`Table`] is a constant: a name, a type of keys, a type of values. It converts typed keys into
 //! [keys](crate::key::Key) with the same order, so that a range of a table is a range of keys. It
 //! stores typed values with the names of their fields. A `Table` holds no data, and the database
-//! knows it only if it is registered: see [`Definition`] and [`catalog`]. A program can use raw keys
-//! beside tables, and they stay as they are.
+//! knows it only if it is registered: see [`Definition`] and [`catalog`]. A program can use raw
+//! keys beside tables, and they stay as they are.
 //!
 //! **Format**, of disk and wire: the key of a row is the table's name, the byte `00`, and the
 //! encoding of its key ([`key`] lists all encodings). A name holds no zero byte, so the rows of one
@@ -200,7 +200,8 @@ fn unreadable(key: &Key, error: &DecodeError) -> String {
     }
 }
 
-/// Lends an empty buffer that is used again. Most keys are short and need no allocation of their own.
+/// Lends an empty buffer that is used again. Most keys are short and need no allocation of their
+/// own.
 fn with_buffer<T>(work: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     thread_local! {
         static BYTES: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };

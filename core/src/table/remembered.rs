@@ -8,8 +8,8 @@ use crate::thunk::Evaluation;
 
 use serde::de::DeserializeOwned;
 
-/// The rule of one table. A closure or `Any` cannot hold it, because the type of a table's rows need
-/// not be `'static`.
+/// The rule of one table. A closure or `Any` cannot hold it, because the type of a table's rows
+/// need not be `'static`.
 #[derive(Clone, Copy)]
 pub(super) struct Remembered {
     table: &'static str,
@@ -33,10 +33,12 @@ impl Remembered {
         let remembered = Self {
             table,
             declared,
-            // SAFETY: all function pointers have the same representation, and only `call` uses this one.
+            // SAFETY: all function pointers have the same representation, and only `call` uses this
+            // one.
             rule: unsafe { std::mem::transmute::<EntriesOf<K, V>, fn()>(rule) },
             call: |this, row, stored| {
-                // SAFETY: `call` is only ever given the value that it is part of, so this undoes the cast above.
+                // SAFETY: `call` is only ever given the value that it is part of, so this undoes
+                // the cast above.
                 let rule = unsafe { std::mem::transmute::<fn(), EntriesOf<K, V>>(this.rule) };
                 Table::new(this.table).indexed(rule).entries_of_stored(row, stored)
             },

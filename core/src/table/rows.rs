@@ -168,8 +168,8 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         Ok(self.entries(key.borrowed(), &value))
     }
 
-    /// What writes the rows. A table without a rule has that of an indexed table of its name, if this
-    /// transaction has written through one: so it may `save` a row whose table it has indexed.
+    /// What writes the rows. A table without a rule has that of an indexed table of its name, if
+    /// this transaction has written through one: so it may `save` a row whose table it has indexed.
     pub(super) fn writer(&self, evaluation: &mut Evaluation<'_>) -> Writer<'_> {
         let (table, mut declared) = (self.name, self.declared);
         let rule: Option<Rule<'_>> = if self.has_rule() {

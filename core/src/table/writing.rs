@@ -75,8 +75,8 @@ impl Writer<'_> {
         self.replace(evaluation, row, before, after, false)
     }
 
-    /// Writes whatever is missing or outdated of a stored row, whose value is to be `value`, and of its
-    /// entries.
+    /// Writes whatever is missing or outdated of a stored row, whose value is to be `value`, and of
+    /// its entries.
     pub(super) fn repair(
         &self,
         evaluation: &mut Evaluation<'_>,
@@ -104,7 +104,8 @@ impl Writer<'_> {
         self.keep_maintained(evaluation, &mut entries, &before)?;
         let has_end = entries.all.values().any(|entry| entry.kind == Kind::End);
         let annexed = value.as_ref().and_then(|value| Annexed::of(value.as_bytes()));
-        // A row without an annex cannot say when it expires, and its entries must not go without it.
+        // A row without an annex cannot say when it expires, and its entries must not go without
+        // it.
         let expiry = entries
             .end()
             .filter(|_| has_end && annexed.is_some() && !evaluation.has_groups());
@@ -156,8 +157,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Keeps the entries of those indexes that the catalog has. So a node whose program adds an index
-    /// writes the same as the others, until all have that program.
+    /// Keeps the entries of those indexes that the catalog has. So a node whose program adds an
+    /// index writes the same as the others, until all have that program.
     fn keep_maintained(
         &self,
         evaluation: &Evaluation<'_>,
@@ -273,8 +274,8 @@ impl Write<'_> {
     }
 }
 
-/// Whether the present rule gives the row `owner` this entry, as far as the thunk may look. An entry
-/// of an earlier rule, or of a row that a raw write has removed, is in nobody's way.
+/// Whether the present rule gives the row `owner` this entry, as far as the thunk may look. An
+/// entry of an earlier rule, or of a row that a raw write has removed, is in nobody's way.
 fn still_has(
     evaluation: &mut Evaluation<'_>,
     owner: &Key,

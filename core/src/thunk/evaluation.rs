@@ -47,8 +47,8 @@ pub struct Evaluation<'a> {
     pub(crate) tables: Option<Box<dyn Any>>,
     /// The last table that was found to have no indexes in the catalog.
     pub(crate) unindexed: Cell<&'static str>,
-    /// The last stored values that were read. A write looks at the row that it replaces, which is mostly
-    /// one of these.
+    /// The last stored values that were read. A write looks at the row that it replaces, which is
+    /// mostly one of these.
     last_read: [Option<(Key, Option<Value>)>; 2],
     /// The first undeclared access, oversized value, call that was too deep, or cost above the
     /// bound. The transaction aborts with it, whatever the thunk returns.
@@ -333,8 +333,8 @@ impl<'a> Evaluation<'a> {
         self.view.view.has_groups()
     }
 
-    /// The value at `key`, at no cost and whatever the thunk has declared. So `key` must be one that it
-    /// may write, or one whose writers all later transactions wait for.
+    /// The value at `key`, at no cost and whatever the thunk has declared. So `key` must be one
+    /// that it may write, or one whose writers all later transactions wait for.
     pub(crate) fn peek(&self, key: &Key) -> Option<Value> {
         match self.writes.get(key) {
             Some(written) => written.clone().filter(|value| !self.hides(value)),

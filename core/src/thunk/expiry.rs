@@ -1,7 +1,7 @@
 //! The queue of the values that expire, from which they are collected.
 //!
-//! The executor derives it from the writes, so it covers rows however they came, also from a backup.
-//! Its keys belong to the system, and no thunk reads them.
+//! The executor derives it from the writes, so it covers rows however they came, also from a
+//! backup. Its keys belong to the system, and no thunk reads them.
 
 use std::time::Duration;
 
@@ -11,13 +11,14 @@ use crate::codec::expiry_of;
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::time::Hlc;
 
-/// A value is collected this long after it has expired, or after it was written if that is later. So
-/// no write adds to a part of the queue that is being collected.
+/// A value is collected this long after it has expired, or after it was written if that is later.
+/// So no write adds to a part of the queue that is being collected.
 pub(crate) const COLLECTED_AFTER: Duration = Duration::from_secs(1);
 
 const QUEUE: &[u8] = b"expires";
 
-/// The place in the queue of a value that was written at `at`, if it expires. `key` is stored there.
+/// The place in the queue of a value that was written at `at`, if it expires. `key` is stored
+/// there.
 pub(crate) fn place_of(key: &Key, value: &Value, at: Hlc) -> Option<Key> {
     let due = expiry_of(value)?.max(at).plus(COLLECTED_AFTER);
     let (due, hash) = (due.bits().to_be_bytes(), xxh3_128(key.as_bytes()).to_be_bytes());

@@ -1,9 +1,9 @@
 //! Scheduled transactions as they are stored, and what a replica reads of them.
 //!
-//! The schedule is ordinary data, so snapshots, backups and watches carry it like any rows. Its keys
-//! are those of four tables, whose names sort behind nearly all others.
+//! The schedule is ordinary data, so snapshots, backups and watches carry it like any rows. Its
+//! keys are those of four tables, whose names sort behind nearly all others.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -22,6 +22,8 @@ use crate::transaction::ThunkId;
 
 /// What the keys of all four tables begin with, and those of the catalog.
 pub(crate) const OWN_PREFIX: &str = "~plimsoll.";
+/// What the names of the thunks that maintain tables begin with.
+pub(crate) const MAINTENANCE_PREFIX: &str = "plimsoll.table.";
 /// Each [`Job`] by its id.
 pub(crate) const JOBS: &str = "~plimsoll.jobs";
 /// The last [`Failure`] of each job.
@@ -178,6 +180,40 @@ impl Run {
     }
 }
 
+/// The thunk whose jobs this key counts.
+fn counted_by(key: &Key) -> Option<ThunkId> {
+    let (version, name) = behind(NEEDED, key).split_first_chunk()?;
+    Some(ThunkId {
+        name: str::from_utf8(name).ok()?.into(),
+        version: u32::from_be_bytes(*version),
+    })
+}
+
+/// The schedule in brief. Reading it costs the same however many jobs wait.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// How many jobs of each thunk wait.
+    pub waiting: BTreeMap<ThunkId, u64>,
+    /// When the first of them is due.
+    pub next_due: Option<Hlc>,
+}
+
+impl Summary {
+    /// The ranges to read, each with the number of entries that are needed at most.
+    pub fn ranges() -> [(KeyRange, usize); 2] {
+        [(NEEDED, 1_000), (DUE, 1)].map(|(table, limit)| (KeyRange::prefix(key_in(table, &[])), limit))
+    }
+
+    /// Adds an entry of those ranges.
+    pub fn add(&mut self, key: &Key, value: &Value) {
+        match key.as_bytes().starts_with(DUE.as_bytes()) {
+            true => self.next_due = Run::of_key(key).map(|run| run.due),
+            false => self.waiting.extend(counted_by(key).zip(decode_value(value).ok())),
+        }
+    }
+}
+
 /// What a replica must know of the schedule at all times.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outlook {
@@ -199,16 +235,9 @@ impl Outlook {
         };
         let all = KeyRange::prefix(key_in(NEEDED, &[]));
         let counts = view.scan(&all, Portion::of_entries(usize::MAX), Direction::Forward);
-        let thunk = |key: &Key| {
-            let (version, name) = behind(NEEDED, key).split_first_chunk()?;
-            Some(ThunkId {
-                name: str::from_utf8(name).ok()?.into(),
-                version: u32::from_be_bytes(*version),
-            })
-        };
         Self {
             next: Some(collection.map_or(run.due, |due| due.min(run.due))),
-            needed: counts.iter().filter_map(|(key, _)| thunk(key)).collect(),
+            needed: counts.iter().filter_map(|(key, _)| counted_by(key)).collect(),
         }
     }
 }

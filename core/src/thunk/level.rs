@@ -24,7 +24,7 @@ impl Level {
     pub const OLDEST: Self = Self(2);
 
     /// The level of this release. It adds open transactions, typed reasons that name their type,
-    /// and a single NaN.
+    /// a single NaN, described rows, expiry and jobs.
     pub const CURRENT: Self = Self(3);
 
     /// The name of the thunk that raises a cluster's level.

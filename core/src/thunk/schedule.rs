@@ -76,8 +76,8 @@ impl Evaluation<'_> {
         self.put_job(id, &job_of(thunk, arguments, at, None)?)
     }
 
-    /// Cancels a job, and removes the record of its failure if there is one. Returns whether the job
-    /// was still waiting: if so, it will not run again.
+    /// Cancels a job, and removes the record of its failure if there is one. Returns whether the
+    /// job was still waiting: if so, it will not run again.
     ///
     /// # Errors
     ///

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::super::call::Caller;
 use super::super::observer::Observer;
 use super::super::work::Work;
+use super::throttle::Throttle;
 use super::{Driver, Effect, Waiting};
 use crate::client::{NotSubmitted, admit, arguments};
 use crate::id::{RequestId, TransactionId};
@@ -19,7 +20,7 @@ use crate::key::Value;
 use crate::limits::JOBS_IN_ROUND_MAX;
 use crate::names::tracing;
 use crate::protocol::{self, Refusal, Reply};
-use crate::thunk::job::{Job, Run};
+use crate::thunk::job::{Job, MAINTENANCE_PREFIX, Run};
 use crate::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Wrapped};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
@@ -57,6 +58,7 @@ pub(super) struct Jobs {
     /// The last transactions that an operator has skipped. A run among them must not be repeated,
     /// and the process that submitted it has mostly died of it.
     skipped: VecDeque<Mark>,
+    throttle: Throttle,
 }
 
 impl Default for Jobs {
@@ -72,6 +74,7 @@ impl Default for Jobs {
             agenda: Agenda::default(),
             failed: Vec::new(),
             skipped: VecDeque::new(),
+            throttle: Throttle::default(),
         }
     }
 }
@@ -150,6 +153,11 @@ impl<C: Caller> Driver<C> {
         let time_ms = self.node.time(now).unix_millis();
         let time = Hlc::from_unix_millis(time_ms);
         self.jobs.began = self.jobs.began.min(time);
+        if self.jobs.open == 0 {
+            self.jobs
+                .throttle
+                .on_round_ended(self.node.counters().evaluated, now.monotonic);
+        }
         let Agenda { runs, expired } = std::mem::take(&mut self.jobs.agenda);
         if let Some((keys, upto)) = expired {
             let id = id_of_bytes(upto.as_bytes(), time_ms);
@@ -157,10 +165,19 @@ impl<C: Caller> Driver<C> {
             let admitted = admit(&self.registry, id, ThunkId::of::<Collect>(), arguments);
             self.submit_unless_refused(observer, now, admitted, effects);
         }
+        let mut is_holding = false;
         for (run, job) in runs {
-            if let Some(transaction) = self.transaction_of(run, job, time_ms) {
+            if job.as_ref().is_some_and(|job| job.name.starts_with(MAINTENANCE_PREFIX))
+                && !self.jobs.throttle.admits(now.monotonic)
+            {
+                is_holding = true;
+            } else if let Some(transaction) = self.transaction_of(run, job, time_ms) {
                 self.submit_own(observer, now, (Some(run), transaction), effects);
             }
+        }
+        if is_holding && self.jobs.open == 0 {
+            // Another job may become due meanwhile.
+            self.jobs.paused_until = self.jobs.throttle.resumes_at.min(now.monotonic.plus(PAUSE));
         }
         while let Some(failed) = self.jobs.failed.pop() {
             let (node, job, error) = (self.node.id(), failed.run.id, &failed.error);

@@ -71,7 +71,8 @@ impl Thunk for DeleteRanges {
     }
 }
 
-/// Removes those of these keys that have expired, and the head of the [queue](expiry) that named them.
+/// Removes those of these keys that have expired, and the head of the [queue](expiry) that named
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Collect {
     pub(crate) keys: Vec<Key>,

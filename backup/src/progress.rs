@@ -1,8 +1,7 @@
 //! How far the backups through one archive have come, for those who watch them.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use plimsoll::time::Hlc;
+use tokio::sync::watch;
 
 /// What the backups through an [`Archive`](crate::Archive) and its clones have achieved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,7 +16,7 @@ pub struct Progress {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Tracker(Mutex<State>);
+pub(crate) struct Tracker(watch::Sender<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -29,7 +28,13 @@ struct State {
 
 impl Tracker {
     pub(crate) fn progress(&self) -> Progress {
-        self.state().shown
+        self.0.borrow().shown
+    }
+
+    /// Waits until a later moment than `known` can be restored, and returns it.
+    pub(crate) async fn beyond(&self, known: Option<Hlc>) -> Option<Hlc> {
+        let mut states = self.0.subscribe();
+        states.wait_for(|state| state.shown.upto > known).await.ok()?.shown.upto
     }
 
     pub(crate) fn on_base(&self, from: Option<Hlc>) {
@@ -49,15 +54,11 @@ impl Tracker {
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
-        let mut state = self.state();
-        change(&mut state);
-        if state.from.is_some_and(|from| from <= state.written) {
-            state.shown.upto = Some(state.written);
-        }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // Each change is one step, so the state is whole even if a thread has panicked.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.send_modify(|state| {
+            change(state);
+            if state.from.is_some_and(|from| from <= state.written) {
+                state.shown.upto = Some(state.written);
+            }
+        });
     }
 }

@@ -1,5 +1,6 @@
 //! Takes a backup while the database is in use.
 
+use std::convert::Infallible;
 use std::future::{Future, ready};
 
 use futures_util::FutureExt;
@@ -42,7 +43,9 @@ impl Archive {
     /// See [`BackupError`]. Earlier backups in the archive stay as they are.
     pub async fn backup(&self, database: &Plimsoll) -> Result<Backup, BackupError> {
         let coverage = self.coverage_for(database).await?;
-        self.write_backup(database, &coverage, ready(Hlc::ZERO)).await
+        let backup = self.write_backup(database, &coverage, ready(Hlc::ZERO)).await?;
+        database.note_backup(backup.upto).await;
+        Ok(backup)
     }
 
     /// Writes a backup, and every change that follows, until `end` is ready and the backup is
@@ -62,6 +65,33 @@ impl Archive {
         database: &Plimsoll,
         end: impl Future<Output = ()>,
     ) -> Result<Backup, BackupError> {
+        // Another cluster must not be told of this archive's progress.
+        let coverage = self.coverage_for(database).await?;
+        let backup = tokio::select! {
+            backup = self.follow(database, coverage, end) => backup?,
+            never = self.report_progress(database) => match never {},
+        };
+        database.note_backup(backup.upto).await;
+        Ok(backup)
+    }
+
+    /// Keeps the nodes informed of how far the database can be restored.
+    async fn report_progress(&self, database: &Plimsoll) -> Infallible {
+        let mut reported = None;
+        loop {
+            reported = self.tracker.beyond(reported).await;
+            if let Some(upto) = reported {
+                database.note_backup(upto).await;
+            }
+        }
+    }
+
+    async fn follow(
+        &self,
+        database: &Plimsoll,
+        coverage: Coverage,
+        end: impl Future<Output = ()>,
+    ) -> Result<Backup, BackupError> {
         // What was committed before the end is part of the backup. Several backups may wait for it,
         // one after the other.
         let end = async {
@@ -70,7 +100,6 @@ impl Archive {
             now.map_or(Hlc::ZERO, |now| now.at())
         };
         let end = end.shared();
-        let coverage = self.coverage_for(database).await?;
         let archive = self.patient();
         let latest = coverage
             .covered()

@@ -24,6 +24,7 @@ pub mod fuzzing;
 mod handle;
 mod mail;
 mod open;
+mod process;
 mod renamed;
 mod threads;
 mod time;
@@ -35,6 +36,8 @@ pub use handle::error::{
     ChangeMembersError, DryRunError, ReadError, ResolveError, StagedError, SubmitError, Unavailable, Uncertain,
     WatchError,
 };
+#[doc(hidden)]
+pub use handle::report::NodeReport;
 pub use handle::snapshot::{Entries, Snapshot, TableRows};
 pub use handle::staged::StagedCommitted;
 pub use handle::standing::Members;
@@ -45,6 +48,8 @@ pub use open::failure::OpenError;
 pub use open::node::NodeBuilder;
 pub use open::rebuild::{Rebuild, Rebuilt};
 pub use open::repair::{Compacted, Repaired};
+#[doc(hidden)]
+pub use process::ProcessStatus;
 
 #[allow(deprecated, reason = "programs of the first release name them")]
 pub use renamed::{ChangeFailed, DryRunFailed, ReadFailed, ResolveFailed};

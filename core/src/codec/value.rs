@@ -97,8 +97,8 @@ pub(crate) fn encode_row<T: Serialize + DeserializeOwned>(value: &T, key_type: &
     writer.description = Some(Default::default());
     value.serialize(&mut writer).map_err(fault::Fault::into_encode_error)?;
     let description = writer.description.take().unwrap_or_default();
-    // Merge operators work on the bytes of a bare value. And a value that fits only without an annex
-    // has always been stored.
+    // Merge operators work on the bytes of a bare value. And a value that fits only without an
+    // annex has always been stored.
     if writer.is_bare || writer.written.len() > VALUE_BYTES_MAX {
         return encode_value(value);
     }

@@ -24,4 +24,7 @@ pub struct Health {
     /// While clocks keep it from starting: by how many milliseconds those of other members are
     /// ahead of its own.
     pub clocks_apart_ms: BTreeMap<NodeId, i64>,
+    /// How much lag of the watermark is normal at present, because idle nodes send seldom, in
+    /// milliseconds. It delays no transaction, since traffic wakes them.
+    pub idle_lag_ms: u64,
 }

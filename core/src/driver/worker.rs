@@ -62,7 +62,8 @@ pub struct Worker<S> {
     gauge: pressure::Gauge,
     /// Whether the last flush found no room. The next one then waits for its time.
     was_full: bool,
-    /// The count of changes of the schedule at the last look; `None` if the next look is due anyway.
+    /// The count of changes of the schedule at the last look; `None` if the next look is due
+    /// anyway.
     schedule_seen: Option<u64>,
 }
 

@@ -315,8 +315,8 @@ impl<V: Versions> SerialExecutor<V> {
         run.settled.push((settlement, cost));
     }
 
-    /// Gives a key that is about to be written its place in the queue of expiries, instead of the one
-    /// that it has.
+    /// Gives a key that is about to be written its place in the queue of expiries, instead of the
+    /// one that it has.
     fn enqueue(&mut self, key: &Key, place: Key, at: Timestamp) {
         let before = self.versions.get(key, at);
         let before = before.and_then(|before| expiry::place_of(key, &before.value, before.timestamp.hlc));

@@ -175,6 +175,16 @@ impl Pacing {
         now >= self.active_until.plus(profile.active_for * STRICT_TIMES)
     }
 
+    /// How far the watermark may lag only because there is no traffic: a promise, and then the rows
+    /// that acknowledge it, each wait for a tick.
+    pub(crate) fn idle_lag(&self, now: Monotonic, profile: &Profile) -> Duration {
+        match (now < self.active_until, self.may_others_sleep(now, profile)) {
+            (true, _) => Duration::ZERO,
+            (false, false) => 2 * profile.idle_tick,
+            (false, true) => 2 * profile.idle_tick.max(SLEEPING_TICK),
+        }
+    }
+
     /// How often a node sends while it is neither active nor calm.
     fn idle_tick(&self, now: Monotonic, profile: &Profile) -> Duration {
         match now < self.active_until.plus(profile.active_for * AWAKE_TIMES) {

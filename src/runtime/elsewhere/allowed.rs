@@ -27,6 +27,7 @@ fn needed(request: &Request) -> Role {
         Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
         Request::Read { .. } | Request::DryRun { .. } | Request::Changes(_) | Request::Status(_) => Role::Reader,
         Request::Trace(_) | Request::Code | Request::Health => Role::Reader,
+        Request::Process | Request::BackedUp(_) => Role::Reader,
         Request::Results(..) => Role::Node,
         Request::Submit { .. } => Role::Writer,
         Request::Change(_) => Role::Admin,
@@ -54,10 +55,12 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
         return match request {
             Request::Read { query, .. } => check_query(caller, query),
             Request::Changes(query) => check_range(caller, &query.range),
+            // Only a client that may read everything can have taken a backup.
+            Request::BackedUp(_) => check_range(caller, &KeyRange::from(Key::default())),
             // These touch no keys, or are transactions.
             Request::Submit { .. } | Request::DryRun { .. } | Request::Status(_) | Request::Change(_) => Ok(()),
             Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
-            Request::Trace(_) | Request::Code | Request::Health | Request::Results(..) => Ok(()),
+            Request::Trace(_) | Request::Code | Request::Health | Request::Process | Request::Results(..) => Ok(()),
         };
     }
     let needed = needed(request);

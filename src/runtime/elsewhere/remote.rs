@@ -69,10 +69,13 @@ pub(crate) struct Remote {
 }
 
 /// Why there is no response.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum NoResponse {
     /// The node has certainly not seen the request.
+    #[error("{0}")]
     Refused(Refusal),
     /// The node may have seen the request.
+    #[error("the connection was lost")]
     Unknown,
 }
 
@@ -328,7 +331,7 @@ impl Remote {
             // A call that changes nothing may be asked again at any replica.
             _ if is_snapshot_read => refused(self.stopped()),
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
-            | Ok(Response::Results(_) | Response::Unfounded(_))
+            | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_))
             | Err(NoResponse::Unknown) => None,
         };
         // Before the caller wakes up: it may have another transaction at once.

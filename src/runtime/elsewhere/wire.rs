@@ -13,6 +13,7 @@ use crate::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, Snapsho
 use crate::id::{GenesisId, NodeId, TransactionId};
 use crate::key::Value;
 use crate::protocol::{Change, Query, ReadMode, Reply, Trace};
+use crate::runtime::process::ProcessStatus;
 use crate::thunk::{Registry, Resolve};
 use crate::time::Hlc;
 use crate::transaction::{ThunkId, Transaction};
@@ -54,6 +55,10 @@ pub(crate) enum Request {
     Results(Hlc, JournalCursor),
     /// Asks for the disk, the memory and the links of the node.
     Health,
+    /// Asks for the status of the node's process.
+    Process,
+    /// Says that a backup can restore the database up to this moment. Answered like `Process`.
+    BackedUp(Hlc),
 }
 
 impl Request {
@@ -62,7 +67,13 @@ impl Request {
     pub(crate) fn is_of_data(&self) -> bool {
         !matches!(
             self,
-            Self::Inspect | Self::Directory(_) | Self::Genesis | Self::Silent(_) | Self::Code | Self::Health
+            Self::Inspect
+                | Self::Directory(_)
+                | Self::Genesis
+                | Self::Silent(_)
+                | Self::Code
+                | Self::Health
+                | Self::Process
         )
     }
 
@@ -132,6 +143,7 @@ pub(crate) enum Response {
     /// The node belongs to no cluster yet, and waits to found one with these members.
     Unfounded(Vec<NodeId>),
     Health(Box<Health>),
+    Process(ProcessStatus),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.

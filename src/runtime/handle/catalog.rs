@@ -1,4 +1,5 @@
-//! Whole tables: entering them into the catalog, waiting for their builds, checking and removing them.
+//! Whole tables: entering them into the catalog, waiting for their builds, checking and removing
+//! them.
 
 use std::time::Duration;
 
@@ -61,12 +62,13 @@ pub struct IndexCheck {
 }
 
 impl Plimsoll {
-    /// Waits until the indexes of a registered table are built and its migrations have run, under the
-    /// definition that this handle has, and returns the table's state. It has no deadline.
+    /// Waits until the indexes of a registered table are built and its migrations have run, under
+    /// the definition that this handle has, and returns the table's state. It has no deadline.
     ///
     /// # Errors
     ///
-    /// The build or a migration has failed, the table is not registered, or the catalog cannot be read.
+    /// The build or a migration has failed, the table is not registered, or the catalog cannot be
+    /// read.
     pub async fn table_ready(&self, table: &str) -> Result<TableState, TableError> {
         let registry = self.registry();
         let own = registry.tables().find(|own| own.name() == table);
@@ -96,7 +98,8 @@ impl Plimsoll {
         }
     }
 
-    /// Removes all rows of a registered table with their index entries, in one transaction of any size.
+    /// Removes all rows of a registered table with their index entries, in one transaction of any
+    /// size.
     ///
     /// # Errors
     ///
@@ -106,8 +109,8 @@ impl Plimsoll {
         Ok(self.submit(&DeleteRanges { ranges }).await.map(drop)?)
     }
 
-    /// Like [`clear_table`](Plimsoll::clear_table), and removes the table from the catalog too, so that
-    /// its name is free for other types. Stop registering it first.
+    /// Like [`clear_table`](Plimsoll::clear_table), and removes the table from the catalog too, so
+    /// that its name is free for other types. Stop registering it first.
     ///
     /// # Errors
     ///
@@ -118,8 +121,9 @@ impl Plimsoll {
         Ok(self.submit(&DeleteRanges { ranges }).await.map(drop)?)
     }
 
-    /// Checks that each row of a registered table has the index entries that it was written with, and
-    /// that each entry belongs to a row. It needs none of the table's code, and runs beside writes.
+    /// Checks that each row of a registered table has the index entries that it was written with,
+    /// and that each entry belongs to a row. It needs none of the table's code, and runs beside
+    /// writes.
     ///
     /// # Errors
     ///
@@ -134,8 +138,8 @@ impl Plimsoll {
         Ok(check)
     }
 
-    /// Checks that each value of the table `from` is named by those to which it links in the tables `to`.
-    /// Returns how many values there are.
+    /// Checks that each value of the table `from` is named by those to which it links in the tables
+    /// `to`. Returns how many values there are.
     async fn check_links(&self, from: &str, to: &[&str], check: &mut IndexCheck) -> Result<u64, ReadError> {
         let (mut rest, mut count) = (range_of(from), 0);
         loop {

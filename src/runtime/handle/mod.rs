@@ -11,6 +11,7 @@ mod race;
 mod read;
 mod register;
 mod renew;
+pub(crate) mod report;
 pub(crate) mod shared;
 mod shutdown;
 pub(crate) mod snapshot;

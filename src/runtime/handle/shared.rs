@@ -20,9 +20,11 @@ use crate::driver::{Budget, Page};
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
 use crate::protocol::{Query, ReadMode, Refusal};
+use crate::runtime::elsewhere::remote::Remote;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::ReplicaHandle;
+use crate::runtime::process::Process;
 use crate::runtime::time::wall;
 use crate::time::{Hlc, Timestamp};
 
@@ -62,6 +64,9 @@ pub(crate) trait Network: Send + Sync {
     /// The endpoint where its connections begin.
     fn endpoint(&self) -> &Endpoint;
 
+    /// How requests reach another node. `None` if its address is unknown.
+    fn remote(&self, node: NodeId) -> Option<Arc<Remote>>;
+
     /// How busy the handle keeps a node. `None` without a connection for calls.
     fn load(&self, _: NodeId) -> Option<Load> {
         None
@@ -79,6 +84,7 @@ pub(crate) struct Shared {
     pub(crate) deadline: Duration,
     /// That of each replica of this process, if there is one.
     pub(crate) budget: OnceLock<Budget>,
+    pub(crate) process: OnceLock<Arc<Process>>,
     /// The tables whose key type was compared with a stored row, each with the name of that type.
     pub(super) probed: Mutex<BTreeSet<(&'static str, &'static str)>>,
     /// Which replica to ask first next time.
@@ -140,6 +146,7 @@ impl Shared {
             code,
             deadline,
             budget: OnceLock::new(),
+            process: OnceLock::new(),
             probed: Mutex::default(),
             next: AtomicUsize::new(0),
             probe_at_ms: AtomicU64::new(0),
@@ -495,6 +502,10 @@ impl Network for Elsewhere {
 
     fn endpoint(&self) -> &Endpoint {
         unreachable!("nobody connects")
+    }
+
+    fn remote(&self, _: NodeId) -> Option<Arc<Remote>> {
+        None
     }
 
     /// Nodes from 10 on are connected, and n10 is busy.

@@ -69,7 +69,8 @@ impl Snapshot {
     }
 
     /// Returns the same snapshot with a lease. The replicas of this process keep it as long as the
-    /// result, a clone of it, or an unfinished scan of it exists. Use this for reads that take minutes.
+    /// result, a clone of it, or an unfinished scan of it exists. Use this for reads that take
+    /// minutes.
     ///
     /// A replica forgets the snapshot nevertheless if it falls so far behind that it takes over the
     /// state of a peer. No lease outlives the process.

@@ -45,7 +45,11 @@ impl Plimsoll {
         if check_runtime().is_err() {
             return BTreeMap::new();
         }
-        self.ask_each(|| Call::Inspect, status).collect().await
+        let mut all: BTreeMap<_, _> = self.ask_each(|| Call::Inspect, status).collect().await;
+        all.values_mut()
+            .flatten()
+            .for_each(|status| self.add_certificate(status));
+        all
     }
 
     /// Returns the release, the level and the thunks of each replica that this handle asks, and

@@ -72,8 +72,8 @@ impl Plimsoll {
         Ok(self.rows_by(mode, table, scan).await?.pop())
     }
 
-    /// Returns the rows of a table whose entries a scan of one of its indexes finds, in the order of that
-    /// index and from one snapshot.
+    /// Returns the rows of a table whose entries a scan of one of its indexes finds, in the order
+    /// of that index and from one snapshot.
     ///
     /// # Errors
     ///

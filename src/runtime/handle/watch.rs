@@ -119,8 +119,8 @@ impl Plimsoll {
     /// miss nothing.
     ///
     /// If this process has a replica, the snapshot is [leased](Snapshot::leased) until the entries
-    /// are read and the watch has caught up, so drop whichever of them you do not use. Otherwise both
-    /// must happen within [`VERSION_RETENTION`].
+    /// are read and the watch has caught up, so drop whichever of them you do not use. Otherwise
+    /// both must happen within [`VERSION_RETENTION`].
     ///
     /// ```
     /// # use plimsoll::prelude::*;

@@ -195,6 +195,10 @@ impl Network for Arc<Remotes> {
         &self.endpoint
     }
 
+    fn remote(&self, node: NodeId) -> Option<Arc<Remote>> {
+        self.known().remotes.get(&node).cloned()
+    }
+
     fn load(&self, node: NodeId) -> Option<Load> {
         let (calls, round_trip) = self.known().remotes.get(&node)?.load()?;
         Some(Load { calls, round_trip })

@@ -46,6 +46,10 @@ impl Network for Connected {
     fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
+
+    fn remote(&self, node: NodeId) -> Option<Arc<Remote>> {
+        self.neighbours.remote(node)
+    }
 }
 
 impl Drop for Connected {
@@ -166,11 +170,15 @@ impl Neighbours {
 
     /// Asks another node. Returns `None` if it does not answer, or if its address is unknown.
     pub(super) async fn ask(&self, node: NodeId, request: &Request) -> Option<Response> {
+        self.remote(node)?.request(request).await.ok()
+    }
+
+    fn remote(&self, node: NodeId) -> Option<Arc<Remote>> {
         let (address, endpoint) = (self.directory().addresses().remove(&node)?, self.endpoint()?);
         let new = || Remote::new(node, endpoint, address.clone(), Arc::default());
         let remote = Arc::clone(lock(&self.remotes).as_mut()?.entry(node).or_insert_with(new));
         remote.set_address(address);
-        remote.request(request).await.ok()
+        Some(remote)
     }
 
     /// Exchanges addresses with each of the other nodes, for ever. Also tells the replica which

@@ -28,6 +28,7 @@ use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::{Event, Inbox, inbox};
+use crate::runtime::process::Process;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
 use crate::table::Definition;
@@ -267,10 +268,12 @@ impl NodeBuilder {
         let (handle, inbox) = inbox(own, self.profile.submissions_max);
         let neighbours = Neighbours::new(&endpoint, &folder, (advertise, &self.peers), &handle);
         let clocks = Clocks::start();
+        let process = Arc::new(Process::of_node(&folder));
         let served = Served::new(
             handle.clone(),
             Arc::clone(&code),
             Arc::clone(&neighbours),
+            Arc::clone(&process),
             clocks,
             budget,
         );
@@ -282,6 +285,7 @@ impl NodeBuilder {
         });
         let shared = Shared::here(vec![handle], code, self.deadline, Some(network));
         shared.budget.get_or_init(|| budget);
+        shared.process.get_or_init(|| process);
         machine::keep_heaps_small(budget);
         let starting = Starting {
             cluster: self.credentials.cluster(),

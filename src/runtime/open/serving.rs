@@ -22,6 +22,7 @@ use crate::runtime::elsewhere::wire::{Answered, Request, Response, admit, decode
 use crate::runtime::mail::calls::{Calls, NotTaken};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::{Event, ReplicaHandle};
+use crate::runtime::process::Process;
 use crate::runtime::time::Clocks;
 use crate::time::Hlc;
 
@@ -40,6 +41,7 @@ pub(super) struct Served {
     pub(super) replica: ReplicaHandle,
     pub(super) code: Arc<Code>,
     pub(super) neighbours: Arc<Neighbours>,
+    process: Arc<Process>,
     pub(super) clocks: Clocks,
     /// Bytes of frames that may wait for the replica.
     frames_bytes: u32,
@@ -55,6 +57,7 @@ impl Served {
         replica: ReplicaHandle,
         code: Arc<Code>,
         neighbours: Arc<Neighbours>,
+        process: Arc<Process>,
         clocks: Clocks,
         budget: Budget,
     ) -> Arc<Self> {
@@ -62,6 +65,7 @@ impl Served {
             replica,
             code,
             neighbours,
+            process,
             clocks,
             frames_bytes: (2 * budget.in_flight_bytes()).min(FRAMES_BYTES_MAX) as u32,
             started: OnceLock::new(),
@@ -227,6 +231,13 @@ async fn answer((caller, client): (&Caller, &Client), request: Request, calls: &
         Request::Genesis => Response::Genesis(genesis.id, genesis.first.members.clone()).into(),
         Request::Code => answered(calls.send(Call::Code)).await,
         Request::Health => answered(calls.send(Call::Health)).await,
+        Request::Process => Response::Process(served.process.status()).into(),
+        Request::BackedUp(upto) => {
+            if let Some(now_ms) = served.replica.clock.unix_millis() {
+                Arc::clone(&served.process).on_backup(upto, now_ms).await;
+            }
+            Response::Process(served.process.status()).into()
+        }
         Request::Results(above, from) => Box::pin(served.results(caller, above, from))
             .await
             .map_or(Response::Stopped, Response::Results)

@@ -18,8 +18,8 @@ const READ_WITHIN: Duration = Duration::from_secs(1);
 /// The pause before a node tries again to enter a table.
 const ENTER_AGAIN: Duration = Duration::from_millis(200);
 
-/// Compares all tables with the catalog in this snapshot, and changes nothing. What cannot be read now
-/// is compared when the table is entered.
+/// Compares all tables with the catalog in this snapshot, and changes nothing. What cannot be read
+/// now is compared when the table is entered.
 async fn compare(database: &Plimsoll, mode: ReadMode) -> Result<(), OpenError> {
     database.registry().tables().for_each(key_types::remember);
     for table in database.registry().tables() {

@@ -1,8 +1,9 @@
 //! Makes values of a type that is known by its `Deserialize` alone.
 //!
-//! Together they have every field and variant of the type, and its extreme numbers. So whether a later
-//! type reads all values of this one can be asked of that type's own code, with its defaults, aliases
-//! and conversions. Types that check what they read, or ask what comes next, yield few samples or none.
+//! Together they have every field and variant of the type, and its extreme numbers. So whether a
+//! later type reads all values of this one can be asked of that type's own code, with its defaults,
+//! aliases and conversions. Types that check what they read, or ask what comes next, yield few
+//! samples or none.
 
 use std::collections::BTreeMap;
 

@@ -138,6 +138,7 @@ impl<C: Caller> Driver<C> {
             sync_wait_ms: self.sync_wait(now).as_millis() as u64,
             unheard: self.node.unheard(UNHEARD_AFTER, now.monotonic),
             clocks_apart_ms: self.node.clocks_apart_ms(now).collect(),
+            idle_lag_ms: self.node.idle_lag(now.monotonic).as_millis() as u64,
         }
     }
 }

@@ -203,6 +203,11 @@ impl Node {
         others
     }
 
+    /// How much lag the slow ticks of an idle cluster explain.
+    pub(crate) fn idle_lag(&self, now: Monotonic) -> Duration {
+        self.process.pacing.idle_lag(now, &self.state.config.profile)
+    }
+
     /// How long a node may be silent at present.
     pub(crate) fn suspect_after(&self) -> Duration {
         self.state.config.profile.suspect_after

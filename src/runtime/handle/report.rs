@@ -1,0 +1,142 @@
+//! The full report of one member, also of one that this handle sends no calls to.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::database::Plimsoll;
+use crate::driver::{Call, CodeStatus, Health, ReplicaStatus};
+use crate::id::NodeId;
+use crate::protocol::Reply;
+use crate::runtime::elsewhere::wire::{Answered, Request, Response};
+use crate::runtime::mail::calls::NotTaken;
+use crate::runtime::process::ProcessStatus;
+use crate::time::Hlc;
+
+/// How long a node's process may take to answer. It does so without its replica.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(1);
+
+const STOPPED: &str = "it has stopped";
+
+/// All that a node says of itself. A node of release 0.1.0 reports only its status.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct NodeReport {
+    /// The status of its replica.
+    pub status: ReplicaStatus,
+    /// Its disk and its links.
+    pub health: Option<Health>,
+    /// Its release and its thunks.
+    pub code: Option<CodeStatus>,
+    /// Its memory, and the last backup that it knows of.
+    pub process: Option<ProcessStatus>,
+}
+
+impl Plimsoll {
+    /// The replicas to which this handle sends its calls, ascending.
+    #[doc(hidden)]
+    pub fn asked_nodes(&self) -> Vec<NodeId> {
+        let mut nodes: Vec<NodeId> = self.shared.replicas().iter().map(|replica| replica.node).collect();
+        nodes.sort_unstable();
+        nodes
+    }
+
+    /// Asks a node for its report. The handle of a node can ask its peers too. The error says in
+    /// words why there is no report within the time.
+    #[doc(hidden)]
+    pub async fn report_of(&self, node: NodeId, within: Duration) -> Result<NodeReport, String> {
+        let until = Instant::now() + within;
+        let ask = async |request| {
+            let response = timeout_at(until, self.request(node, request)).await;
+            response.unwrap_or_else(|_| Err(format!("timed out after {} ms", within.as_millis())))
+        };
+        let (status, health, code, process) = tokio::join!(
+            ask(Request::Inspect),
+            ask(Request::Health),
+            ask(Request::Code),
+            ask(Request::Process)
+        );
+        let mut status = match status? {
+            Response::Inspected(status) => *status,
+            Response::Reply(Reply::Refused(refusal)) => return Err(refusal.to_string()),
+            _ => return Err("its replica is not running".to_owned()),
+        };
+        self.add_certificate(&mut status);
+        let mut report = NodeReport {
+            status,
+            health: None,
+            code: None,
+            process: None,
+        };
+        for response in [health, code, process] {
+            match response? {
+                Response::Health(health) => report.health = Some(*health),
+                Response::Code(code) => report.code = Some(*code),
+                Response::Process(process) => report.process = Some(process),
+                _ => {}
+            }
+        }
+        Ok(report)
+    }
+
+    /// The status of the processes of these nodes. Those that do not answer are left out, and so
+    /// are those of the release before.
+    #[doc(hidden)]
+    pub async fn processes_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, ProcessStatus> {
+        let ask = async |node| match timeout(PROCESS_TIMEOUT, self.request(node, Request::Process)).await {
+            Ok(Ok(Response::Process(process))) => Some((node, process)),
+            _ => None,
+        };
+        join_all(nodes.into_iter().map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    /// Tells the nodes that a backup can restore the database up to this moment, so that their
+    /// status shows it. A node that does not answer is not told.
+    #[doc(hidden)]
+    pub async fn note_backup(&self, upto: Hlc) {
+        let tell = |node| timeout(PROCESS_TIMEOUT, self.request(node, Request::BackedUp(upto)));
+        join_all(self.asked_nodes().into_iter().map(tell)).await;
+    }
+
+    /// A replica knows nothing of the network, so the node adds its certificate to its own status.
+    pub(super) fn add_certificate(&self, status: &mut ReplicaStatus) {
+        let is_own = self.shared.own.iter().any(|replica| replica.node == status.node);
+        if let Some(network) = self.shared.network.as_ref().filter(|_| is_own) {
+            status.certificate_ends_unix_s = Some(network.endpoint().validity().ends_unix_s);
+        }
+    }
+
+    /// Makes one of the requests of this file, in this process if the node runs here.
+    async fn request(&self, node: NodeId, request: Request) -> Result<Response, String> {
+        let Some(own) = self.shared.own.iter().find(|replica| replica.node == node) else {
+            let network = self.shared.network.as_ref();
+            let remote = network.and_then(|network| network.remote(node));
+            let remote = remote.ok_or("its address is not known")?;
+            return remote.request(&request).await.map_err(|why| why.to_string());
+        };
+        let process = self.shared.process.get_or_init(Arc::default);
+        let call = match request {
+            Request::Inspect => Call::Inspect,
+            Request::Health => Call::Health,
+            Request::Code => Call::Code,
+            Request::BackedUp(upto) => {
+                Arc::clone(process).on_backup(upto, self.shared.now_ms()).await;
+                return Ok(Response::Process(process.status()));
+            }
+            Request::Process => return Ok(Response::Process(process.status())),
+            other => unreachable!("{other:?} is not part of a report"),
+        };
+        match own.calls.send(call) {
+            Ok(answer) => Ok(Answered::from(answer.await.map_err(|_| STOPPED)?).response),
+            Err(NotTaken::Refused(refusal)) => Err(refusal.to_string()),
+            Err(NotTaken::Stopped) => Err(STOPPED.to_owned()),
+        }
+    }
+}

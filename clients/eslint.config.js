@@ -4,9 +4,10 @@ import globals from "globals";
 import typescript from "typescript-eslint";
 
 export default defineConfig(
-  { ignores: ["javascript/plimsoll.js", "javascript/plimsoll.d.ts"] },
+  { ignores: ["javascript/plimsoll.js", "javascript/plimsoll.d.ts", "page/vendor"] },
   js.configs.recommended,
   { files: ["**/*.js", "**/*.mjs"], languageOptions: { globals: globals.node } },
+  { files: ["page/*.js"], languageOptions: { globals: globals.browser } },
   {
     files: ["**/*.ts"],
     extends: [typescript.configs.strictTypeChecked],

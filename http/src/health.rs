@@ -20,9 +20,20 @@ use crate::{Door, shown};
 /// A replica of this process that takes longer than this to tell its status is not ready.
 const PATIENCE: Duration = Duration::from_millis(1_500);
 
-/// `GET /`: how the nodes stand, and what they do, for a browser.
+/// `GET /`: the status page of the cluster. It is one document, so it needs no other host, and works
+/// behind a proxy under any prefix.
 pub(crate) async fn page() -> Html<&'static str> {
-    Html(include_str!("page.html"))
+    Html(concat!(
+        include_str!("page/page.html"),
+        "<style>",
+        include_str!("page/vendor/uPlot.min.css"),
+        include_str!("page/page.css"),
+        "</style><script>",
+        include_str!("page/vendor/uPlot.iife.min.js"),
+        "</script><script type=\"module\">",
+        include_str!("page/page.js"),
+        "</script>",
+    ))
 }
 
 /// `GET /livez`: the process answers.

@@ -34,6 +34,7 @@ mod openapi;
 mod origin;
 #[cfg(test)]
 mod overload;
+mod overview;
 mod parameters;
 mod problem;
 mod schema;
@@ -75,6 +76,7 @@ struct Door {
     flight: Arc<Flight>,
     body_timeout: Duration,
     origins: Origins,
+    overview: overview::Latest,
 }
 
 /// The API of a database with its settings. All routers and listeners of one `Api`, and of its
@@ -159,6 +161,7 @@ fn routes(api: Api, access: Access) -> Router {
         origins: api.origins,
         database: database.impatient(),
         requests: requests.clone(),
+        overview: overview::Latest::default(),
     });
     let needs = |role: Role| from_fn_with_state((Arc::clone(&door), access.clone(), role), access::check);
     let reading = Router::new()
@@ -186,6 +189,7 @@ fn routes(api: Api, access: Access) -> Router {
         .route("/livez", get(health::live))
         .route("/readyz", get(health::ready))
         .route("/status", get(health::status))
+        .route("/status/cluster", get(overview::cluster))
         .route("/metrics", get(metrics::metrics))
         .merge(reading)
         .merge(writing)

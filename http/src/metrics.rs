@@ -13,7 +13,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use plimsoll::id::NodeId;
 use plimsoll::role::ClientName;
-use plimsoll::runtime::{CodeStatus, Health, Latencies, Queue, ReplicaStatus, Stages};
+use plimsoll::runtime::{CodeStatus, Health, Latencies, ProcessStatus, Queue, ReplicaStatus, Stages};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
@@ -88,12 +88,12 @@ const MEASURES: [Measure; 9] = [
     }),
     (
         "watermark_lag_seconds",
-        "Lag of the watermark behind cluster time",
+        "Lag of the watermark behind cluster time, beyond what idling explains",
         |status| Some(behind_s(status, status.watermark.unix_millis())),
     ),
     (
         "evaluated_lag_seconds",
-        "Lag of evaluation behind cluster time",
+        "Lag of evaluation behind cluster time, beyond what idling explains",
         |status| Some(behind_s(status, status.evaluated.unix_millis())),
     ),
     (
@@ -210,11 +210,18 @@ fn behind_s(status: &ReplicaStatus, unix_millis: u64) -> f64 {
 
 /// `GET /metrics`.
 pub(crate) async fn metrics(State(door): State<Arc<Door>>) -> impl IntoResponse {
-    let nodes = door.database.replicas().await;
+    let mut nodes = door.database.replicas().await;
     let answered: Vec<NodeId> = nodes.iter().map(|status| status.node).collect();
     let mut registry = Registry::with_prefix("plimsoll");
     register_ready(&mut registry, &nodes, health::is_half_restored(&door.database).await);
-    register_health(&mut registry, &door.database.health_of(answered.clone()).await);
+    let health = door.database.health_of(answered.clone()).await;
+    for status in &mut nodes {
+        health
+            .get(&status.node)
+            .inspect(|health| shown::discount_idling(status, health));
+    }
+    register_health(&mut registry, &health);
+    register_memory(&mut registry, &door.database.processes_of(answered.clone()).await);
     register_code(&mut registry, &door.database.code_of(answered).await);
     let text = text(registry, &nodes, &door.requests);
     (
@@ -291,15 +298,38 @@ type Gauges = Family<Labels, Gauge<f64, AtomicU64>>;
 
 /// Registers what is measured of the code of the nodes.
 fn register_code(registry: &mut Registry, code: &BTreeMap<NodeId, CodeStatus>) {
-    let (level, edited) = (Gauges::default(), Gauges::default());
+    let (level, edited, build) = (Gauges::default(), Gauges::default(), Gauges::default());
     for (node, code) in code {
         let labels = vec![("node", node.to_string())];
         level.get_or_create(&labels).set(code.level.number().into());
         edited.get_or_create(&labels).set(code.edited.len() as f64);
+        let version = [("release", code.release.clone()), ("commit", code.commit.clone())];
+        build.get_or_create(&[&labels[..], &version].concat()).set(1.0);
     }
+    registry.register(
+        "build_info",
+        "Always 1; the labels name the node's release and commit",
+        build,
+    );
     registry.register("level", "The cluster's level, as far as the node has evaluated", level);
     let help = "Number of thunks that another node has with different code under the same name and version";
     registry.register("thunks_edited", help, edited);
+}
+
+fn register_memory(registry: &mut Registry, processes: &BTreeMap<NodeId, ProcessStatus>) {
+    let resident = Gauges::default();
+    for (node, process) in processes {
+        if let Some(bytes) = process.resident_bytes {
+            resident
+                .get_or_create(&vec![("node", node.to_string())])
+                .set(bytes as f64);
+        }
+    }
+    registry.register(
+        "memory_resident_bytes",
+        "Resident memory of the node's process",
+        resident,
+    );
 }
 
 fn register_ready(registry: &mut Registry, nodes: &[ReplicaStatus], is_half_restored: bool) {

@@ -8,7 +8,7 @@ use plimsoll::net::Validity;
 use plimsoll::protocol::node::{Rest, Standing as State};
 use plimsoll::runtime::{Distant, Health, ReplicaStatus, SubmitError, Trace};
 use plimsoll::thunk::{RESERVED_PREFIX, Resolution};
-use plimsoll::time::Timestamp;
+use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Outcome, ThunkId};
 use serde_json::{Value, json};
 
@@ -225,6 +225,31 @@ impl Standing {
         });
         self.json["memory_budget_bytes"] = json!(health.memory_budget_bytes);
         self
+    }
+}
+
+/// Why a member issues no timestamps. The other nodes report it, because the node itself may have
+/// been cut off or stopped.
+#[doc(hidden)]
+pub fn rest<'a>(status: &ReplicaStatus, answered: &'a [ReplicaStatus]) -> Option<&'a Rest> {
+    let others = answered
+        .iter()
+        .filter(|other| other.node != status.node && other.epoch >= status.epoch);
+    let told = others.filter_map(|other| other.resting.get(&status.node));
+    told.max_by_key(|rest| rest.left_ms)
+        .filter(|_| !status.coordinators.contains(&status.node))
+}
+
+/// Takes the lag that only comes from idling out of a status, so that what is left is a delay that
+/// a transaction would meet.
+pub(crate) fn discount_idling(status: &mut ReplicaStatus, health: &Health) {
+    let now = Hlc::from_unix_millis(status.now.unix_millis());
+    let bounds = [&mut status.watermark, &mut status.evaluated].into_iter();
+    for bound in bounds.chain(status.coordinators_reached.values_mut()) {
+        *bound = bound
+            .plus(Duration::from_millis(health.idle_lag_ms))
+            .min(now)
+            .max(*bound);
     }
 }
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
+mod overview;
 mod semantics;
 
 use std::net::SocketAddr;
@@ -330,7 +331,7 @@ async fn operators_see_health_status_and_metrics_without_a_token() {
 
     assert_eq!(service.get("/livez").await.text(), "alive\n");
     let page = service.get("/").await;
-    assert!(page.head.contains("text/html") && page.text().contains("plimsoll_evaluated_total"));
+    assert!(page.head.contains("text/html") && page.text().contains("status/cluster"));
     let ready = service.get("/readyz").await;
     assert!(
         ready.status == 200 && ready.text().contains("n1: sound"),
@@ -379,7 +380,7 @@ async fn operators_see_health_status_and_metrics_without_a_token() {
     );
     let words = asking.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     // A database in memory has none of these.
-    let elsewhere = ["backup", "certificate", "clock", "table"];
+    let elsewhere = ["backup", "certificate", "clock", "disk_free", "table"];
     let is_here = |word: &&str| !elsewhere.iter().any(|part| word.contains(part));
     for name in words.filter(|word| word.starts_with("plimsoll_")).filter(is_here) {
         assert!(

@@ -7,11 +7,11 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::node::Rest;
+
 use plimsoll::protocol::{Change, Placement};
 use plimsoll::runtime::{ChangeMembersError, CodeStatus, Distant, Health, ReplicaStatus};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll_http::shown::{self, Standing, silent, word};
+use plimsoll_http::shown::{self, Standing, rest, silent, word};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -241,17 +241,6 @@ async fn all(database: &Plimsoll) -> Found {
         }
         _ => found,
     }
-}
-
-/// Why a member issues no timestamps. The other nodes report it, because the node itself may have
-/// been cut off or stopped.
-fn rest<'a>(status: &ReplicaStatus, answered: &'a [ReplicaStatus]) -> Option<&'a Rest> {
-    let others = answered
-        .iter()
-        .filter(|other| other.node != status.node && other.epoch >= status.epoch);
-    let told = others.filter_map(|other| other.resting.get(&status.node));
-    told.max_by_key(|rest| rest.left_ms)
-        .filter(|_| !status.coordinators.contains(&status.node))
 }
 
 /// Reports the status of the nodes that were asked.

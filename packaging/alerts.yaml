@@ -7,7 +7,7 @@ groups:
         for: 1m
         annotations: { summary: "{{ $labels.node }} is unhealthy: `plimsoll status` says why" }
       - alert: PlimsollNodeSilent
-        expr: absent_over_time(plimsoll_ready[1m]) or count(plimsoll_ready) < max_over_time(max(plimsoll_members)[1h:1m])
+        expr: absent(plimsoll_ready) or count(plimsoll_ready) < max(plimsoll_members)
         for: 1m
         annotations: { summary: "A member cannot be scraped: it is down, or cannot be reached" }
       - alert: PlimsollCommitsWait

@@ -51,29 +51,45 @@ def free_ports(count: int) -> list[int]:
 class Cluster:
     """Nodes count from 0. A secure cluster requires tokens, and also serves HTTPS."""
 
-    def __init__(self, directory: Path, size: int, secure: bool = False) -> None:
-        binary = os.environ["PLIMSOLL"]
+    def __init__(
+        self,
+        directory: Path,
+        size: int,
+        secure: bool = False,
+        days: int = 365,
+        environment: Callable[[int], dict[str, str]] = lambda _: {},
+    ) -> None:
+        self.directory, self.binary = directory, os.environ["PLIMSOLL"]
         ports = free_ports(2 * size)
         self.ports, tls_ports = ports[:size], ports[size:]
         self.urls = [f"http://127.0.0.1:{port}" for port in self.ports]
         self.tls_urls = [f"https://127.0.0.1:{port}" for port in tls_ports]
         self.authority = directory / "credentials/client/authority.pem"
-        certificates = ["certs", "all", "--nodes", size, "--host", "127.0.0.1"]
-        run(binary, *certificates, "--out", "credentials", cwd=directory)
-        run(binary, "init", "--nodes", size, "--out", "data", cwd=directory)
+        certificates = ["certs", "all", "--nodes", size, "--host", "127.0.0.1", "--days", days]
+        run(self.binary, *certificates, "--out", "credentials", cwd=directory)
+        run(self.binary, "init", "--nodes", size, "--out", "data", cwd=directory)
         (directory / "tokens").write_text(f"reader {READER}\nwriter {WRITER}\n")
         (directory / "tokens").chmod(0o600)
         # QUIC uses the same port numbers as HTTP, but over UDP.
-        peers = [f"--peer={n}=127.0.0.1:{port}" for n, port in enumerate(self.ports, 1)]
+        self.addresses = [f"{n}=127.0.0.1:{port}" for n, port in enumerate(self.ports, 1)]
         self.processes = []
         for n, (port, tls_port) in enumerate(zip(self.ports, tls_ports), 1):
-            command = [binary, "serve", f"--folder=data/node-{n}", *peers]
+            command = [self.binary, "serve", f"--folder=data/node-{n}"]
+            command += [f"--peer={address}" for address in self.addresses]
             command += [f"--credentials=credentials/node-{n}"]
             command += [f"--listen=127.0.0.1:{port}", f"--http=127.0.0.1:{port}"]
             if secure:
                 command += [f"--https=127.0.0.1:{tls_port}", "--http-tokens=tokens"]
+            variables = {**os.environ, **environment(n - 1)}
             with (directory / f"node-{n}.log").open("w") as log:
-                self.processes.append(subprocess.Popen(command, cwd=directory, stderr=log))
+                process = subprocess.Popen(command, cwd=directory, env=variables, stderr=log)
+            self.processes.append(process)
+
+    def command(self, *arguments: object) -> list[str]:
+        """A command line that reaches the cluster as its administrator."""
+        access = [f"--cluster={self.directory}/credentials/admin"]
+        access += [f"--node={address}" for address in self.addresses]
+        return [self.binary, *map(str, arguments), *access]
 
     def __enter__(self) -> Cluster:  # noqa: PYI034
         try:
@@ -88,11 +104,11 @@ class Cluster:
             process.kill()
             process.wait()
 
-    def request(self, node: int, method: str, path: str) -> tuple[int, bytes]:
+    def request(self, node: int, method: str, path: str, body: bytes = b"") -> tuple[int, bytes]:
         """Asks a node without the clients under test."""
         connection = http.client.HTTPConnection("127.0.0.1", self.ports[node], timeout=TIMEOUT)
         try:
-            connection.request(method, path)
+            connection.request(method, path, body or None)
             response = connection.getresponse()
             return response.status, response.read()
         except OSError:

@@ -1,0 +1,132 @@
+"""Each alert fires for its fault, and none on a healthy cluster."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+from cluster import eventually, free_ports, run
+
+from conftest import ROOT, Harmable
+from prometheus import PROMTOOL, RULES, Prometheus
+
+
+@pytest.fixture
+def prometheus(cluster):
+    prometheus = Prometheus(cluster.directory, cluster.urls)
+    prometheus.scrape()
+    return prometheus
+
+
+def status(cluster):
+    return json.loads(cluster.request(0, "GET", "/status")[1])["nodes"][0]
+
+
+def wait_for_load(cluster):
+    eventually(lambda: "workload.transfer" in str(status(cluster)["slowest"]), "load")
+
+
+def test_each_rule_fires_and_stays_silent_on_written_series():
+    cases = ROOT / "packaging/tests/alerts.test.yaml"
+    run(PROMTOOL, "test", "rules", cases)
+    alerts = re.findall(r"alert: Plimsoll(\w+)", RULES.read_text())
+    real = "".join(re.findall(r"\.fires\(.*", Path(__file__).read_text()))
+    assert [one for one in alerts if one not in cases.read_text() or f'"{one}"' not in real] == []
+
+
+def test_a_busy_cluster_with_a_backup_raises_no_alert(cluster, prometheus, spawn):
+    follow(cluster, prometheus, spawn)
+    spawn(cluster.command("bench", "--rate=500", "--seconds=300"))
+    wait_for_load(cluster)
+    prometheus.stays_silent()
+
+
+def test_a_dead_node_and_then_a_lost_majority(cluster, prometheus):
+    cluster.processes[2].kill()
+    prometheus.fires("NodeSilent")
+    cluster.processes[1].kill()
+    prometheus.fires("NodeNotReady", "CommitsWait")
+
+
+def test_a_member_that_was_removed_is_not_missed(cluster, prometheus):
+    cluster.processes[2].kill()
+    prometheus.fires("NodeSilent")
+    run(*cluster.command("member", "remove", 3))
+    prometheus.stays_silent()
+
+
+def test_a_dead_link(cluster, prometheus):
+    cluster.harm(1, "cut", cluster.ports[2])
+    prometheus.fires("LinkDead")
+
+
+def test_a_wrong_clock(cluster, prometheus):
+    cluster.harm(2, "clock", 5_000)
+    prometheus.fires("ClockWrong")
+
+
+def test_a_certificate_that_ends_soon(tmp_path, shims):
+    with Harmable(tmp_path, shims, size=1, days=3) as cluster:
+        Prometheus(tmp_path, cluster.urls).fires("CertificateEnds")
+
+
+def test_coordinators_that_keep_changing(cluster, prometheus):
+    for choice in ["n1,n2", "auto"] * 6:
+        run(*cluster.command("member", "coordinators", choice))
+    prometheus.fires("EpochsChange")
+
+
+def test_full_disks(cluster, prometheus):
+    def write():
+        for _ in range(100):
+            cluster.request(0, "PUT", "/v1/kv/key", bytes(100_000))
+
+    for node in range(3):
+        cluster.harm(node, "full")
+    prometheus.fires("DiskLow", "RefusesClients", between=write)
+
+
+def test_evaluation_that_hangs(cluster, prometheus):
+    cluster.harm(2, "stall", "plimsoll-n3-exe")
+    prometheus.fires("EvaluationBehind", between=lambda: cluster.request(0, "PUT", "/v1/kv/key"))
+
+
+def test_flushes_that_hang(cluster, prometheus):
+    def write():
+        for _ in range(20):
+            cluster.request(0, "PUT", "/v1/kv/key", bytes(1_000_000))
+
+    cluster.harm(0, "stall", "plimsoll-n1-flu")
+    prometheus.fires("QueueNearlyFull", between=write)
+
+
+def follow(cluster, prometheus, spawn):
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    archive = cluster.directory / "archive"
+    follower = spawn(cluster.command("backup", archive, "--follow", f"--metrics={address}"))
+    prometheus.urls = [*cluster.urls, f"http://{address}"]
+
+    def is_restorable():
+        prometheus.scrape()
+        latest = prometheus.scrapes[-1]
+        return any("restorable" in name and float(latest[name]) > -3_600 for name in latest)
+
+    eventually(is_restorable, "a backup")
+    return follower
+
+
+def test_a_backup_that_misses_changes_and_then_stops(cluster, prometheus, spawn):
+    rows = cluster.directory / "rows.jsonl"
+    # The deletion of these keys does not fit into one object of a backup.
+    rows.write_text("".join(f'{{"key":"k{number:04000}","value":""}}\n' for number in range(9_000)))
+    run(*cluster.command("import", rows))
+    follower = follow(cluster, prometheus, spawn)
+    run(*cluster.command("delete", "--prefix=k"))
+    prometheus.fires("BackupGap")
+    follower.kill()
+    prometheus.fires("BackupStale")
+
+
+def test_a_cluster_that_sleeps_raises_no_alert(idle):
+    eventually(lambda: status(idle)["watermark_behind_ms"] > 1_000, "the nodes sleep")
+    Prometheus(idle.directory, idle.urls).stays_silent()

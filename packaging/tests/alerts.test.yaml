@@ -1,0 +1,217 @@
+# For `promtool test rules`. Each alert fires for its fault, and never for what only resembles it.
+rule_files: [../alerts.yaml]
+tests:
+  - name: NodeNotReady fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_ready{node="n1"}', values: 0x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollNodeNotReady",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: NodeNotReady ignores a restart
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_ready{node="n1"}', values: 1 0 1x28 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollNodeNotReady",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: NodeSilent fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_ready{node="n1"}', values: 1x30 }
+      - { series: 'plimsoll_members{node="n1"}', values: 2x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollNodeSilent",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: NodeSilent ignores a member that was removed
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_ready{node="n1"}', values: 1x30 }
+      - { series: 'plimsoll_members{node="n1"}', values: 2 1x29 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollNodeSilent",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: CommitsWait fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_watermark_lag_seconds{node="n1"}', values: 1.5x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollCommitsWait",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: CommitsWait ignores a fail-over
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_watermark_lag_seconds{node="n1"}', values: 0 3 0.9x28 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollCommitsWait",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: EvaluationBehind fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_evaluated_lag_seconds{node="n1"}', values: 7x30 }
+      - { series: 'plimsoll_watermark_lag_seconds{node="n1"}', values: 1x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollEvaluationBehind",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: EvaluationBehind ignores a watermark that lags as well
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_evaluated_lag_seconds{node="n1"}', values: 7x30 }
+      - { series: 'plimsoll_watermark_lag_seconds{node="n1"}', values: 6x30 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollEvaluationBehind",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: ClockWrong fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_clock_ahead_seconds{node="n1"}', values: -0.3x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollClockWrong",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: ClockWrong ignores a small offset
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_clock_ahead_seconds{node="n1"}', values: 0.2x30 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollClockWrong",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: CertificateEnds fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_certificate_ends_timestamp_seconds{node="n1"}', values: 1123200x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollCertificateEnds",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: CertificateEnds ignores fifteen days left
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_certificate_ends_timestamp_seconds{node="n1"}', values: 1296000x30 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollCertificateEnds",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: EpochsChange fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_epoch_changes_total{node="n1"}', values: 0+1x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollEpochsChange",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: EpochsChange ignores a rolling restart
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_epoch_changes_total{node="n1"}', values: 0+1x6 6x23 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollEpochsChange",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: QueueNearlyFull fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_queue{node="n1",queue="reads"}', values: 81x30 }
+      - { series: 'plimsoll_queue_limit{node="n1",queue="reads"}', values: 100x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollQueueNearlyFull",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: QueueNearlyFull ignores a burst
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_queue{node="n1",queue="reads"}', values: 0 100 79x28 }
+      - { series: 'plimsoll_queue_limit{node="n1",queue="reads"}', values: 100x30 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollQueueNearlyFull",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: RefusesClients fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_refusals_total{node="n1",cause="overloaded"}', values: 0+120x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollRefusesClients",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: RefusesClients ignores a client's own mistakes
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_refusals_total{node="n1",cause="not_allowed"}', values: 0+120x30 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollRefusesClients",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: DiskLow fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_disk_low{node="n1"}', values: 1x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollDiskLow",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: DiskLow ignores a merge that needs space briefly
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_disk_low{node="n1"}', values: 0 1 0x28 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollDiskLow",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: LinkDead fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_peers_unheard{node="n1"}', values: 1x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollLinkDead",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: LinkDead ignores a peer that restarts
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_peers_unheard{node="n1"}', values: 0 1x3 0x25 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollLinkDead",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: BackupStale fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_backup_restorable_timestamp_seconds', values: 0 60 stale }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollBackupStale",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: BackupStale ignores a follower that keeps up
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_backup_restorable_timestamp_seconds', values: 0+60x30 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollBackupStale",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+  - name: BackupGap fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_backup_gaps_total', values: 0 0 1x28 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollBackupGap",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: BackupGap ignores a follower that restarts
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_backup_gaps_total', values: 1 1 0x28 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollBackupGap",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []

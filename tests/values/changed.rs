@@ -26,7 +26,7 @@ fn a_number_read_with_another_sign_is_an_error_that_names_the_change() {
     assert_eq!(NEW.decode_row(&key, &value).expect("8 fits"), (1, (7, 8)));
     let (key, value) = OLD.entry(1, &(7, u32::MAX)).expect("small");
     let error = NEW.decode_row(&key, &value).unwrap_err().to_string();
-    assert!(error.contains("table pairs") && error.contains("4294967295"), "{error}");
+    assert!(error.contains("pairs[1]") && error.contains("4294967295"), "{error}");
 }
 
 #[test]

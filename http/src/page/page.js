@@ -45,6 +45,9 @@ const CHART_SECONDS = 180;
 const LAG_MS_MAX = 1000;
 const CLOCK_MS_MAX = 250;
 const OVERDUE_MS = 10_000;
+// A node judges its disk by the size of its own data, so a small one says little while other files
+// fill the disk.
+const DISK_BYTES_MIN = 256 * 2 ** 20;
 const COLOURS = ["#2b7bd0", "#d9822b", "#3f9d58", "#9a62cc", "#1fa3a8", "#c2568f", "#85793a"];
 
 /** @type {[Stage, string][]} */
@@ -128,6 +131,9 @@ function hearers(cluster, node) {
   return others.filter((one) => one.version && !one.unheard.includes(node)).map((one) => one.node);
 }
 
+/** @type {(node: Member) => boolean} */
+const isDiskShort = (node) => (node.disk?.free_bytes ?? Infinity) < DISK_BYTES_MIN;
+
 /** @type {(node: Member) => Tone} */
 const toneOf = (node) => (!node.healthy || node.disk?.low ? "bad" : node.reason ? "warn" : "good");
 
@@ -143,6 +149,10 @@ function* problems(cluster) {
       const advice = node.disk?.low ? " Enlarge the disk, or delete rows." : "";
       const reason = node.reason?.replace(/^sound; /, "");
       if (reason) yield [toneOf(node), `n${node.node}: ${reason}.${advice}`];
+      if (isDiskShort(node) && !node.disk?.low) {
+        const free = bytes(node.disk?.free_bytes);
+        yield ["warn", `The disk of n${node.node} has only ${free} free. Enlarge it, or free space.`];
+      }
       const dead = node.unheard.filter((peer) => live.some((other) => other.node === peer));
       if (dead.length) yield ["bad", `n${node.node} does not hear ${names(dead)}. ${checkLink}`];
       continue;
@@ -215,7 +225,7 @@ function memberRow(node) {
     clock === null
       ? cell("–")
       : cell((clock > 0 ? "+" : "") + duration(clock), Math.abs(clock) > CLOCK_MS_MAX ? "bad" : ""),
-    cell(bytes(node.disk?.free_bytes), node.disk?.low ? "bad" : ""),
+    cell(bytes(node.disk?.free_bytes), node.disk?.low ? "bad" : isDiskShort(node) ? "warn" : ""),
     cell(`${bytes(node.memory_bytes)} / ${bytes(node.memory_budget_bytes)}`),
   );
 }

@@ -43,7 +43,7 @@ def problem(page, text):
 
 def test_every_member_and_its_load_are_shown(page, cluster, spawn):
     size = r"[\d.,]+ [MGT]iB"
-    row = rf"healthy(coordinator|member)\d+\.\d+\.\d+ .*level \d.*{size}{size} / {size}"
+    row = rf"healthy(coordinator|member)\d+\.\d+\.\d+.*, level \d.*{size}{size} / {size}"
     expect(page.locator("#nodes tr")).to_have_text([re.compile(f"n{n}{row}") for n in (1, 2, 3)])
     expect(page.locator("#links td", has_text="ms")).to_have_count(6)
     spawn(cluster.command("bench", "--rate=500", "--reads=20", "--seconds=300"))

@@ -162,7 +162,7 @@ impl Layer {
         }
     }
 
-    /// Whether its keys were written again and again, so that they will likely be read next.
+    /// Whether its keys were written again and again, so that the next layer will be like it.
     pub(super) fn is_hot(&self) -> bool {
         let covered = self.versions - self.keys() as u64;
         covered * 4 > self.versions

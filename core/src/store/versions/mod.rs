@@ -13,6 +13,7 @@ mod erasure;
 mod fault;
 mod flush;
 mod garbage;
+mod hot;
 mod layer;
 mod manifest;
 mod merge;
@@ -43,6 +44,7 @@ use crate::transaction::{Ended, Versioned};
 use erasure::Erasure;
 use flush::{Covered, Frozen};
 pub use flush::{Flush, FlushReport, Flushed};
+use hot::HotRows;
 use layer::Layer;
 use read::InMemory;
 use reader::Reader;
@@ -55,6 +57,9 @@ use store::Store;
 /// How many keys are fetched at once. What is loaded for more would not stay in the processor's
 /// caches.
 const FETCHED_MAX: usize = 256;
+
+/// The most memory of the hot rows. Doubling their table holds up evaluation, for longer the larger it is.
+const HOT_BYTES_MAX: u64 = 64 << 20;
 
 /// A range is deleted key by key if its rows on disk take less than a thousandth of all, within
 /// these bounds. So there are few erasures, each of which frees much.
@@ -77,6 +82,7 @@ pub struct DiskVersions {
     active: Layer,
     /// The ranges that were deleted since the last flush that has ended, ascending by time.
     erasures: Vec<Erasure>,
+    hot: HotRows,
     /// The covered versions that flushes have left out.
     retained: RetainedLayers,
     gaps: Gaps,
@@ -113,6 +119,7 @@ impl DiskVersions {
             frozen: None,
             active: Layer::default(),
             erasures: Vec::new(),
+            hot: HotRows::default(),
             retained: RetainedLayers::default(),
             gaps: Gaps::above(reader.state.highest),
             evaluated: reader.state.evaluated,
@@ -146,9 +153,10 @@ impl DiskVersions {
     /// From now on, keeps covered versions only in memory, as long as they take no more than about
     /// `bytes_max` bytes. A flush then writes only the newest version of each key, and a crash
     /// loses the snapshots below the flush. Without this call, a flush writes every version that
-    /// can still be read.
+    /// can still be read. Half as much again, up to 64 MiB, keeps recently written rows at hand.
     pub fn retain(&mut self, bytes_max: u64) {
         self.retained.set_bytes_max(bytes_max);
+        self.hot = HotRows::within((bytes_max / 2).min(HOT_BYTES_MAX) as usize);
     }
 
     /// The state of the executor at the last flush.
@@ -443,7 +451,11 @@ impl History for DiskVersions {
 
 impl Versions for DiskVersions {
     fn get(&self, key: &Key, at: Timestamp) -> Option<Versioned> {
-        let in_memory = (self.unflushed().chain(self.retained.last()))
+        if let Some((timestamp, value)) = self.hot.reached(key, at) {
+            return Some(Versioned { timestamp, value });
+        }
+        let in_memory = self
+            .unflushed()
             .find_map(|layer| layer.reached(key, at))
             .or_else(|| self.retained.seen_at(at).find_map(|retained| retained.reached(key, at)));
         let (timestamp, value) = match in_memory {
@@ -477,7 +489,10 @@ impl Versions for DiskVersions {
 
     fn expect<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
         let mut keys: Vec<&Key> = keys.take(FETCHED_MAX).collect();
-        for layer in self.unflushed().chain(self.retained.last()) {
+        // Most of these keys will be written, also those whose rows are hot.
+        self.active.fetch(&mut keys.clone());
+        self.hot.fetch(&mut keys);
+        for layer in self.unflushed() {
             layer.fetch(&mut keys);
         }
         if !keys.is_empty() && self.store.is_read() {
@@ -495,7 +510,8 @@ impl Versions for DiskVersions {
             panic!("{key} has a version at {last}, so none can be written at {at}");
         }
         self.gaps.written(&key, at, value.is_none());
-        self.active.put(key, at, value.as_ref().map(Value::as_bytes));
+        self.active.put(key.clone(), at, value.as_ref().map(Value::as_bytes));
+        self.hot.put(&key, at, value);
     }
 
     fn delete_range(&mut self, range: &KeyRange, at: Timestamp) {
@@ -504,6 +520,7 @@ impl Versions for DiskVersions {
             return super::delete_each(self, range, at);
         }
         self.gaps.written(range.start(), at, true);
+        self.hot.erase(range);
         self.erasures.push(Erasure::new(range.clone(), at));
     }
 

@@ -33,8 +33,8 @@ pub(super) struct RetainedLayers {
     bytes: u64,
     /// The largest size that they may have.
     bytes_max: u64,
-    /// The whole layer of the last flush, if it is [hot](Layer::is_hot), until the next one begins.
-    last: Option<Layer>,
+    /// The layer of the last flush, if its memory is worth using again for the next one.
+    spare: Option<Layer>,
     discarded: Discarded,
 }
 
@@ -77,30 +77,17 @@ impl RetainedLayers {
     /// Keeps the covered `versions` of a layer that was flushed at the evaluated bound `upto`. The
     /// bound is above all others.
     pub(super) fn keep(&mut self, versions: Packed, layer: Layer, upto: Hlc) {
-        assert!(
-            self.last.is_none(),
-            "the flush at {upto} has begun beside an older layer"
-        );
         self.bytes += versions.memory_bytes();
         self.layers.push_back(Retained { versions, upto });
-        match layer.is_hot() {
-            true => self.last = Some(layer),
+        match layer.is_hot() && layer.is_quickly_emptied() {
+            true => self.spare = Some(layer),
             false => self.discard(layer),
         }
     }
 
-    /// The layer of the last flush, if it is kept. Its newest versions are also on disk, but are
-    /// found faster here.
-    pub(super) fn last(&self) -> Option<&Layer> {
-        self.last.as_ref()
-    }
-
-    /// Gives up the layer of the last flush, as the next flush would hide its versions. Returns it
-    /// if its memory is worth using again, and otherwise an empty one.
+    /// Returns a layer whose memory can be used again, or an empty one.
     pub(super) fn take_spare(&mut self) -> Layer {
-        let spare = self.last.take_if(|last| last.is_quickly_emptied());
-        self.discarded.layers.extend(self.last.take());
-        spare.unwrap_or_default()
+        self.spare.take().unwrap_or_default()
     }
 
     /// Releases what is needed only for snapshots below `oldest`, which are no longer read.
@@ -110,7 +97,7 @@ impl RetainedLayers {
             self.discarded.packed.push(first.versions);
         }
         if self.layers.is_empty() {
-            self.discarded.layers.extend(self.last.take());
+            self.discarded.layers.extend(self.spare.take());
         }
     }
 

@@ -156,6 +156,10 @@ fn a_copy_that_misses_a_single_write_is_refused_and_one_that_misses_none_is_take
         }
         cluster.crash(node(3));
         cluster.replace_disk(node(3), copy);
+        if !misses {
+            // The node is taken in, so the checker must see its votes.
+            cluster.unwatched.remove(&node(3));
+        }
         cluster.restart(node(3));
         cluster.run_until_ms(6_000);
         let why = refused(&cluster, 1, 3);

@@ -139,7 +139,7 @@ pub(crate) struct Cluster {
     /// How long an executor takes to go on from a snapshot.
     pub(crate) restore_us: u64,
     /// Nodes whose disks are not the ones that they had.
-    unwatched: BTreeSet<NodeId>,
+    pub(crate) unwatched: BTreeSet<NodeId>,
     /// Who stands behind a node that is not the one that it was: its storage and the session of its
     /// next run.
     pub(crate) others: BTreeMap<NodeId, (u128, u64)>,

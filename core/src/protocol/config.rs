@@ -139,7 +139,7 @@ pub struct Profile {
     /// The length of a tick. Under load, each peer gets one frame in each tick.
     pub active_tick: Duration,
     /// How often an active node sends to a peer while it has nothing that a request waits for. It
-    /// counts as one tick at least, and as a hundredth of `suspect_after` at most.
+    /// counts as one tick at least, and as a sixtieth of `suspect_after` at most.
     pub quiet_tick: Duration,
     /// How often an idle node sends its row and promise to each peer. After 60 times `active_for`
     /// without traffic, it sends once a second.
@@ -195,7 +195,7 @@ impl Profile {
     /// The longest time between two frames of an active node. It stays far below the silence after
     /// which other nodes suspect this one.
     pub(crate) fn active_pause(&self) -> Duration {
-        self.quiet_tick.min(self.suspect_after / 100).max(self.active_tick)
+        self.quiet_tick.min(self.suspect_after / 60).max(self.active_tick)
     }
 
     /// The profile while there is no traffic and other nodes may sleep. A silent node then delays
@@ -267,7 +267,7 @@ impl Profile {
             active_tick: Duration::from_millis(1),
             idle_tick: Duration::from_millis(100),
             // Within a data centre, a node can ask for the next promise quickly.
-            quiet_tick: Duration::from_millis(5),
+            quiet_tick: Duration::from_millis(8),
             calm_tick: Duration::from_millis(100),
             active_for: Duration::from_secs(1),
             clock_offset_max: Duration::from_millis(500),

@@ -49,6 +49,12 @@ impl Estimate {
 }
 
 impl Delay {
+    /// The usual delay, or the time for which an acknowledgement is outstanding if that is longer.
+    pub(crate) fn expected(&self, now: Monotonic) -> Option<Duration> {
+        let outstanding = self.timing.map_or(Duration::ZERO, |(_, sent_at)| now.since(sent_at));
+        Some(self.estimate?.smoothed.max(outstanding))
+    }
+
     /// Notes that a position was sent for the first time.
     pub(crate) fn on_sent(&mut self, position: Hlc, now: Monotonic) {
         if self.timing.is_none() {

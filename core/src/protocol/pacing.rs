@@ -8,7 +8,8 @@
 //! next tick. See `docs/internals/protocol.md#cadence`.
 //!
 //! What a request at another node waits for is news for the peer, which evaluates the same records.
-//! News goes when the next slot has ended. Promises and rows also travel when there is no news: in
+//! News goes when the next slot has ended, except among three members that are near each other
+//! (`node/thrift.rs`). Promises and rows also travel when there is no news: in
 //! every quiet tick from an active node, and in every idle tick from an idle one. After a minute
 //! without traffic, they do so once a second.
 //!
@@ -42,6 +43,9 @@ const SLEEPING_TICK: Duration = Duration::from_secs(1);
 /// frames, down to one.
 const FRAMES_MAX: u64 = 4;
 
+/// From so many records in a slot on, a node is busy.
+const BUSY_RECORDS: u64 = 8;
+
 /// A slot that never comes.
 const NO_NEWS: u64 = u64::MAX;
 
@@ -71,6 +75,8 @@ struct PeerPace {
     urgent: bool,
     /// The slot in which its news is due; [`NO_NEWS`] if there is none.
     news_at: u64,
+    /// The same for records that it needs only if another peer is slow.
+    hedge_at: u64,
 }
 
 impl PeerPace {
@@ -80,6 +86,7 @@ impl PeerPace {
         frames: 0,
         urgent: true,
         news_at: NO_NEWS,
+        hedge_at: NO_NEWS,
     };
 
     /// A peer that has just got a frame, which is one of `frames` in slot `used`.
@@ -89,12 +96,13 @@ impl PeerPace {
             frames,
             urgent: false,
             news_at: NO_NEWS,
+            hedge_at: NO_NEWS,
         }
     }
 
     /// The first slot in which a frame is due that is not urgent.
     fn next_slot(&self, idle_slots: u64) -> u64 {
-        self.news_at.min(self.used + 1 + idle_slots)
+        self.news_at.min(self.hedge_at).min(self.used + 1 + idle_slots)
     }
 }
 
@@ -163,6 +171,11 @@ impl Pacing {
     pub(crate) fn on_records(&mut self, records: usize, now: Monotonic, profile: &Profile) {
         self.load.note(slot_at(now, profile), records as u64);
         self.stay_active(now, profile);
+    }
+
+    /// Whether so many records share a frame that its own cost no longer matters.
+    pub(crate) fn is_busy(&self, now: Monotonic, profile: &Profile) -> bool {
+        self.load.at(slot_at(now, profile)) >= 4 * BUSY_RECORDS
     }
 
     /// Notes that a node has come that expects frames as often as an awake node sends them.
@@ -286,6 +299,23 @@ impl Schedule {
         for pace in self.peers.values_mut() {
             pace.news_at = pace.news_at.min(due_at);
         }
+    }
+
+    /// Notes that `peer` gets a frame when `ticks` more slots have begun, unless that is cancelled.
+    pub(crate) fn hedge(&mut self, peer: NodeId, ticks: u32, now: Monotonic, profile: &Profile) {
+        if let Some(pace) = self.peers.get_mut(&peer) {
+            pace.hedge_at = pace.hedge_at.min(slot_at(now, profile) + u64::from(ticks));
+        }
+    }
+
+    /// Whether a [hedge](Schedule::hedge) is waiting.
+    pub(crate) fn is_hedging(&self) -> bool {
+        self.peers.values().any(|pace| pace.hedge_at != NO_NEWS)
+    }
+
+    /// Cancels every [hedge](Schedule::hedge).
+    pub(crate) fn cancel_hedges(&mut self) {
+        self.peers.values_mut().for_each(|pace| pace.hedge_at = NO_NEWS);
     }
 
     /// Fills `due` with the peers that get a frame now, ascending, and counts these frames as sent.

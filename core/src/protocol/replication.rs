@@ -62,6 +62,12 @@ impl Replication {
         &self.delay
     }
 
+    /// How long the next acknowledgement is expected to take; `None` if that is not known, or if
+    /// the peer does not answer.
+    pub(crate) fn expected(&self, now: Monotonic) -> Option<Duration> {
+        self.delay.expected(now).filter(|_| self.retransmissions == 0)
+    }
+
     /// When [`Replication::on_time`] will next have something to do.
     pub(crate) fn retransmit_at(&self) -> Monotonic {
         self.retransmit_at

@@ -62,7 +62,7 @@ impl GroupState {
 
     /// Notes that there is traffic, or that a request waits, so every peer should hear of it soon.
     pub(super) fn stay_active(&mut self, process: &mut Process, now: Monotonic) {
-        self.schedule.on_news(now, &self.config.profile);
+        self.on_news(now);
         process.pacing.stay_active(now, &self.config.profile);
     }
 
@@ -142,8 +142,8 @@ impl GroupState {
     pub(super) fn acknowledge(&mut self, left: Hlc, reached: Hlc) {
         let wanted = self.period.watermark().matrix().wanted();
         if left < wanted {
+            self.on_news(self.last_step);
             let wanted_by = wanted_by(&self.period, wanted, self.do_rows_say_who_waits());
-            self.schedule.on_news(self.last_step, &self.config.profile);
             // A row names only the last bound that is waited for. There may be earlier ones.
             self.schedule.tick_where(|peer| left < wanted_by(peer));
             self.schedule
@@ -168,7 +168,7 @@ impl GroupState {
 
     /// Whether only those peers wait whose rows say so. The replicas of groups evaluate for each
     /// other. And where a frame leaves in every tick, nodes are far apart, so their rows are old.
-    fn do_rows_say_who_waits(&self) -> bool {
+    pub(super) fn do_rows_say_who_waits(&self) -> bool {
         let profile = &self.config.profile;
         self.hosted.is_none() && profile.active_pause() > profile.active_tick
     }
@@ -188,6 +188,7 @@ impl GroupState {
 
     /// Picks the peers that get a frame in this step, and makes the promise that it carries.
     pub(super) fn promise_if_due(&mut self, process: &mut Process, now: Now) {
+        self.cancel_needless_hedges();
         let is_awaited = self.is_promise_awaited();
         if let Some(promised) = self.period.promised().filter(|_| is_awaited) {
             self.hurry_promise(promised);

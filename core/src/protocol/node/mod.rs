@@ -32,6 +32,7 @@ mod standing;
 mod step;
 mod stops;
 mod succession;
+mod thrift;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -368,7 +369,7 @@ impl GroupState {
                     process
                         .pacing
                         .on_records(new.len(), now.monotonic, &self.config.profile);
-                    self.schedule.on_news(now.monotonic, &self.config.profile);
+                    self.on_news(now.monotonic);
                     self.parking.on_other_needed(now.monotonic, &self.config.profile);
                     self.period
                         .relay_peers(coordinator)

@@ -139,6 +139,14 @@ impl Period {
         replication.map_or(Duration::ZERO, |replication| replication.delay().one_way())
     }
 
+    /// How long `peer` is expected to take to acknowledge a record that is sent now.
+    pub(super) fn acknowledges_in(&self, peer: NodeId, now: Monotonic) -> Duration {
+        let replication = self.replication.get(&peer);
+        replication
+            .and_then(|replication| replication.expected(now))
+            .unwrap_or(Duration::MAX)
+    }
+
     /// Plants a bug: this node continues its own stream after a restart.
     #[cfg(feature = "planted")]
     pub(super) fn continue_stream(&mut self) {

@@ -150,6 +150,7 @@ impl GroupState {
     /// Appends a new record to this node's stream.
     pub(super) fn append_own(&mut self, process: &mut Process, record: Arc<Record>, now: Now) {
         let hlc = record.hlc;
+        self.hurry_record(process, hlc, now.monotonic);
         self.period.issue(Some(&record), hlc, process.mark);
         let (epoch, coordinator) = (self.membership().epoch, self.config.id);
         self.forwarding.on_record(coordinator, &record);
@@ -160,12 +161,13 @@ impl GroupState {
         });
 
         self.counters.submitted += 1;
-        self.want(process, hlc, now);
+        let row = self.period.own_row();
+        row.wanted = row.wanted.max(hlc);
+        self.stay_active(process, now.monotonic);
         // With groups, a transaction counts once, when it is stamped.
         if self.leads() {
             process.pacing.on_records(1, now.monotonic, &self.config.profile);
         }
-        self.schedule.hurry_all();
     }
 
     pub(super) fn on_read(

@@ -15,7 +15,7 @@ use plimsoll::transaction::{Footprint, Record, ThunkId, Transaction};
 use crate::net::site::{Site, authority, bounds, credentials_of_node, loopback, message, node, pair, until, within};
 
 /// A promise up to a position, behind a record with arguments of so many bytes if there are any.
-fn append(upto: u64, argument_bytes: usize) -> Message {
+pub(super) fn append(upto: u64, argument_bytes: usize) -> Message {
     let transaction = Transaction {
         id: TransactionId::from_u128(0x0192_f0c1_2345_7abc_8def_0123_4567_89ab),
         thunk: ThunkId {

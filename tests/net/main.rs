@@ -4,6 +4,7 @@
 mod certificates;
 mod datagrams;
 mod exchange;
+mod groups;
 mod hostile;
 mod intruder;
 mod requests;

@@ -12,8 +12,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::queue::{Queue, Waiting};
+use super::sections::{body_of, halves, is_marker, with_body};
 use super::way::{Arriving, Echo, is_lossy, is_said_again, overtaking};
-use super::{Gone, PeerStatus, is_bulk};
+use super::{Gone, PeerStatus, is_chunk};
 use crate::codec::EncodeError;
 use crate::id::{ClusterId, NodeId};
 use crate::net::address::{Address, nothing_listens, plain};
@@ -110,7 +111,21 @@ impl Lane {
             return;
         }
         self.presence.on_sent();
-        let queue = if is_bulk(&messages) { &self.chunks } else { &self.frames };
+        if !messages.iter().any(is_chunk) {
+            return self.push(&self.frames, messages);
+        }
+        if !messages.iter().any(is_marker) {
+            return self.push(&self.chunks, messages);
+        }
+        // The records and promises of other groups must not wait for a snapshot.
+        let (chunks, rest): (Vec<_>, Vec<_>) = body_of(&messages).partition(|(_, message)| is_chunk(message));
+        self.push(&self.chunks, with_body(&messages, chunks));
+        if !rest.is_empty() {
+            self.push(&self.frames, with_body(&messages, rest));
+        }
+    }
+
+    fn push(&self, queue: &Queue, messages: Vec<Message>) {
         if !queue.push(Waiting::new(messages)) {
             add(&self.counters.dropped_full, 1);
         }
@@ -335,15 +350,12 @@ impl Lane {
 
     /// Appends messages as one frame, or as several if one would be too large. Returns how many.
     fn encode(&self, messages: &[Message], out: &mut Vec<u8>) -> usize {
-        match Frame::encode(self.cluster, self.own, messages, out) {
-            Ok(()) => 1,
-            Err(EncodeError::Oversized { .. }) if messages.len() > 1 + usize::from(begins_with_hello(messages)) => {
-                // Each part begins like the whole: with the hello that names its sender.
-                let (hello, rest) = messages.split_at(usize::from(begins_with_hello(messages)));
-                let (first, second) = rest.split_at(rest.len() / 2);
-                self.encode(&[hello, first].concat(), out) + self.encode(&[hello, second].concat(), out)
-            }
-            Err(error) => {
+        let Err(error) = Frame::encode(self.cluster, self.own, messages, out) else {
+            return 1;
+        };
+        match halves(messages).filter(|_| matches!(error, EncodeError::Oversized { .. })) {
+            Some(halves) => halves.iter().map(|half| self.encode(half, out)).sum(),
+            None => {
                 tracing::error!(peer = %self.peer, %error, "cannot send a message");
                 add(&self.counters.dropped_oversized, 1);
                 0
@@ -372,10 +384,6 @@ async fn is_gone(connection: &Connection, presence: &Presence) {
             () = sleep(ASK_AGAIN + 2 * connection.rtt()) => {}
         }
     }
-}
-
-fn begins_with_hello(messages: &[Message]) -> bool {
-    matches!(messages, [Message::Hello(_), ..])
 }
 
 /// Why there is no connection.

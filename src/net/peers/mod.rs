@@ -16,6 +16,7 @@
 
 mod lane;
 mod queue;
+mod sections;
 mod way;
 
 pub(crate) use queue::weight;
@@ -190,9 +191,7 @@ impl Peers {
     }
 }
 
-/// Whether the frame carries a piece of a snapshot, and so gets a stream of its own.
-fn is_bulk(messages: &[Message]) -> bool {
-    messages
-        .iter()
-        .any(|message| matches!(message, Message::SnapshotChunk(_)))
+/// Whether it is a piece of a snapshot, whose frame gets a stream of its own.
+fn is_chunk(message: &Message) -> bool {
+    matches!(message, Message::SnapshotChunk(_))
 }

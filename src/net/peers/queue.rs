@@ -6,7 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-use crate::protocol::message::Message;
+use crate::codec::encoded_len;
+use crate::protocol::message::{HostMessage, Message};
 
 /// The messages of one frame, and their approximate size in bytes.
 pub(super) struct Waiting {
@@ -21,14 +22,17 @@ impl Waiting {
     }
 }
 
-/// The approximate size of a message in bytes. Messages without records or pieces of snapshots are
-/// small.
+/// The approximate size of a message in bytes. Messages without records, pieces of snapshots or the
+/// data of groups are small.
 pub(crate) fn weight(message: &Message) -> usize {
     const SMALL_BYTES: usize = 256;
     SMALL_BYTES
         + match message {
             Message::Append(append) => append.records.iter().map(|record| record.weight()).sum(),
             Message::SnapshotChunk(chunk) => chunk.bytes.len(),
+            Message::Host(HostMessage::Group(_) | HostMessage::Started(_)) => 0,
+            // Contributions, outcomes and the results of reads.
+            Message::Host(message) => encoded_len(message),
             _ => 0,
         }
 }

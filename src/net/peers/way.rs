@@ -14,31 +14,36 @@ use std::time::Duration;
 use quinn::Connection;
 use tokio::time::Instant;
 
-use crate::id::{Epoch, NodeId};
+use super::sections::{Sections, body_of, with_body};
+use crate::id::{Epoch, GroupId, NodeId};
 use crate::protocol::message::Message;
 use crate::time::Hlc;
 
 /// Whether the protocol repeats all of this in the next frames, without being asked.
 ///
-/// An append of another epoch than the rest answers a node that has asked for it.
+/// An append of another epoch than the rest of its group answers a node that has asked for it.
 pub(super) fn is_said_again(messages: &[Message]) -> bool {
-    let epoch = messages.first().map(Message::epoch);
-    messages.iter().all(|message| {
-        matches!(message, Message::Hello(_) | Message::Append(_) | Message::Row(_)) && Some(message.epoch()) == epoch
+    let mut last = match messages {
+        [Message::Hello(hello), ..] => Some((GroupId::ROOT, hello.epoch)),
+        _ => None,
+    };
+    body_of(messages).all(|(group, message)| {
+        let before = last.replace((group, message.epoch()));
+        let is_of_epoch = before.is_none_or(|(other, epoch)| other != group || epoch == message.epoch());
+        matches!(message, Message::Append(_) | Message::Row(_)) && is_of_epoch
     })
 }
 
 /// Returns the part of a frame that may arrive before the frames in front of it, and again with the
 /// frame itself: which node the sender is, and how far it is.
 pub(super) fn overtaking(messages: &[Message]) -> Vec<Message> {
-    let has_row = messages.iter().any(|message| matches!(message, Message::Row(_)));
-    let may_overtake = |message: &&Message| matches!(message, Message::Hello(_) | Message::Row(_));
-    messages
-        .iter()
-        .filter(may_overtake)
-        .filter(|_| has_row)
-        .cloned()
-        .collect()
+    let mut rows = body_of(messages)
+        .filter(|(_, message)| matches!(message, Message::Row(_)))
+        .peekable();
+    match rows.peek() {
+        Some(_) => with_body(messages, rows),
+        None => Vec::new(),
+    }
 }
 
 /// The large frames in the stream that may not have arrived. A frame that overtook them in a
@@ -52,9 +57,9 @@ pub(super) struct Arriving {
     /// When their last byte leaves; `None` if no large frame was sent yet.
     leaves_at: Option<Instant>,
     round_trip: Duration,
-    /// Which records are on their way, by epoch and coordinator: those after the first position, up
-    /// to and including the second one.
-    parts: BTreeMap<(Epoch, NodeId), (Hlc, Hlc)>,
+    /// Which records are on their way, by group, epoch and coordinator: those after the first
+    /// position, up to and including the second one.
+    parts: BTreeMap<(GroupId, Epoch, NodeId), (Hlc, Hlc)>,
 }
 
 impl Arriving {
@@ -87,9 +92,11 @@ impl Arriving {
 
     /// Removes from messages for the stream the records that are already on their way in it.
     pub(super) fn without_repeated(&self, mut messages: Vec<Message>) -> Vec<Message> {
+        let mut sections = Sections::default();
         messages.retain_mut(|message| {
+            let group = sections.group_of(message);
             let Message::Append(append) = message else { return true };
-            match self.parts.get(&(append.epoch, append.coordinator)) {
+            match self.parts.get(&(group, append.epoch, append.coordinator)) {
                 Some((from, upto)) if (*from..*upto).contains(&append.prev) => {
                     append.records.retain(|record| record.hlc > *upto);
                     append.prev = *upto;
@@ -103,11 +110,11 @@ impl Arriving {
 
     /// Notes messages that go into the stream.
     pub(super) fn note(&mut self, messages: &[Message]) {
-        for message in messages {
+        for (group, message) in body_of(messages) {
             if let Message::Append(append) = message
                 && let Some(last) = append.records.last()
             {
-                let part = self.parts.entry((append.epoch, append.coordinator));
+                let part = self.parts.entry((group, append.epoch, append.coordinator));
                 let (from, upto) = part.or_insert((append.prev, append.prev));
                 if append.prev != *upto {
                     *from = append.prev;
@@ -121,21 +128,33 @@ impl Arriving {
 /// The records of the last datagram. Where packets are lost, they also go with the next datagram:
 /// everything after a lost record waits for it, and asking for it takes a round trip.
 #[derive(Default)]
-pub(super) struct Echo(Vec<Message>);
+pub(super) struct Echo(Vec<(GroupId, Message)>);
 
 impl Echo {
     /// Keeps the records of this frame for the next one. Returns this frame together with the
     /// records of the frame before; `None` if there are none to repeat. [`is_said_again`] must hold
     /// for the frame.
     pub(super) fn join(&mut self, messages: &[Message], is_lossy: bool) -> Option<Vec<Message>> {
-        let has_records = |message: &&Message| matches!(message, Message::Append(append) if !append.records.is_empty());
-        let records = messages.iter().filter(has_records).filter(|_| is_lossy);
-        let mut before = std::mem::replace(&mut self.0, records.cloned().collect());
-        let epoch = messages.first()?.epoch();
-        before.retain(|append| append.epoch() == epoch);
-        // After the sender's hello, and before the records that continue them.
-        let (hello, rest) = messages.split_at(usize::from(matches!(messages, [Message::Hello(_), ..])));
-        (!before.is_empty()).then(|| [hello, &before, rest].concat())
+        let has_records = |message: &Message| matches!(message, Message::Append(append) if !append.records.is_empty());
+        let records = body_of(messages).filter(|(_, message)| is_lossy && has_records(message));
+        let mut before = std::mem::replace(
+            &mut self.0,
+            records.map(|(group, append)| (group, append.clone())).collect(),
+        );
+        before.retain(|(group, append)| {
+            body_of(messages).any(|(other, message)| (other, message.epoch()) == (*group, append.epoch()))
+        });
+        if before.is_empty() {
+            return None;
+        }
+        let mut body: Vec<_> = before
+            .iter()
+            .map(|(group, append)| (*group, append))
+            .chain(body_of(messages))
+            .collect();
+        // The root group comes first, and within a group the records precede those that continue them.
+        body.sort_by_key(|(group, _)| *group);
+        Some(with_body(messages, body))
     }
 }
 
@@ -151,7 +170,7 @@ mod tests {
     use std::sync::Arc;
 
     use crate::id::TransactionId;
-    use crate::protocol::message::{Append, Fetch};
+    use crate::protocol::message::{Append, Fetch, HostMessage};
     use crate::transaction::{Record, ThunkId, Transaction};
 
     const ONE: NodeId = NodeId::new(1);
@@ -262,6 +281,33 @@ mod tests {
         );
         arriving.forget_arrived(Instant::now());
         assert_eq!(arriving.without_repeated(first.clone()), first);
+    }
+
+    #[test]
+    fn groups_with_the_same_positions_keep_their_own_records() {
+        let of = |group, message| [Message::Host(HostMessage::Group(GroupId::new(group))), message];
+        let first = [of(1, with_record(1)), of(2, with_record(1))].concat();
+        let mut arriving = Arriving::default();
+        arriving.note(&first[..2]);
+        assert_eq!(
+            arriving.without_repeated(first.clone()),
+            [&first[..1], &first[2..]].concat()
+        );
+
+        let (mut echo, promise) = (Echo::default(), append(Epoch::FIRST));
+        let second = [
+            &[promise.clone()][..],
+            &of(1, append(Epoch::FIRST.next())),
+            &of(2, with_record(2)),
+        ]
+        .concat();
+        assert!(
+            is_said_again(&first) && is_said_again(&second),
+            "each group has its own epoch"
+        );
+        assert_eq!(echo.join(&first, true), None);
+        let repeated = [&second[..3], &of(2, with_record(1)), &[with_record(2)]].concat();
+        assert_eq!(echo.join(&second, true), Some(repeated));
     }
 
     #[test]

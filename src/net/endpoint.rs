@@ -338,13 +338,15 @@ impl Shared {
         let tls = tls::calling(&self.tended, node, &verdict).map_err(refused)?;
         let mut calling = quinn::ClientConfig::new(Arc::new(tls));
         calling.transport_config(Arc::clone(&self.calling));
-        let connecting = self
-            .quinn
-            .connect_with(calling, to, &name)
-            .map_err(|error| match error {
-                quinn::ConnectError::EndpointStopping => ConnectError::Closed,
-                other => refused(other.to_string()),
-            })?;
+        let connecting = {
+            // The task of the connection belongs beside that of the socket.
+            let _in_runtime = self.runtime.enter();
+            self.quinn.connect_with(calling, to, &name)
+        };
+        let connecting = connecting.map_err(|error| match error {
+            quinn::ConnectError::EndpointStopping => ConnectError::Closed,
+            other => refused(other.to_string()),
+        })?;
         let connected = timeout(self.bounds.handshake_time_max, connecting).await;
         let no_answer = ConnectError::NoAnswer { node, address };
         connected.map_err(|_| no_answer.clone())?.map_err(|error| {
@@ -411,9 +413,16 @@ const INITIAL_RTT: Duration = Duration::from_millis(100);
 const DATAGRAMS_BYTES_MAX: usize = 256 << 10;
 
 /// How many packets the other end may receive before it acknowledges them. Where nothing else goes
-/// that way, each acknowledgement is a packet of its own. A quarter of the first window is small
-/// enough to keep packets flowing.
+/// that way, as from a peer, each acknowledgement is a packet of its own. A quarter of the first
+/// window is small enough to keep packets flowing, and that of a node is larger.
 const PACKETS_UNACKNOWLEDGED: u32 = 3;
+const PACKETS_UNACKNOWLEDGED_OF_NODE: u32 = 7;
+
+fn acknowledged_after(packets: u32) -> Option<AckFrequencyConfig> {
+    let mut acknowledgements = AckFrequencyConfig::default();
+    acknowledgements.ack_eliciting_threshold(VarInt::from_u32(packets));
+    Some(acknowledgements)
+}
 
 fn transport(bounds: &Bounds) -> TransportConfig {
     let mut transport = TransportConfig::default();
@@ -424,9 +433,7 @@ fn transport(bounds: &Bounds) -> TransportConfig {
     transport.max_idle_timeout(Some(idle));
     transport.initial_rtt(INITIAL_RTT);
     transport.keep_alive_interval(Some(bounds.keep_alive));
-    let mut acknowledgements = AckFrequencyConfig::default();
-    acknowledgements.ack_eliciting_threshold(VarInt::from_u32(PACKETS_UNACKNOWLEDGED));
-    transport.ack_frequency_config(Some(acknowledgements));
+    transport.ack_frequency_config(acknowledged_after(PACKETS_UNACKNOWLEDGED));
     transport.datagram_receive_buffer_size(Some(DATAGRAMS_BYTES_MAX));
     transport.max_concurrent_uni_streams(VarInt::from_u32(0));
     transport.max_concurrent_bidi_streams(VarInt::from_u32(0));
@@ -440,6 +447,7 @@ fn transport_of_caller(bounds: &Bounds, caller: &Caller) -> TransportConfig {
     let mut transport = transport(bounds);
     if caller.is_node() {
         transport.congestion_controller_factory(Arc::new(Patient));
+        transport.ack_frequency_config(acknowledged_after(PACKETS_UNACKNOWLEDGED_OF_NODE));
         // Datagrams that do not leave within a round trip are replaced by newer ones.
         transport.datagram_send_buffer_size(WINDOW_BYTES_MIN as usize);
     }

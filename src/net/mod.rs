@@ -58,9 +58,11 @@ pub use name::Caller;
 pub(crate) use peers::weight;
 pub use peers::{PeerStatus, Peers};
 pub use refused::Refused;
-pub use requests::{ClientConnection, RequestError};
+pub(crate) use requests::Duty;
+pub use requests::{AnswerBytes, ClientConnection, RequestError};
 pub use serial::Serial;
-pub use service::{AnswerBytes, Service};
+pub(crate) use service::Later;
+pub use service::Service;
 pub use validity::Validity;
 
 /// The earlier name of [`EndpointError`].

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quinn::Connection;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::bounds::Bounds;
@@ -60,12 +60,6 @@ pub(super) struct Work {
     share: Arc<Semaphore>,
 }
 
-/// Counts a request as being worked on while this value exists.
-pub(super) struct UnderWay {
-    work: Arc<Work>,
-    _share: OwnedSemaphorePermit,
-}
-
 impl Work {
     fn new(began: Instant, share: Arc<Semaphore>) -> Arc<Self> {
         Arc::new(Self {
@@ -76,22 +70,21 @@ impl Work {
         })
     }
 
-    /// Waits until the caller may have another request worked on.
-    pub(super) async fn begin(self: &Arc<Self>) -> UnderWay {
-        let share = Arc::clone(&self.share).acquire_owned().await;
-        self.under_way.fetch_add(1, Ordering::AcqRel);
-        UnderWay {
-            work: Arc::clone(self),
-            _share: share.expect("the semaphore is never closed"),
-        }
+    /// Waits until the caller may have another request worked on. Returns how many of `requests` it
+    /// may have, which count until they [end](Work::end).
+    pub(super) async fn begin(&self, requests: usize) -> usize {
+        let first = self.share.acquire().await;
+        first.expect("the semaphore is never closed").forget();
+        let begun = 1 + self.share.forget_permits(requests - 1);
+        self.under_way.fetch_add(begun, Ordering::AcqRel);
+        begun
     }
-}
 
-impl Drop for UnderWay {
-    fn drop(&mut self) {
-        let now_ms = self.work.began.elapsed().as_millis() as u64;
-        self.work.idle_since_ms.store(now_ms, Ordering::Release);
-        self.work.under_way.fetch_sub(1, Ordering::AcqRel);
+    pub(super) fn end(&self, requests: usize) {
+        let now_ms = self.began.elapsed().as_millis() as u64;
+        self.idle_since_ms.store(now_ms, Ordering::Release);
+        self.under_way.fetch_sub(requests, Ordering::AcqRel);
+        self.share.add_permits(requests);
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 ///
 /// The number is small, because the machine of a dead process reports the end only in answer to the
 /// first packets: Linux does so six times in a row, and then once a second.
-const UNANSWERED_MAX: u32 = 4;
+const UNANSWERED_MAX: u32 = 3;
 
 /// Frames within this time count as leaving together.
 const TOGETHER: Duration = Duration::from_millis(2);
@@ -99,11 +99,11 @@ mod tests {
     fn a_node_is_silent_after_some_frames_and_not_after_some_that_leave_together() {
         let presence = Presence::default();
         let send = |ticks| presence.on_sent_at(presence.began + TOGETHER * ticks);
-        for ticks in 1..=3 {
+        for ticks in 1..=2 {
             (0..10).for_each(|_| send(ticks));
             assert!(!presence.is_silent());
         }
-        send(4);
+        send(3);
         assert!(presence.is_silent());
         presence.on_heard();
         assert!(!presence.is_silent());

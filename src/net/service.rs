@@ -4,7 +4,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
+use bytes::Bytes;
 use quinn::{Connection, ConnectionError};
 use tokio::task::JoinSet;
 
@@ -12,37 +12,18 @@ use super::endpoint::Shared;
 use super::frames::{Frames, refuse_datagrams};
 use super::name::Caller;
 use super::places::Work;
-use super::requests;
+use super::requests::{self, AnswerBytes, Duty};
 use crate::id::NodeId;
 use crate::protocol::message::Message;
 
-/// The bytes of an answer, and a value to drop once they are written or no caller waits for them
-/// any more.
-pub struct AnswerBytes {
-    pub(super) bytes: Vec<u8>,
-    pub(super) held: Box<dyn Send>,
-}
+/// Requests that have arrived together.
+pub(crate) type Batch = Vec<(Bytes, Duty)>;
 
-impl AnswerBytes {
-    /// Makes an answer of these bytes. `held` is kept until they are sent, for example the place of
-    /// the bytes in a ledger.
-    pub fn holding(bytes: Vec<u8>, held: impl Send + 'static) -> Self {
-        let held = Box::new(held);
-        Self { bytes, held }
-    }
-}
+/// The rest of the work on a request. It is dropped where it waits when the connection ends.
+pub(crate) type Later = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-impl From<Vec<u8>> for AnswerBytes {
-    fn from(bytes: Vec<u8>) -> Self {
-        Self::holding(bytes, ())
-    }
-}
-
-/// A future that returns an answer.
-type Answering = Pin<Box<dyn Future<Output = AnswerBytes> + Send>>;
-
-/// Answers the requests of one connection.
-pub(super) type Handler = Box<dyn Fn(Vec<u8>) -> Answering + Send + Sync>;
+/// Works on the requests of one connection, without waiting.
+pub(crate) type Handler = Box<dyn Fn(Batch) -> Vec<Later> + Send + Sync>;
 
 /// Receives what comes in at an endpoint.
 #[derive(Clone)]
@@ -87,23 +68,27 @@ impl Service {
         H: Fn(Vec<u8>) -> A + Send + Sync + 'static,
         A: Future<Output: Into<AnswerBytes>> + Send + 'static,
     {
-        Self::for_releases(inbox, move |caller, _| connect(caller))
+        Self::for_batches(inbox, move |caller, _| {
+            let handler = connect(caller);
+            Box::new(move |batch| {
+                let begin = |(request, duty): (Bytes, Duty)| -> Later {
+                    let answering = handler(request.into());
+                    Box::pin(async move { duty.answer(answering.await.into()) })
+                };
+                batch.into_iter().map(begin).collect()
+            })
+        })
     }
 
-    /// The same, where `connect` is also told whether the caller can read the annex of a row.
-    pub(crate) fn for_releases<I, C, H, A>(inbox: I, connect: C) -> Self
-    where
-        I: Fn(NodeId, Vec<Message>) -> bool + Send + Sync + 'static,
-        C: Fn(Caller, bool) -> H + Send + Sync + 'static,
-        H: Fn(Vec<u8>) -> A + Send + Sync + 'static,
-        A: Future<Output: Into<AnswerBytes>> + Send + 'static,
-    {
+    /// The same with handlers of whole batches. `connect` is also told whether the caller can read
+    /// the annex of a row.
+    pub(crate) fn for_batches(
+        inbox: impl Fn(NodeId, Vec<Message>) -> bool + Send + Sync + 'static,
+        connect: impl Fn(Caller, bool) -> Handler + Send + Sync + 'static,
+    ) -> Self {
         Self {
             inbox: Arc::new(inbox),
-            handlers: Arc::new(move |caller, reads_annex| {
-                let handler = connect(caller, reads_annex);
-                Box::new(move |request| Box::pin(handler(request).map(Into::into)))
-            }),
+            handlers: Arc::new(connect),
         }
     }
 

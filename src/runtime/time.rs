@@ -1,9 +1,7 @@
 //! The clocks of the machine. No other module of the library reads them.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::time::{Monotonic, Now, WallTime};
@@ -125,75 +123,11 @@ pub(crate) fn processor_time(_: Threads) -> Option<Duration> {
     None
 }
 
-/// Wakes a thread that is parked.
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        self.0.unpark();
-    }
-}
-
-/// Lets a thread wait for several things and a deadline.
-///
-/// The thread itself sleeps, as precisely as the machine's timers allow. The timer of tokio counts
-/// whole milliseconds, which is as long as a tick.
-pub(crate) struct Waiter(Waker);
-
-impl Waiter {
-    /// A waiter for the calling thread.
-    pub(crate) fn of_this_thread() -> Self {
-        Self(Waker::from(Arc::new(Unpark(thread::current()))))
-    }
-
-    /// Polls until something is ready. Returns `None` if `deadline` passes first.
-    #[allow(clippy::disallowed_methods, reason = "the roof reads the clocks")]
-    pub(crate) fn wait<T>(
-        &self,
-        deadline: Option<Instant>,
-        mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
-    ) -> Option<T> {
-        let mut context = Context::from_waker(&self.0);
-        loop {
-            if let Poll::Ready(found) = poll(&mut context) {
-                return Some(found);
-            }
-            // A wake that comes before the thread parks makes it go on at once.
-            match deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())) {
-                None => thread::park(),
-                Some(left) if left.is_zero() => return None,
-                Some(left) => thread::park_timeout(left),
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[allow(clippy::disallowed_methods, reason = "the roof is tested by the real clock")]
-    #[test]
-    fn a_wait_ends_with_what_arrives_or_soon_after_its_deadline() {
-        let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
-        let (start, waiter) = (Instant::now(), Waiter::of_this_thread());
-        let late = waiter.wait(Some(start + Duration::from_millis(5)), |context| {
-            receiver.poll_recv(context)
-        });
-        assert_eq!(late, None::<Option<u32>>);
-        assert!(start.elapsed() >= Duration::from_millis(5));
-        let other = thread::Builder::new().spawn(move || {
-            thread::sleep(Duration::from_millis(5));
-            sender.try_send(7)
-        });
-        assert_eq!(waiter.wait(None, |context| receiver.poll_recv(context)), Some(Some(7)));
-        let sent = other.expect("a thread").join().expect("no panic");
-        assert_eq!(sent, Ok(()));
-        let gone = waiter.wait(Some(start), |context| receiver.poll_recv(context));
-        assert_eq!(gone, Some(None), "what is there is found, however late");
-    }
+/// For how long the machine's processors have been idle, all together; `None` where the system does
+/// not tell.
+pub(crate) fn idle_time() -> Option<Duration> {
+    let times = std::fs::read_to_string("/proc/uptime").ok()?;
+    let idle = Duration::try_from_secs_f64(times.split_whitespace().nth(1)?.parse().ok()?).ok()?;
+    // Some sandboxes always say zero.
+    (!idle.is_zero()).then_some(idle)
 }

@@ -3,6 +3,7 @@
 //! Whatever can be found wrong with a transaction is refused before it is submitted, with a message
 //! that says what to do.
 
+pub mod failover;
 pub mod staged;
 
 use crate::codec::{self, DecodeError, EncodeError};

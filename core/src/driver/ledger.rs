@@ -30,6 +30,11 @@ pub struct HeldBytes {
 }
 
 impl HeldBytes {
+    /// How many bytes it holds.
+    pub fn bytes(&self) -> usize {
+        self.held.iter().map(|held| held.bytes).sum()
+    }
+
     /// Joins the bytes of the parts of one answer.
     pub(super) fn together(parts: Vec<Self>) -> Self {
         let held = parts.into_iter().flat_map(|part| part.held).collect();

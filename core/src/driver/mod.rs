@@ -29,6 +29,7 @@
 //!   others from reading, so a second reader should take them.
 //! - Call [`Driver::write_out`] when no more inputs are waiting. Then one sync covers the log
 //!   entries of all these inputs.
+//! - Hand calls that wait together to the driver as one [`Input::Calls`].
 //! - Call [`Worker::follow_up`] after the results of [`Worker::step`] were passed on. It does the
 //!   work that can wait.
 //! - To shut a replica down, let it resign, and then [close](Driver::close) it.

@@ -37,6 +37,10 @@ const KEYS_AS_RECORD: usize = 5;
 /// one record, the batch itself takes longer than the record.
 const JUDGED_AFTER: Duration = Duration::from_millis(1);
 
+/// A batch costs as much as so many records, mostly because its code and data are not in the
+/// processor's caches. Helpers would not share that cost.
+const BATCH_AS_RECORDS: u32 = 3;
+
 /// How many records are added to the schedule at once, [by their keys](count_of).
 const PLANNED_AT_ONCE: usize = 64;
 
@@ -318,6 +322,7 @@ impl Pipeline {
             return;
         }
         line.busy += busy;
+        line.evaluated += BATCH_AS_RECORDS;
         if line.busy >= JUDGED_AFTER {
             line.is_costly = line.busy >= HELP_FROM * line.evaluated;
             (line.evaluated, line.busy) = (0, Duration::ZERO);

@@ -90,6 +90,9 @@ pub enum Input<C> {
     FlushTook(Duration),
     /// A part of the replica has failed, for this reason.
     Failed(String),
+    /// Several callers make calls. The protocol takes one step for all of them, so their
+    /// transactions share a frame and a log entry.
+    Calls(Vec<(C, Call)>),
 }
 
 /// An action that a driver wants the shell to carry out.
@@ -355,7 +358,7 @@ impl<C: Caller> Driver<C> {
         if let Input::Report(Report::Groups(news)) = input {
             return self.step_host(observer, now, HostInput::News(news), effects);
         }
-        let Some(input) = self.take_in(now, input, effects) else {
+        let Some(input) = self.take_in(observer, now, input, effects) else {
             return;
         };
         let is_evaluated = matches!(input, protocol::Input::Evaluated(_));
@@ -442,10 +445,17 @@ impl<C: Caller> Driver<C> {
     }
 
     /// Converts an input into one for the core. Returns `None` if the core need not know of it.
-    fn take_in(&mut self, now: Now, input: Input<C>, effects: &mut Vec<Effect<C>>) -> Option<protocol::Input> {
+    fn take_in(
+        &mut self,
+        observer: &mut impl Observer,
+        now: Now,
+        input: Input<C>,
+        effects: &mut Vec<Effect<C>>,
+    ) -> Option<protocol::Input> {
         match input {
             Input::Frame { from, messages } => Some(protocol::Input::Receive { from, messages }),
             Input::Call(caller, call) => self.on_call(now, caller, call, effects),
+            Input::Calls(calls) => self.on_calls(observer, now, calls, effects),
             Input::Reachable(node) => Some(protocol::Input::Reachable(node)),
             Input::Gone(node) => Some(protocol::Input::Gone(node)),
             Input::PeerCode(peer, hashes) => {

@@ -195,7 +195,6 @@ impl Look {
             for ((node, thread), used) in &usage.replicas {
                 let threads = nodes.entry(*node).or_default();
                 threads.extend([(*thread, *used), (Thread::Flush, Used { cpu_us, sleeps: 0 })]);
-                threads.extend((!self.others.is_empty()).then_some((Thread::Network, usage.runtime)));
             }
         }
         nodes.into_values().collect()

@@ -14,7 +14,7 @@ const TICK_US: u64 = 10_000;
 pub(crate) struct Usage {
     /// The lasting threads of replicas, by the number of their node.
     pub(crate) replicas: BTreeMap<(usize, Thread), Used>,
-    /// The threads of its runtime: the network of a node, or clients.
+    /// The threads of its runtime, on which clients run.
     pub(crate) runtime: Used,
     /// All threads, also those that have ended.
     whole_us: u64,

@@ -21,9 +21,8 @@ const ROUNDS: u64 = 4;
 const CORRECTIONS: usize = 200;
 
 /// The prices to begin with. A price of zero stays zero.
-const GUESSES: [(Thread, [f64; 4]); 6] = [
-    (Thread::Network, [10.0, 10.0, 2.0, 2.0]),
-    (Thread::Protocol, [8.0, 2.0, 1.0, 2.0]),
+const GUESSES: [(Thread, [f64; 4]); 5] = [
+    (Thread::Protocol, [15.0, 10.0, 2.0, 4.0]),
     (Thread::Log, [5.0, 25.0, 0.5, 0.0]),
     (Thread::Executor, [6.0, 2.0, 2.0, 0.0]),
     (Thread::Flush, [0.0, 0.0, 0.5, 0.0]),
@@ -43,7 +42,7 @@ pub fn fit(measurements: &Measurements, jobs: usize) -> Result<Calibration, Stri
         embedded: guesses.clone(),
         quic: guesses.clone(),
     };
-    calibration.embedded.remove(&Thread::Network);
+
     calibration.check()?;
     let trials = for_fitting();
     let mut targets: BTreeMap<_, Vec<_>> = BTreeMap::new();

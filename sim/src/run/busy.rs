@@ -40,9 +40,11 @@ fn threads(run: &Run, machine: &MachineConfig) -> Vec<Busy> {
             share: run.threads.iter().map(|one| one.share / count).sum::<f64>().min(1.0),
         },
     };
+    // The network runs on the protocol's thread, unless the calibration gives it its own.
+    let has_network = run.threads.iter().any(|one| one.thread == Thread::Network);
     vec![
         cores,
-        of("network", Thread::Network),
+        of("network", if has_network { Thread::Network } else { Thread::Protocol }),
         of("protocol", Thread::Protocol),
         of("evaluation", Thread::Executor),
     ]

@@ -23,7 +23,7 @@ mod worker;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use plimsoll::driver::{Driver, Effect, Gate, Input, Write};
+use plimsoll::driver::{Call, Driver, Effect, Gate, Input, Write};
 use plimsoll::id::{GroupId, NodeId};
 use plimsoll::protocol::config::{Membership, NodeConfig};
 use plimsoll::protocol::invariants::Violation;
@@ -118,6 +118,10 @@ struct Running {
     /// The watermark and the evaluated bound after the last step.
     bounds: (Hlc, Hlc),
     effects: Vec<Effect<Caller>>,
+    /// The calls of handles that the driver takes together, and how many of them a calibrated
+    /// machine has still to receive.
+    calls: Vec<(Caller, Call)>,
+    calls_unread: usize,
 }
 
 impl Running {
@@ -135,6 +139,8 @@ impl Running {
             flush: None,
             changes: 0,
             effects: Vec::new(),
+            calls: Vec::new(),
+            calls_unread: 0,
         }
     }
 }
@@ -314,6 +320,9 @@ impl Host {
         }
         running.wake_us = u64::MAX;
         let wake_us = self.clock.moment_us(running.driver.wake_at());
+        if self.take_calls(time_us, outside) {
+            return true;
+        }
         if wake_us > time_us {
             self.wake_at(wake_us, outside);
             return false;
@@ -464,7 +473,7 @@ impl Host {
         let effort = Effort::frame(packet.bytes.len());
         match outside.networked() {
             Some(machines) if machines.is_flooded(self.machine) => outside.messages.unreceived += 1,
-            Some(machines) => machines.post(self.machine, Thread::Network, effort, Job::Send(to, packet)),
+            Some(machines) => machines.post(self.machine, machines.network, effort, Job::Send(to, packet)),
             None => outside.send(at_us, self.place, to, packet),
         }
     }

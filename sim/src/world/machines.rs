@@ -54,6 +54,8 @@ pub(super) enum Job {
     Send(usize, Packet),
     /// Sends an answer to this client.
     Respond(usize, ClientResponse),
+    /// Receives the call of a handle. The driver takes it with those that wait behind it.
+    Call,
     Step(Input<Caller>),
     Work(Work),
     Read(Question<Caller>),
@@ -112,6 +114,9 @@ pub(super) struct Machines {
     /// The moment of the event that the world handles.
     pub(super) now_us: u64,
     pub(super) layout: Layout,
+    /// The thread that sends and receives. It is the protocol's, unless the calibration was made with a
+    /// release that had another one.
+    pub(super) network: Thread,
     /// By host.
     pub(super) backlogs: Vec<Backlog>,
     scheduler: Scheduler<Owned>,
@@ -129,6 +134,11 @@ impl Machines {
         let mut machines = Self {
             now_us: 0,
             layout: config.layout,
+            network: if calibration.quic.contains_key(&Thread::Network) {
+                Thread::Network
+            } else {
+                Thread::Protocol
+            },
             backlogs: Vec::new(),
             scheduler: Scheduler::new(&calibration.probes, counted_us, seed.stream("scheduler")),
             calibration,
@@ -184,9 +194,9 @@ impl Machines {
 
     /// Gives a host an input from outside, by way of its network thread if it has one.
     pub(super) fn receive(&mut self, host: usize, effort: Effort, input: Input<Caller>) {
-        match self.layout {
-            Layout::Embedded => self.post(host, Thread::Protocol, effort, Job::Step(input)),
-            Layout::Apart | Layout::Together => self.post(host, Thread::Network, effort, Job::Receive(effort, input)),
+        match self.layout != Layout::Embedded && self.network == Thread::Network {
+            true => self.post(host, Thread::Network, effort, Job::Receive(effort, input)),
+            false => self.post(host, Thread::Protocol, effort, Job::Step(input)),
         }
     }
 

@@ -1,6 +1,8 @@
 //! The way of requests and answers on the side of the clients: through the library's handles and
 //! the clients' thread, where a scenario has them.
 
+use plimsoll::client::failover::Miss;
+
 use super::World;
 use super::event::Event;
 use super::library::LOOK_US;
@@ -10,6 +12,13 @@ use crate::port::{ClientRequest, ClientResponse, Clients};
 use crate::scenario::Layout;
 
 impl Outside {
+    /// Tells the handle of a call why the answer that is about to be sent is no result.
+    pub(super) fn expect_miss(&mut self, call: u64, miss: Option<Miss>) {
+        if let (Some(library), Some(miss)) = (&mut self.library, miss) {
+            library.expect_miss(call, miss);
+        }
+    }
+
     /// The machines, if clients share cores with the nodes.
     fn machines_of_clients(&mut self) -> Option<&mut Machines> {
         self.machines
@@ -45,8 +54,14 @@ impl<C: Clients> World<C> {
     /// Carries out what handles and machines have asked for. Returns the next event, unless it is
     /// after `until_us`.
     pub(super) fn next_event(&mut self, until_us: u64) -> Option<(u64, Event)> {
-        while let Some((node, request)) = self.outside.library.as_mut().and_then(|all| all.sends.pop_front()) {
-            self.hand_over(self.last_us, node, request);
+        while let Some(library) = &mut self.outside.library {
+            if let Some((node, request)) = library.sends.pop_front() {
+                self.hand_over(self.last_us, node, request);
+            } else if let Some((client, response)) = library.told.pop_front() {
+                self.tell_client(self.last_us, client, response);
+            } else {
+                break;
+            }
         }
         let Outside { machines, queue, .. } = &mut self.outside;
         let Some(machines) = machines else {
@@ -67,24 +82,31 @@ impl<C: Clients> World<C> {
     }
 
     fn tell(&mut self, time_us: u64, client: usize, response: ClientResponse) {
-        let told = match &mut self.outside.library {
+        match &mut self.outside.library {
             Some(library) => library.on_response(time_us, response),
-            None => Some(response),
-        };
-        if let Some(response) = told {
-            self.answers += 1;
-            self.clients.on_response(time_us, client, response, &mut self.actions);
-            self.act(time_us);
-            self.look_for_the_end();
+            None => self.tell_client(time_us, client, response),
         }
+    }
+
+    fn tell_client(&mut self, time_us: u64, client: usize, response: ClientResponse) {
+        self.answers += 1;
+        self.clients.on_response(time_us, client, response, &mut self.actions);
+        self.act(time_us);
+        self.look_for_the_end();
     }
 
     /// Tells the handles which nodes the others call silent.
     pub(super) fn on_look(&mut self, time_us: u64) {
         let outside = &mut self.outside;
         let Some(library) = &mut outside.library else { return };
-        let silent = self.hosts.iter().flat_map(|host| host.silent(time_us));
-        library.look(time_us, silent.filter_map(|id| outside.topology.node_of(id)).collect());
+        // Nodes do not report on each other within one process.
+        let is_embedded = outside
+            .machines
+            .as_ref()
+            .is_some_and(|all| all.layout == Layout::Embedded);
+        let witnesses = self.hosts.iter().filter(|_| !is_embedded);
+        let words: Vec<_> = witnesses.map(|host| (host.id(), host.silent(time_us))).collect();
+        library.look(time_us, &words);
         outside.queue.push(time_us + LOOK_US, Event::Look);
     }
 

@@ -1,25 +1,20 @@
 //! The client end of requests: many requests may be under way on one stream.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use quinn::{Connection, RecvStream, SendStream};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::sync::oneshot;
-use tokio::task::yield_now;
+use tokio::sync::{Notify, oneshot};
 
-use super::{Kind, Parcel, READ_BYTES};
+use super::{Kind, Parcel, WRITE_BYTES, read_more, write_parcel};
 use crate::id::NodeId;
 use crate::net::address::plain;
 use crate::net::close::{Close, Ended};
 use crate::net::endpoint::{ConnectError, Endpoint};
 use crate::net::tended::Tended;
-
-/// How many bytes of requests are put together for one write, unless the first alone has more.
-const WRITE_BYTES: usize = 256 << 10;
 
 /// Why a request has no answer. [`RequestError::may_have_happened`] tells the two important kinds
 /// apart.
@@ -101,7 +96,8 @@ impl RequestError {
     }
 }
 
-type Reply = Result<Vec<u8>, RequestError>;
+/// Takes the answer to a request.
+type OnAnswer = Box<dyn FnOnce(Result<Bytes, RequestError>) + Send>;
 
 /// A connection to a node for requests, made by a client or by another node. Clones share it. It
 /// ends when the last clone is dropped.
@@ -114,9 +110,29 @@ struct Owner {
     node: NodeId,
     connection: Connection,
     calls: Arc<Calls>,
-    outgoing: UnboundedSender<Parcel>,
+
     request_bytes_max: usize,
     requests_max: usize,
+}
+
+impl Owner {
+    /// Checks that a request of so many bytes can be sent.
+    fn check(&self, state: &CallsState, bytes: usize) -> Result<(), RequestError> {
+        let node = self.node;
+        if bytes > self.request_bytes_max {
+            let limit = self.request_bytes_max;
+            return Err(RequestError::TooLarge { bytes, limit });
+        }
+        match state.ended.clone() {
+            None if state.waiting.len() >= self.requests_max => Err(RequestError::Overloaded {
+                limit: self.requests_max,
+            }),
+            None => Ok(()),
+            Some(Ended::Refused(reason)) => Err(RequestError::Refused { node, reason }),
+            Some(Ended::TooManyClients) => Err(RequestError::TooManyClients { node }),
+            Some(Ended::Lost(reason)) => Err(RequestError::Closed { node, reason }),
+        }
+    }
 }
 
 impl Drop for Owner {
@@ -129,6 +145,8 @@ impl Drop for Owner {
 #[derive(Default)]
 struct Calls {
     state: Mutex<CallsState>,
+    /// Tells the writer of requests, or of the end.
+    changed: Notify,
 }
 
 #[derive(Default)]
@@ -136,7 +154,9 @@ struct CallsState {
     last_number: u64,
     /// The waiting callers by request number. If a caller gives up, its entry stays until the
     /// answer comes, because the node still works on the request.
-    waiting: BTreeMap<u64, oneshot::Sender<Reply>>,
+    waiting: BTreeMap<u64, OnAnswer>,
+    /// The requests that are to be written, in pieces of one write each.
+    unwritten: VecDeque<Vec<u8>>,
     /// Why the connection has ended; `None` while it stands.
     ended: Option<Ended>,
 }
@@ -152,8 +172,9 @@ impl Calls {
         state.ended.get_or_insert_with(|| why.clone());
         let waiting = std::mem::take(&mut state.waiting);
         drop(state);
-        for reply in waiting.into_values() {
-            let _ = reply.send(Err(match why.clone() {
+        self.changed.notify_one();
+        for on_answer in waiting.into_values() {
+            on_answer(Err(match why.clone() {
                 Ended::Refused(reason) => RequestError::Refused { node, reason },
                 Ended::TooManyClients => RequestError::TooManyClients { node },
                 Ended::Lost(reason) => RequestError::Lost { node, reason },
@@ -186,10 +207,9 @@ impl ClientConnection {
         };
         let (sending, receiving) = connection.open_bi().await.map_err(refused)?;
         let calls = Arc::new(Calls::default());
-        let (outgoing, to_send) = unbounded_channel();
         shared
             .runtime
-            .spawn(write_requests(connection.clone(), sending, to_send));
+            .spawn(write_requests(connection.clone(), sending, Arc::clone(&calls)));
         let reader = Reader {
             node,
             connection: connection.clone(),
@@ -202,7 +222,6 @@ impl ClientConnection {
             node,
             connection,
             calls,
-            outgoing,
             request_bytes_max: shared.bounds.request_bytes_max,
             requests_max: shared.bounds.requests_max,
         };
@@ -225,41 +244,47 @@ impl ClientConnection {
     ///
     /// There is no answer. The error says whether the node may have worked on the request.
     pub async fn request(&self, bytes: Vec<u8>) -> Result<Vec<u8>, RequestError> {
-        let Owner { node, calls, .. } = &*self.owner;
-        let node = *node;
-        if bytes.len() > self.owner.request_bytes_max {
-            return Err(RequestError::TooLarge {
-                bytes: bytes.len(),
-                limit: self.owner.request_bytes_max,
-            });
-        }
         let (reply, answer) = oneshot::channel();
-        {
-            let mut state = calls.state();
-            match state.ended.clone() {
-                None => {}
-                Some(Ended::Refused(reason)) => return Err(RequestError::Refused { node, reason }),
-                Some(Ended::TooManyClients) => return Err(RequestError::TooManyClients { node }),
-                Some(Ended::Lost(reason)) => return Err(RequestError::Closed { node, reason }),
-            }
-            if state.waiting.len() >= self.owner.requests_max {
-                return Err(RequestError::Overloaded {
-                    limit: self.owner.requests_max,
-                });
+        // The caller may have given up.
+        self.request_all([(bytes, move |answer| drop(reply.send(answer)))]);
+        let lost = |_| {
+            let reason = "this process stops".to_owned();
+            Err(RequestError::Lost {
+                node: self.node(),
+                reason,
+            })
+        };
+        answer.await.unwrap_or_else(lost).map(Vec::from)
+    }
+
+    /// Sends requests together. The function of each is called with its answer, on the task that
+    /// reads the connection, or at once if the request cannot be sent.
+    pub(crate) fn request_all<F>(&self, requests: impl IntoIterator<Item = (Vec<u8>, F)>)
+    where
+        F: FnOnce(Result<Bytes, RequestError>) + Send + 'static,
+    {
+        let (mut state, mut unsent) = (self.owner.calls.state(), Vec::new());
+        for (bytes, on_answer) in requests {
+            if let Err(error) = self.owner.check(&state, bytes.len()) {
+                unsent.push((on_answer, error));
+                continue;
             }
             state.last_number += 1;
             let number = state.last_number;
-            state.waiting.insert(number, reply);
-            let kind = Kind::Request;
-            // If the writer is gone, the connection has ended, and the reader is about to report
-            // that.
-            let _ = self.owner.outgoing.send(Parcel { number, kind, bytes });
+            state.waiting.insert(number, Box::new(on_answer));
+            if state
+                .unwritten
+                .back()
+                .is_none_or(|last| last.len() + bytes.len() > WRITE_BYTES)
+            {
+                state.unwritten.push_back(Vec::new());
+            }
+            let out = state.unwritten.back_mut().expect("there is a piece");
+            write_parcel((number, Kind::Request), &bytes, out);
         }
-        let lost = |_| {
-            let reason = "this process stops".to_owned();
-            Err(RequestError::Lost { node, reason })
-        };
-        answer.await.unwrap_or_else(lost)
+        drop(state);
+        self.owner.calls.changed.notify_one();
+        unsent.into_iter().for_each(|(on_answer, error)| on_answer(Err(error)));
     }
 
     /// The smoothed round-trip time.
@@ -292,26 +317,22 @@ impl ClientConnection {
     }
 }
 
-async fn write_requests(connection: Connection, mut stream: SendStream, mut to_send: UnboundedReceiver<Parcel>) {
-    let mut out = Vec::new();
-    while let Some(first) = to_send.recv().await {
-        // Answers come in groups, and each caller that gets one sends its next request. So this
-        // waits for them.
-        yield_now().await;
-        out.clear();
-        first.write(&mut out);
-        while out.len() < WRITE_BYTES
-            && let Ok(next) = to_send.try_recv()
-        {
-            next.write(&mut out);
-        }
-        if let Err(error) = stream.write_all(&out).await {
-            // The reader tells the waiting callers, also if the node gave up only this stream.
-            tracing::debug!(%error, "cannot send requests");
-            return Close::Done.apply(&connection);
-        }
-        if out.capacity() > 4 * WRITE_BYTES {
-            out = Vec::new();
+async fn write_requests(connection: Connection, mut stream: SendStream, calls: Arc<Calls>) {
+    loop {
+        let (next, has_ended) = {
+            let mut state = calls.state();
+            (state.unwritten.pop_front(), state.ended.is_some())
+        };
+        match next {
+            _ if has_ended => return,
+            None => calls.changed.notified().await,
+            Some(out) => {
+                if let Err(error) = stream.write_all(&out).await {
+                    // The reader tells the waiting callers, also if the node gave up only this stream.
+                    tracing::debug!(%error, "cannot send requests");
+                    return Close::Done.apply(&connection);
+                }
+            }
         }
     }
 }
@@ -323,6 +344,13 @@ struct Reader {
     calls: Arc<Calls>,
     answer_bytes_max: usize,
     tended: Arc<Tended>,
+}
+
+/// If the runtime ends, the reader is dropped where it waits.
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.calls.end(self.node, &Ended::Lost("this process stops".to_owned()));
+    }
 }
 
 impl Reader {
@@ -339,39 +367,37 @@ impl Reader {
     async fn read(&self, stream: &mut RecvStream) -> Ended {
         let mut buffer = BytesMut::new();
         loop {
-            match stream.read_chunk(READ_BYTES, true).await {
-                Ok(Some(chunk)) => buffer.extend_from_slice(&chunk.bytes),
-                Ok(None) => return Ended::Lost("the node closed it".to_owned()),
+            match read_more(stream, &mut buffer).await {
+                Ok(true) => {}
+                Ok(false) => return Ended::Lost("the node closed it".to_owned()),
                 Err(quinn::ReadError::ConnectionLost(error)) => return Ended::from(&error),
                 Err(error) => return Ended::Lost(error.to_string()),
             }
-            loop {
-                match Parcel::take(&mut buffer, self.answer_bytes_max) {
-                    Ok(Some(parcel)) => self.hand_out(parcel),
-                    Ok(None) => break,
-                    Err(_) => {
-                        let why = "the node sent an invalid or oversized response";
-                        return Ended::Lost(why.to_owned());
-                    }
-                }
-            }
-            if buffer.is_empty() && buffer.capacity() > 2 * READ_BYTES {
-                buffer = BytesMut::new();
+            let (answers, rest) = Parcel::take_all(&mut buffer, self.answer_bytes_max);
+            self.hand_out(answers);
+            if rest.is_err() {
+                return Ended::Lost("the node sent an invalid or oversized response".to_owned());
             }
         }
     }
 
-    fn hand_out(&self, parcel: Parcel) {
-        let node = self.node;
-        let reply = match parcel.kind {
-            Kind::Answer => Ok(parcel.bytes),
-            Kind::AnswerTooLarge => Err(RequestError::AnswerTooLarge { node }),
-            Kind::NoAnswer | Kind::Request => Err(RequestError::Failed { node }),
-        };
-        match self.calls.state().waiting.remove(&parcel.number) {
-            // The caller may have given up.
-            Some(caller) => drop(caller.send(reply)),
-            None => tracing::debug!(%node, number = parcel.number, "ignoring an unexpected response"),
+    fn hand_out(&self, answers: Vec<Parcel>) {
+        let (node, mut state) = (self.node, self.calls.state());
+        let callers: Vec<_> = answers
+            .iter()
+            .map(|answer| state.waiting.remove(&answer.number))
+            .collect();
+        drop(state);
+        for (Parcel { number, kind, bytes }, caller) in answers.into_iter().zip(callers) {
+            let reply = match kind {
+                Kind::Answer => Ok(bytes),
+                Kind::AnswerTooLarge => Err(RequestError::AnswerTooLarge { node }),
+                Kind::NoAnswer | Kind::Request => Err(RequestError::Failed { node }),
+            };
+            match caller {
+                Some(on_answer) => on_answer(reply),
+                None => tracing::debug!(%node, number, "ignoring an unexpected response"),
+            }
         }
     }
 }

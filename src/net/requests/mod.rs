@@ -8,21 +8,32 @@
 //! bytes 13..   the request or the answer
 //! ```
 //!
-//! A stream for each request would cost about ten times as much work. Tests: `tests/net`.
+//! Both ends work on all that has arrived together, and write together all that is ready. A stream
+//! for each request would cost about ten times as much work. Tests: `tests/net`.
 
 mod client;
+mod outbox;
 mod server;
 
 pub use client::{ClientConnection, RequestError};
+pub use outbox::AnswerBytes;
+pub(crate) use outbox::Duty;
 pub(super) use server::serve;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use quinn::{ReadError, RecvStream};
 
 /// The bytes of the header of each request and answer.
 const HEADER_BYTES: usize = 13;
 
-/// How many bytes are read at once.
-const READ_BYTES: usize = 64 << 10;
+/// How many packets are read at once.
+const READ_CHUNKS: usize = 32;
+
+/// The largest buffer for reading that is kept while it is empty.
+const IDLE_BYTES: usize = 128 << 10;
+
+/// How many bytes of requests or answers are put together for one write, unless one alone has more.
+const WRITE_BYTES: usize = 256 << 10;
 
 /// What follows a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,17 +60,46 @@ impl Kind {
 struct Parcel {
     number: u64,
     kind: Kind,
-    bytes: Vec<u8>,
+    bytes: Bytes,
+}
+
+/// Appends a request or an answer. Its bytes must be within a limit below 4 GiB.
+fn write_parcel((number, kind): (u64, Kind), bytes: &[u8], out: &mut Vec<u8>) {
+    let length = u32::try_from(bytes.len()).expect("the bounds of requests and answers lie below 4 GiB");
+    out.reserve(HEADER_BYTES + bytes.len());
+    out.extend_from_slice(&length.to_le_bytes());
+    out.extend_from_slice(&number.to_le_bytes());
+    out.push(kind as u8);
+    out.extend_from_slice(bytes);
+}
+
+/// Waits for bytes, and appends what has arrived. Returns `false` at the end of the stream.
+async fn read_more(stream: &mut RecvStream, buffer: &mut BytesMut) -> Result<bool, ReadError> {
+    let mut chunks = [const { Bytes::new() }; READ_CHUNKS];
+    let count = stream.read_chunks(&mut chunks).await?;
+    let chunks = &chunks[..count.unwrap_or_default()];
+    buffer.reserve(chunks.iter().map(Bytes::len).sum());
+    chunks.iter().for_each(|chunk| buffer.extend_from_slice(chunk));
+    Ok(count.is_some())
 }
 
 impl Parcel {
-    /// Appends the request or answer. Its bytes must be within a limit below 4 GiB.
-    fn write(&self, out: &mut Vec<u8>) {
-        let length = u32::try_from(self.bytes.len()).expect("the bounds of requests and answers lie below 4 GiB");
-        out.extend_from_slice(&length.to_le_bytes());
-        out.extend_from_slice(&self.number.to_le_bytes());
-        out.push(self.kind as u8);
-        out.extend_from_slice(&self.bytes);
+    /// Takes all complete requests or answers out of the buffer, up to one that is malformed.
+    /// Returns also whether there is such a one.
+    fn take_all(buffer: &mut BytesMut, bytes_max: usize) -> (Vec<Self>, Result<(), Malformed>) {
+        let (mut parcels, is_large) = (Vec::new(), buffer.capacity() > IDLE_BYTES);
+        loop {
+            match Self::take(buffer, bytes_max) {
+                Ok(Some(parcel)) => parcels.push(parcel),
+                Ok(None) => break,
+                Err(malformed) => return (parcels, Err(malformed)),
+            }
+        }
+        if is_large && !parcels.is_empty() {
+            // Its memory is free once the parcels are.
+            *buffer = BytesMut::from(&buffer[..]);
+        }
+        (parcels, Ok(()))
     }
 
     /// Takes the first request or answer out of the buffer. Returns `None` if it has not arrived
@@ -79,8 +119,7 @@ impl Parcel {
             return Ok(None);
         }
         buffer.advance(HEADER_BYTES);
-        let bytes = buffer[..length].to_vec();
-        buffer.advance(length);
+        let bytes = buffer.split_to(length).freeze();
         Ok(Some(Self { number, kind, bytes }))
     }
 }
@@ -100,9 +139,15 @@ mod tests {
             (Kind::Answer, u64::MAX, vec![]),
             (Kind::NoAnswer, 0, vec![9]),
         ];
-        let parcels = parcels.map(|(kind, number, bytes)| Parcel { number, kind, bytes });
+        let parcels = parcels.map(|(kind, number, bytes)| Parcel {
+            number,
+            kind,
+            bytes: bytes.into(),
+        });
         let mut out = Vec::new();
-        parcels.iter().for_each(|parcel| parcel.write(&mut out));
+        for parcel in &parcels {
+            write_parcel((parcel.number, parcel.kind), &parcel.bytes, &mut out);
+        }
         let mut buffer = BytesMut::new();
         let mut taken = Vec::new();
         for byte in out {

@@ -1,145 +1,32 @@
-//! The server end of requests: reads them, calls the handler, and writes the answers as they come.
+//! The server end of requests: reads them, hands those that arrive together to the handler as one
+//! batch, and writes the answers as they come.
 
-use std::future::poll_fn;
-use std::panic::AssertUnwindSafe;
-use std::pin::{Pin, pin};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::BytesMut;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt, TryFutureExt};
+use futures_util::{FutureExt, StreamExt};
 use quinn::{Connection, RecvStream, SendStream};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio::task::{JoinSet, yield_now};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{Kind, Malformed, Parcel, READ_BYTES};
+use super::outbox::Outbox;
+use super::{Kind, Malformed, Parcel, read_more};
 use crate::limits::REQUESTS_IN_TASK;
 use crate::net::close::Close;
 use crate::net::endpoint::Shared;
 use crate::net::name::Caller;
-use crate::net::places::{UnderWay, Work};
+use crate::net::places::Work;
 use crate::net::refused::Cause;
-use crate::net::service::{AnswerBytes, Handler, Service};
+use crate::net::service::{Batch, Handler, Service};
 
-/// How many bytes of answers are put together for one write, unless the first alone has more.
-const WRITE_BYTES: usize = 256 << 10;
+/// Closes the outbox when serving ends, also if it is dropped where it waits.
+struct Closing(Arc<Outbox>);
 
-/// Counts the bytes of requests and answers that a connection makes this end hold.
-struct Ledger {
-    bytes_max: usize,
-    bytes: AtomicUsize,
-    freed: Notify,
-}
-
-impl Ledger {
-    fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self {
-            bytes_max,
-            bytes: AtomicUsize::new(0),
-            freed: Notify::new(),
-        })
-    }
-
-    fn hold(self: &Arc<Self>, bytes: usize) -> Held {
-        self.bytes.fetch_add(bytes, Ordering::AcqRel);
-        let ledger = Arc::clone(self);
-        Held { ledger, bytes }
-    }
-
-    /// Waits until more may be held. Only one task waits, so a mark that was left is for this task.
-    async fn room(&self) {
-        while self.bytes.load(Ordering::Acquire) >= self.bytes_max {
-            self.freed.notified().await;
-        }
-    }
-}
-
-/// Counts bytes in the ledger while this value exists.
-struct Held {
-    ledger: Arc<Ledger>,
-    bytes: usize,
-}
-
-impl Drop for Held {
+impl Drop for Closing {
     fn drop(&mut self) {
-        self.ledger.bytes.fetch_sub(self.bytes, Ordering::AcqRel);
-        self.ledger.freed.notify_one();
-    }
-}
-
-/// The right to work on a request: a place of its connection, and one of its caller.
-struct Permit {
-    _of_connection: OwnedSemaphorePermit,
-    _of_caller: UnderWay,
-    /// Its share of the bytes of all connections, if it is large.
-    _of_endpoint: Option<OwnedSemaphorePermit>,
-}
-
-/// An answer, and what becomes free once it is written.
-struct Answered {
-    parcel: Parcel,
-    held: Holding,
-}
-
-/// The right to work on a request, the bytes of its answer, and what the handler holds for these
-/// bytes.
-struct Holding {
-    _permit: Permit,
-    _bytes: Held,
-    _of_handler: Box<dyn Send>,
-}
-
-impl Answered {
-    fn write(self, out: &mut Vec<u8>) -> Holding {
-        self.parcel.write(out);
-        self.held
-    }
-}
-
-/// The duty to answer one request. If it is dropped, the caller is told that there is no answer.
-struct Duty {
-    number: u64,
-    bytes_max: usize,
-    answers: UnboundedSender<Answered>,
-    permit: Option<Permit>,
-    /// The bytes of the request, while it is worked on.
-    held: Held,
-}
-
-impl Duty {
-    fn answer(mut self, answer: AnswerBytes) {
-        let bytes = answer.bytes.len();
-        if bytes > self.bytes_max {
-            tracing::warn!(bytes, limit = self.bytes_max, "a response exceeds the size limit");
-            self.hand_over(Kind::AnswerTooLarge, Vec::new().into());
-        } else {
-            self.hand_over(Kind::Answer, answer);
-        }
-    }
-
-    fn hand_over(&mut self, kind: Kind, AnswerBytes { bytes, held }: AnswerBytes) {
-        let number = self.number;
-        if let Some(permit) = self.permit.take() {
-            let answered = Answered {
-                held: Holding {
-                    _permit: permit,
-                    _bytes: self.held.ledger.hold(bytes.len()),
-                    _of_handler: held,
-                },
-                parcel: Parcel { number, kind, bytes },
-            };
-            // The connection may have ended meanwhile, and then no caller waits.
-            let _ = self.answers.send(answered);
-        }
-    }
-}
-
-impl Drop for Duty {
-    fn drop(&mut self) {
-        self.hand_over(Kind::NoAnswer, Vec::new().into());
+        self.0.close();
     }
 }
 
@@ -151,19 +38,25 @@ pub(in crate::net) async fn serve(
     (mut sending, receiving): (SendStream, RecvStream),
     service: &Service,
 ) {
-    let (answers, answered) = unbounded_channel();
-    let handler = service.handler(caller.clone(), crate::net::tls::reads_annex(connection));
-    let mut handled = JoinSet::new();
-    let writing = write_answers(shared, &mut sending, answered);
+    let outbox = Closing(Outbox::new(work, &shared.bounds));
+    let mut requests = Requests {
+        shared,
+        outbox: &outbox.0,
+        handler: service.handler(caller.clone(), crate::net::tls::reads_annex(connection)),
+        waiting: JoinSet::new(),
+    };
+    let writing = write_answers(shared, &mut sending, &outbox.0);
     tokio::pin!(writing);
     let read = tokio::select! {
-        read = read_requests(shared, work, receiving, &handler, answers, &mut handled) => read,
+        biased;
         slow = &mut writing => {
             return if slow == Err(NotRead) { Close::AnswersNotRead.apply(connection) };
         }
+        read = requests.read(receiving) => read,
     };
     match read {
         Ok(()) => {
+            outbox.0.on_all_read();
             if writing.await == Err(NotRead) {
                 Close::AnswersNotRead.apply(connection);
             }
@@ -179,97 +72,67 @@ pub(in crate::net) async fn serve(
     }
 }
 
-/// Reads requests until the stream or its connection ends. Returns an error if the bytes are no
-/// request.
-async fn read_requests(
-    shared: &Shared,
-    work: &Arc<Work>,
-    mut stream: RecvStream,
-    handler: &Handler,
-    answers: UnboundedSender<Answered>,
-    handled: &mut JoinSet<()>,
-) -> Result<(), Malformed> {
-    let permits = Arc::new(Semaphore::new(shared.bounds.requests_max));
-    let ledger = Ledger::new(shared.bounds.requests_bytes_max);
-    let mut buffer = BytesMut::new();
-    let mut tasks = Tasks {
-        running: handled,
-        gathered: FuturesUnordered::new(),
-    };
-    loop {
-        match tasks.wait_for(pin!(stream.read_chunk(READ_BYTES, true))).await {
-            Ok(Some(chunk)) => buffer.extend_from_slice(&chunk.bytes),
-            Ok(None) if !buffer.is_empty() => return Err(Malformed),
-            Ok(None) | Err(_) => {
-                tasks.start();
-                return Ok(());
+/// The reading end of a stream of requests.
+struct Requests<'a> {
+    shared: &'a Shared,
+    outbox: &'a Arc<Outbox>,
+    handler: Handler,
+    /// The tasks of requests that the handler could not pass on at once.
+    waiting: JoinSet<()>,
+}
+
+impl Requests<'_> {
+    /// Reads requests until the stream or its connection ends. Returns an error if the bytes are no
+    /// request.
+    async fn read(&mut self, mut stream: RecvStream) -> Result<(), Malformed> {
+        let mut buffer = BytesMut::new();
+        loop {
+            match read_more(&mut stream, &mut buffer).await {
+                Ok(true) => {}
+                Ok(false) if !buffer.is_empty() => return Err(Malformed),
+                Ok(false) | Err(_) => return Ok(()),
             }
-        }
-        while let Some(Parcel { number, kind, bytes }) = Parcel::take(&mut buffer, shared.bounds.request_bytes_max)? {
-            if kind != Kind::Request {
+            let (mut requests, rest) = Parcel::take_all(&mut buffer, self.shared.bounds.request_bytes_max);
+            if requests.iter().any(|request| request.kind != Kind::Request) {
                 return Err(Malformed);
             }
-            let kib = (bytes.len() >> 10) as u32;
-            // At the limit nothing more is read, so the caller has to wait.
-            let permit = pin!(async {
-                ledger.room().await;
-                let permit = Arc::clone(&permits).acquire_owned().await;
-                Permit {
-                    _of_connection: permit.expect("the semaphore is never closed"),
-                    _of_caller: work.begin().await,
-                    _of_endpoint: match shared.requests_kib.get().filter(|_| kib > 0) {
-                        Some(all) => Arc::clone(all).acquire_many_owned(kib).await.ok(),
-                        None => None,
-                    },
-                }
-            });
-            let duty = Duty {
-                number,
-                bytes_max: shared.bounds.answer_bytes_max,
-                answers: answers.clone(),
-                permit: Some(tasks.wait_for(permit).await),
-                held: ledger.hold(bytes.len()),
-            };
-            // A panic ends only its own request, whose duty then tells the caller.
-            let answering = AssertUnwindSafe(handler(bytes)).catch_unwind();
-            tasks.add(answering.map_ok(|answer| duty.answer(answer)));
-        }
-        if buffer.is_empty() && buffer.capacity() > 2 * READ_BYTES {
-            buffer = BytesMut::new();
-        }
-    }
-}
-
-/// The tasks that work on the requests of a stream. Requests that have arrived together share one.
-struct Tasks<'a, F> {
-    running: &'a mut JoinSet<()>,
-    gathered: FuturesUnordered<F>,
-}
-
-impl<F: Future + Send + 'static> Tasks<'_, F> {
-    fn add(&mut self, request: F) {
-        self.gathered.push(request);
-        if self.gathered.len() >= REQUESTS_IN_TASK {
-            self.start();
-        }
-    }
-
-    /// Waits for something. The gathered requests do not wait with it.
-    async fn wait_for<T>(&mut self, mut awaited: Pin<&mut impl Future<Output = T>>) -> T {
-        poll_fn(|context| {
-            let polled = awaited.as_mut().poll(context);
-            if polled.is_pending() {
-                self.start();
+            // At a limit nothing more is read, so the caller has to wait.
+            while !requests.is_empty() {
+                self.take_some(&mut requests).await;
             }
-            polled
-        })
-        .await
+            rest?;
+            // A caller that sends without a pause must not keep the thread.
+            tokio::task::coop::consume_budget().await;
+        }
     }
 
-    fn start(&mut self) {
-        if !self.gathered.is_empty() {
-            self.running.spawn(std::mem::take(&mut self.gathered).count().map(drop));
-            while self.running.try_join_next().is_some() {}
+    /// Hands over as many of the first requests as the limits allow, and at least one.
+    async fn take_some(&mut self, requests: &mut Vec<Parcel>) {
+        let duties = self.outbox.admit(requests).await;
+        let mut batch = Vec::with_capacity(duties.len());
+        for (Parcel { bytes, .. }, mut duty) in requests.drain(..duties.len()).zip(duties) {
+            let kib = (bytes.len() >> 10) as u32;
+            if let Some(all) = self.shared.requests_kib.get().filter(|_| kib > 0) {
+                duty.of_endpoint = Arc::clone(all).try_acquire_many_owned(kib).ok();
+                if duty.of_endpoint.is_none() {
+                    // Those before it may hold the room that it needs.
+                    self.hand_over(std::mem::take(&mut batch));
+                    duty.of_endpoint = Arc::clone(all).acquire_many_owned(kib).await.ok();
+                }
+            }
+            batch.push((bytes, duty));
+        }
+        self.hand_over(batch);
+    }
+
+    /// A panic drops the duties of its requests, which tells their callers.
+    fn hand_over(&mut self, batch: Batch) {
+        let later = catch_unwind(AssertUnwindSafe(|| (self.handler)(batch))).unwrap_or_default();
+        let mut later = later.into_iter().map(|later| AssertUnwindSafe(later).catch_unwind());
+        while later.len() > 0 {
+            let together: FuturesUnordered<_> = later.by_ref().take(REQUESTS_IN_TASK).collect();
+            self.waiting.spawn(together.count().map(drop));
+            while self.waiting.try_join_next().is_some() {}
         }
     }
 }
@@ -279,33 +142,14 @@ impl<F: Future + Send + 'static> Tasks<'_, F> {
 struct NotRead;
 
 /// Writes answers until no more can come, or until the connection ends.
-async fn write_answers(
-    shared: &Shared,
-    stream: &mut SendStream,
-    mut answered: UnboundedReceiver<Answered>,
-) -> Result<(), NotRead> {
-    let mut out = Vec::new();
-    while let Some(first) = answered.recv().await {
-        // Answers come in groups, as transactions commit. Those that are ready go out together.
-        yield_now().await;
-        out.clear();
-        // From here on the bytes of the answer are only in `out`. They count as held until they are
-        // written.
-        let mut written = vec![first.write(&mut out)];
-        while out.len() < WRITE_BYTES
-            && let Ok(next) = answered.try_recv()
-        {
-            written.push(next.write(&mut out));
-        }
-        match timeout(shared.bounds.answer_time_max, stream.write_all(&out)).await {
-            Ok(Ok(())) => {}
+async fn write_answers(shared: &Shared, stream: &mut SendStream, outbox: &Outbox) -> Result<(), NotRead> {
+    while let Some(piece) = outbox.next().await {
+        let written = timeout(shared.bounds.answer_time_max, stream.write_all(&piece.bytes)).await;
+        if written.map_err(|_| NotRead)?.is_err() {
             // The connection has ended, or its caller wants no more answers.
-            Ok(Err(_)) => return Ok(()),
-            Err(_) => return Err(NotRead),
+            return Ok(());
         }
-        if out.capacity() > 4 * WRITE_BYTES {
-            out = Vec::new();
-        }
+        outbox.on_written(piece);
     }
     // The stream is finished only here, so this cannot fail.
     drop(stream.finish());

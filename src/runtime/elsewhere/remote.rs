@@ -2,26 +2,30 @@
 //! process.
 
 use std::net::{Ipv6Addr, SocketAddr};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc::Receiver;
-use tokio::sync::{Mutex, watch};
-use tokio::task::AbortHandle;
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::task::{AbortHandle, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::Directory;
 use super::wire::{Request, Response, decode, encode};
-use crate::driver::{Answer, Call, HeldBytes, ReplicaStatus};
+use crate::driver::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
 use crate::id::{GenesisId, NodeId};
 use crate::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
 use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError};
 use crate::protocol::{Refusal, Reply};
 
 use crate::runtime::mail::calls::Caller;
+
+/// How many calls go to the connection at once.
+const CALLS_AT_ONCE: usize = 1_024;
 
 /// How long an attempt to connect may take before another node is asked.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
@@ -50,7 +54,9 @@ pub(crate) struct Common {
     /// if one authority has signed the certificates of both.
     cluster: OnceLock<GenesisId>,
     /// How many calls are under way, at all nodes together.
-    calls: watch::Sender<usize>,
+    calls: AtomicUsize,
+    /// Tells that there are calls after a time without any, or that the cluster is known.
+    changed: Notify,
 }
 
 /// How calls reach one node.
@@ -61,8 +67,7 @@ pub(crate) struct Remote {
     common: Arc<Common>,
     /// How many calls are under way at this node.
     calls: AtomicUsize,
-    /// The shortest round trip that was seen on the checked connection, in microseconds.
-    round_trip_us: AtomicU64,
+
     connection: Mutex<Connecting>,
     /// The last connection on which the node has shown that it belongs to the cluster.
     checked: watch::Sender<Option<ClientConnection>>,
@@ -123,7 +128,7 @@ impl Remote {
         Arc::new(Self {
             common,
             calls: AtomicUsize::new(0),
-            round_trip_us: AtomicU64::new(u64::MAX),
+
             node,
             endpoint,
             address: watch::Sender::new(address),
@@ -136,19 +141,9 @@ impl Remote {
         self.node
     }
 
-    /// How many calls are under way, and the shortest round trip. `None` without a connection.
-    pub(crate) fn load(&self) -> Option<(usize, Duration)> {
-        self.checked()?;
-        let round_trip = Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed));
-        Some((self.calls.load(Ordering::Relaxed), round_trip))
-    }
-
-    /// Copies the round trip for [`Remote::load`], so that calls need not lock the connection.
-    pub(crate) fn note_round_trip(&self) {
-        if let Some(connection) = self.checked() {
-            self.round_trip_us
-                .store(connection.shortest_round_trip().as_micros() as u64, Ordering::Relaxed);
-        }
+    /// The shortest round trip; `None` without a connection.
+    pub(crate) fn round_trip(&self) -> Option<Duration> {
+        Some(self.checked()?.shortest_round_trip())
     }
 
     pub(crate) fn set_address(&self, address: Address) {
@@ -157,13 +152,23 @@ impl Remote {
 
     /// Sends a request and waits for the answer.
     pub(crate) async fn request(&self, request: &Request) -> Result<Response, NoResponse> {
-        let node = self.node;
-        let unreachable = |reason: String| NoResponse::Refused(Refusal::Unreachable { node, reason });
         let connection = match self.checked() {
             Some(connection) => connection,
             None => Box::pin(self.connect_for(request)).await?,
         };
         match connection.request(encode(request)).await {
+            Err(error @ (RequestError::Refused { .. } | RequestError::TooManyClients { .. })) => {
+                Err(self.turned_away(&error).await)
+            }
+            reply => self.response_of(reply.map(Bytes::from), request.is_read()),
+        }
+    }
+
+    /// Decodes the reply to a request. `is_read` is [that](Request::is_read) of the request.
+    fn response_of(&self, reply: Result<Bytes, RequestError>, is_read: bool) -> Result<Response, NoResponse> {
+        let node = self.node;
+        let unreachable = |reason: String| NoResponse::Refused(Refusal::Unreachable { node, reason });
+        match reply {
             Ok(bytes) => decode(&bytes).map_err(|error| {
                 tracing::error!(%node, error, "invalid response from a node; check that the versions match");
                 NoResponse::Unknown
@@ -173,19 +178,17 @@ impl Remote {
                 limit,
             })),
             Err(error @ (RequestError::Refused { .. } | RequestError::TooManyClients { .. })) => {
-                Err(self.turned_away(&error).await)
+                Err(NoResponse::Refused(self.refusal_of(&error)))
             }
             // Every other node would say the same of both errors, and a read changes nothing.
             Err(RequestError::TooLarge { bytes, limit }) => Err(NoResponse::Refused(Refusal::TooLarge {
                 what: format!("the request has {bytes} bytes"),
                 limit,
             })),
-            Err(RequestError::AnswerTooLarge { .. }) if request.is_read() => {
-                Err(NoResponse::Refused(Refusal::TooLarge {
-                    what: format!("the response exceeds the size limit of {node}"),
-                    limit: FRAME_BYTES_MAX,
-                }))
-            }
+            Err(RequestError::AnswerTooLarge { .. }) if is_read => Err(NoResponse::Refused(Refusal::TooLarge {
+                what: format!("the response exceeds the size limit of {node}"),
+                limit: FRAME_BYTES_MAX,
+            })),
             Err(error) if error.may_have_happened() => Err(NoResponse::Unknown),
             Err(error) => Err(unreachable(error.to_string())),
         }
@@ -210,12 +213,15 @@ impl Remote {
 
     /// The node has refused the connection after it was made, and has seen no request.
     async fn turned_away(&self, error: &RequestError) -> NoResponse {
+        NoResponse::Refused(self.connection.lock().await.fail(self.refusal_of(error)))
+    }
+
+    fn refusal_of(&self, error: &RequestError) -> Refusal {
         let (node, reason) = (self.node, format!("{}: {error}", *self.address.borrow()));
-        let refusal = match error {
+        match error {
             RequestError::Refused { .. } => Refusal::NoConnection { node, reason },
             _ => Refusal::Unreachable { node, reason },
-        };
-        NoResponse::Refused(self.connection.lock().await.fail(refusal))
+        }
     }
 
     /// Returns an error if the node belongs to another cluster, or does not say to which one.
@@ -245,8 +251,7 @@ impl Remote {
         }
         self.connection.lock().await.was_there = true;
         self.checked.send_replace(Some(connection.clone()));
-        self.note_round_trip();
-        self.common.calls.send_modify(|_| ());
+        self.common.changed.notify_waiters();
         Ok(())
     }
 
@@ -294,27 +299,57 @@ impl Remote {
     pub(crate) fn carry(self: &Arc<Self>, mut calls: Receiver<(Caller, Call)>) -> AbortHandle {
         let remote = Arc::clone(self);
         let carrying = async move {
-            let mut waiting = Vec::new();
-            while calls.recv_many(&mut waiting, REQUESTS_IN_TASK).await > 0 {
-                let calls = waiting
-                    .drain(..)
-                    .map(|(caller, call)| Arc::clone(&remote).call(caller, call));
-                drop(tokio::spawn(FuturesUnordered::from_iter(calls).count()));
+            let (mut waiting, mut were_many) = (Vec::new(), false);
+            while calls.recv_many(&mut waiting, CALLS_AT_ONCE).await > 0 {
+                // Answers come in groups, and each caller that gets one makes its next call. So this
+                // waits for them, unless the handle is nearly idle.
+                if were_many || remote.calls.load(Ordering::Relaxed) > 0 {
+                    yield_now().await;
+                    let more = std::iter::from_fn(|| calls.try_recv().ok());
+                    waiting.extend(more.take(CALLS_AT_ONCE));
+                }
+                were_many = waiting.len() > 1;
+                remote.send_all(waiting.drain(..));
             }
         };
         tokio::spawn(carrying).abort_handle()
     }
 
-    /// Makes one call. If the result is unknown, `caller` is dropped without an answer, which tells
-    /// it so.
-    async fn call(self: Arc<Self>, caller: Caller, call: Call) {
-        let Some((request, ticket)) = Request::of(call) else {
-            return;
-        };
-        let is_snapshot_read = matches!(request, Request::Read { .. } | Request::DryRun { .. });
+    /// Sends calls in one write. While there is no connection, each waits for one in a task.
+    fn send_all(self: &Arc<Self>, calls: impl Iterator<Item = (Caller, Call)>) {
+        let requests = calls.filter_map(|(caller, call)| {
+            let (request, ticket) = Request::of(call)?;
+            let call = UnderWay::begin(self, &request, (caller, ticket));
+            Some((request, call))
+        });
+        if let Some(connection) = self.checked() {
+            let encoded = |(request, call): (Request, UnderWay)| {
+                let is_read = request.is_read();
+                let on_answer = move |reply| {
+                    let response = call.counted.0.response_of(reply, is_read);
+                    call.end(response);
+                };
+                (encode(&request), on_answer)
+            };
+            return connection.request_all(requests.map(encoded).collect::<Vec<_>>());
+        }
+        let mut calls = requests.map(|(request, call)| async move {
+            let response = call.counted.0.request(&request).await;
+            call.end(response);
+        });
+        loop {
+            let together: FuturesUnordered<_> = calls.by_ref().take(REQUESTS_IN_TASK).collect();
+            if together.is_empty() {
+                return;
+            }
+            drop(tokio::spawn(together.count()));
+        }
+    }
+
+    /// The answer for the caller of a request; `None` if the result is unknown.
+    fn answer_of(&self, response: Result<Response, NoResponse>, is_snapshot_read: bool) -> Option<Answer> {
         let refused = |refusal| Some(Answer::Reply(Reply::Refused(refusal)));
-        let under_way = UnderWay::begin(&self);
-        let answer = match self.request(&request).await {
+        match response {
             Ok(Response::Reply(Reply::Settled(settlement))) => Some(Answer::Settled(settlement, HeldBytes::default())),
             Ok(Response::Reply(reply)) => Some(Answer::Reply(reply)),
             Ok(Response::Rows(rows)) => Some(Answer::Rows(rows, HeldBytes::default())),
@@ -333,11 +368,6 @@ impl Remote {
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
             | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_))
             | Err(NoResponse::Unknown) => None,
-        };
-        // Before the caller wakes up: it may have another transaction at once.
-        drop((under_way, ticket));
-        if let Some(answer) = answer {
-            caller.send(answer);
         }
     }
 
@@ -365,10 +395,18 @@ impl Remote {
     /// Waits until a call of the handle is under way, at any node, and the handle knows its
     /// cluster.
     pub(crate) async fn calls(&self) {
-        let Common { cluster, calls } = &*self.common;
-        let is_under_way = |calls: &usize| *calls > 0 && cluster.get().is_some();
-        // This fails only when the sender is gone, and the sender is in `self`.
-        let _ = calls.subscribe().wait_for(is_under_way).await;
+        let Common {
+            cluster,
+            calls,
+            changed,
+        } = &*self.common;
+        loop {
+            let changed = changed.notified();
+            if calls.load(Ordering::SeqCst) > 0 && cluster.get().is_some() {
+                return;
+            }
+            changed.await;
+        }
     }
 
     /// Returns the nodes that this node does not hear, as soon as they differ from `known`, or
@@ -432,27 +470,46 @@ impl Remote {
     }
 }
 
+/// A call that waits for its response.
+struct UnderWay {
+    counted: Counted,
+    ticket: Option<Ticket>,
+    caller: Caller,
+    is_snapshot_read: bool,
+}
+
 /// Counts a call as under way while this value exists.
-struct UnderWay(Arc<Remote>);
+struct Counted(Arc<Remote>);
 
 impl UnderWay {
-    fn begin(remote: &Arc<Remote>) -> Self {
+    fn begin(remote: &Arc<Remote>, request: &Request, (caller, ticket): (Caller, Option<Ticket>)) -> Self {
         remote.calls.fetch_add(1, Ordering::Relaxed);
-        remote.common.calls.send_if_modified(|calls| {
-            *calls += 1;
-            *calls == 1
-        });
-        Self(Arc::clone(remote))
+        if remote.common.calls.fetch_add(1, Ordering::SeqCst) == 0 {
+            remote.common.changed.notify_waiters();
+        }
+        Self {
+            counted: Counted(Arc::clone(remote)),
+            ticket,
+            caller,
+            is_snapshot_read: matches!(request, Request::Read { .. } | Request::DryRun { .. }),
+        }
+    }
+
+    /// If the result is unknown, the caller is dropped without an answer, which tells it so.
+    fn end(self, response: Result<Response, NoResponse>) {
+        let answer = self.counted.0.answer_of(response, self.is_snapshot_read);
+        // Before the caller wakes up: it may have another transaction at once.
+        drop((self.counted, self.ticket));
+        if let Some(answer) = answer {
+            self.caller.send(answer);
+        }
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for Counted {
     fn drop(&mut self) {
         self.0.calls.fetch_sub(1, Ordering::Relaxed);
-        self.0.common.calls.send_if_modified(|calls| {
-            *calls -= 1;
-            false
-        });
+        self.0.common.calls.fetch_sub(1, Ordering::SeqCst);
     }
 }
 

@@ -2,41 +2,32 @@
 
 use std::fmt;
 use std::future::Future;
-use std::pin::pin;
+
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::error::{ChangeMembersError, ReadError, ResolveError, SubmitError, Unavailable, Uncertain};
-use super::pace::Pace;
-use super::race::{Race, Said};
+use super::race::Running;
 use super::shared::{Shared, check_runtime};
 use crate::client;
+use crate::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
+
 use crate::driver::{Answer, Call};
 use crate::executor::{self, Known, SnapshotError, Status};
 use crate::id::{Epoch, TransactionId};
 use crate::key::Value;
 use crate::net;
-use crate::protocol::{Change, ReadMode, Refusal, Reply};
+use crate::protocol::{Change, Reply};
 use crate::runtime::mail::calls::{Calls, NotTaken};
 
 use crate::runtime::time::wall;
-use crate::thunk::{Registry, Resolution, Resolve, Thunk, Wrapped};
+use crate::thunk::{Registry, Resolution, Resolve, Thunk};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
-
-/// How long to wait before the replicas are asked again, when none of them takes a call at present.
-pub(crate) const PAUSE: Duration = Duration::from_millis(5);
-
-/// The longest such pause. It applies to reads for whose answer the replicas have no room.
-const PAUSE_MAX: Duration = Duration::from_millis(100);
-
-/// How long an [impatient](Plimsoll::impatient) handle waits for a replica that is not ready.
-const IMPATIENCE: Duration = Duration::from_millis(500);
+use crate::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
 
 /// A handle on a database. A clone is another handle on the same database. When the last handle is
 /// dropped, the replicas of this process stop at once, as in a crash.
@@ -80,17 +71,11 @@ impl fmt::Debug for Plimsoll {
     }
 }
 
-/// The result so far of submitting a transaction.
-#[derive(Default)]
-struct Attempts {
-    /// The replicas that have it and have not answered.
-    race: Race,
-    /// Why a replica that had it does not know the outcome.
-    doubt: Option<Uncertain>,
-    /// Why the replica that was asked last has refused.
-    refusal: Option<Refusal>,
-    /// Whether there were further attempts, of which nothing is noted here.
-    has_others: bool,
+/// The outcome of a transaction.
+struct Settled {
+    settlement: Settlement,
+    /// Whether no other attempt of it can have had an effect.
+    is_sole: bool,
 }
 
 impl Plimsoll {
@@ -151,17 +136,19 @@ impl Plimsoll {
         self.shared.check_room().map_err(SubmitError::Refused)?;
         self.check_indexes_kept(thunk)?;
         let arguments = client::arguments(thunk)?;
-        let (called, mut attempts) = ((&ThunkId::of::<T>(), &arguments), Attempts::default());
-        let mut settlement = self.settle_thunk(&mut attempts, self.next_id(), called).await?;
+        let called = (&ThunkId::of::<T>(), &arguments);
+        let Settled {
+            mut settlement,
+            is_sole,
+        } = self.settle_thunk(self.next_id(), called).await?;
         let is_mistimed = matches!(
             &settlement.outcome,
             Outcome::Aborted(Abort::Expired { .. } | Abort::FromFuture { .. })
         );
-        if is_mistimed && attempts.doubt.is_none() && attempts.race.is_over() && !attempts.has_others {
+        if is_mistimed && is_sole {
             // The id was made here, and no earlier attempt can have had an effect. So this
             // machine's clock is far from the database's time, which is known now.
-            attempts = Attempts::default();
-            settlement = self.settle_thunk(&mut attempts, self.next_id(), called).await?;
+            settlement = Box::pin(self.settle_thunk(self.next_id(), called)).await?.settlement;
         }
         committed::<T>(&settlement)
     }
@@ -189,7 +176,7 @@ impl Plimsoll {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
         let called = (&ThunkId::of::<T>(), &client::arguments(thunk)?);
-        committed::<T>(&self.settle_thunk(&mut Attempts::default(), id, called).await?)
+        committed::<T>(&self.settle_thunk(id, called).await?.settlement)
     }
 
     /// Submits a transaction whose thunk is known by name, with encoded arguments: for gateways and
@@ -206,228 +193,120 @@ impl Plimsoll {
         arguments: Value,
     ) -> Result<Settlement, SubmitError> {
         self.shared.check_room().map_err(SubmitError::Refused)?;
-        self.settle_thunk(&mut Attempts::default(), id, (&thunk, &arguments))
-            .await
+        Ok(self.settle_thunk(id, (&thunk, &arguments)).await?.settlement)
     }
 
     /// Settles a thunk without stages: in the wrapper if the cluster takes that, and otherwise as
     /// the release before would.
     async fn settle_thunk(
         &self,
-        attempts: &mut Attempts,
         id: TransactionId,
         (thunk, arguments): (&ThunkId, &Value),
-    ) -> Result<Settlement, SubmitError> {
+    ) -> Result<Settled, SubmitError> {
         let (registry, began) = (self.registry(), Instant::now());
         let mut first = None;
         if self.shared.may_wrap()
             && let Some(transaction) = client::admit_wrapped(&registry, id, thunk, arguments)?
         {
-            match self.settle_in(attempts, transaction).await {
-                Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => *attempts = Attempts::default(),
-                Ok(settlement) if settlement.ends_attempt() && registry.finds_keys(thunk) => first = Some(settlement),
+            match self.race_for(transaction).await {
+                Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => {}
+                Ok(Settled { settlement, .. }) if settlement.ends_attempt() && registry.finds_keys(thunk) => {
+                    first = Some(settlement)
+                }
                 ended => return ended,
             }
         }
         if !registry.finds_keys(thunk) {
             let transaction = client::admit(&registry, id, thunk.clone(), registry.bare_arguments(thunk, arguments))?;
-            return self.settle_in(attempts, transaction).await;
+            return self.race_for(transaction).await;
         }
-        attempts.has_others = true;
         // Each call copies its future several times, so the rarer ways are kept out of it.
-        Box::pin(self.settle_in_attempts(id, (thunk.clone(), arguments.clone()), first, began)).await
+        let settlement =
+            Box::pin(self.settle_in_attempts(id, (thunk.clone(), arguments.clone()), first, began)).await?;
+        let is_sole = false;
+        Ok(Settled { settlement, is_sole })
     }
 
     /// Returns a transaction's settlement. Asks one replica after the other as long as this is
     /// safe: a transaction in doubt is submitted again under the same id.
     pub(crate) async fn settle(&self, transaction: Transaction) -> Result<Settlement, SubmitError> {
-        self.settle_in(&mut Attempts::default(), transaction).await
+        Ok(self.race_for(transaction).await?.settlement)
     }
 
-    /// Like `settle`. Also leaves in `attempts` what became of the attempts.
-    async fn settle_in(
-        &self,
-        attempts: &mut Attempts,
-        mut transaction: Transaction,
-    ) -> Result<Settlement, SubmitError> {
+    pub(super) fn question(&self, kind: Kind, bytes: usize) -> Question {
+        Question {
+            kind,
+            bytes,
+            deadline: self.shared.deadline,
+            is_impatient: self.is_impatient,
+        }
+    }
+
+    async fn race_for(&self, mut transaction: Transaction) -> Result<Settled, SubmitError> {
         check_runtime()?;
         let is_confined = self.confine(&mut transaction)?;
         self.check_transaction(&transaction).map_err(SubmitError::Refused)?;
-        let id = transaction.id;
+        if self.shared.own.is_empty() {
+            // A node elsewhere computes the footprint itself.
+            transaction.footprint = Footprint::default();
+        }
+        let (id, bytes) = (transaction.id, transaction.arguments.as_bytes().len());
         let submit = |replica: &Calls| replica.submit(|| transaction.clone());
-        attempts.race.bytes = transaction.arguments.as_bytes().len();
+        let settled = |_: &Calls, answer| match answer {
+            Answer::Settled(settlement, _) => Ok(settlement),
+            _ => Err(Miss::Unknown(None)),
+        };
         // The span lies within that of the caller. While it is switched off, it costs nothing.
         let span = tracing::debug_span!(target: LOG_TARGET, "submit", %id);
-        let answered = {
-            let answered = pin!(self.until_answered(submit, attempts));
-            timeout(self.shared.deadline, answered).instrument(span).await
-        };
-        match answered {
-            Ok(Some(settlement)) => {
+        let mut running = Running::new(&self.shared, self.question(Kind::Transaction, bytes));
+        let failure = match running.run(submit, settled).instrument(span).await {
+            Ok(settlement) => {
                 self.shared.on_settled(settlement.record.hlc);
                 if is_confined {
                     self.check_confined(&settlement).map_err(SubmitError::Refused)?;
                 }
-                return Ok(settlement);
+                let is_sole = !running.race().has_doubt();
+                return Ok(Settled { settlement, is_sole });
             }
-            Ok(None) if attempts.refusal.as_ref().is_some_and(lacks_wrapper) => self.shared.on_no_wrapper(),
-            Ok(None) => {}
-            Err(_) if !attempts.race.is_over() => {
-                let why = Uncertain::Deadline(self.shared.deadline);
-                return Err(SubmitError::Unknown { id, why });
-            }
-            Err(_) => {}
+            Err(failure) => failure,
+        };
+        if running.race().refusal().is_some_and(lacks_wrapper) {
+            self.shared.on_no_wrapper();
         }
-        Err(match (attempts.doubt.clone(), attempts.refusal.clone()) {
-            (Some(why), _) => SubmitError::Unknown { id, why },
-            (None, Some(refusal)) => SubmitError::Refused(self.explained(refusal).await),
-            (None, None) => Unavailable::Stopped.into(),
-        })
+        let why = match failure {
+            Failure::Refused(refusal) => return Err(SubmitError::Refused(self.explained(refusal).await)),
+            Failure::Stopped => return Err(Unavailable::Stopped.into()),
+            Failure::Deadline => Uncertain::Deadline(self.shared.deadline),
+            Failure::Unknown(Some(doubt)) => Uncertain::Doubt(doubt),
+            Failure::Unknown(None) | Failure::Unreadable(_) => Uncertain::Stopped,
+        };
+        Err(SubmitError::Unknown { id, why })
     }
 
-    /// Returns `None` when asking again would not help, or when every replica has stopped.
-    async fn until_answered(
-        &self,
-        hand_over: impl Fn(&Calls) -> Result<oneshot::Receiver<Answer>, NotTaken>,
-        attempts: &mut Attempts,
-    ) -> Option<Settlement> {
-        let Attempts {
-            race, doubt, refusal, ..
-        } = attempts;
-        let since = self.is_impatient.then(Instant::now);
-        loop {
-            let mut last = None;
-            let mut judge = |replica: &Calls, said| match said {
-                Said::Answer(Answer::Settled(settlement, _)) => Some(Ok(settlement)),
-                Said::Answer(Answer::Reply(Reply::Refused(refusal))) if is_final(&refusal) => Some(Err(refusal)),
-                Said::Answer(Answer::Reply(Reply::Refused(refusal))) | Said::NotTaken(NotTaken::Refused(refusal)) => {
-                    self.shared.on_refusal(replica.node, &refusal);
-                    keep(&mut last, refusal);
-                    None
-                }
-                Said::NotTaken(NotTaken::Stopped) => None,
-                Said::Answer(answer) => {
-                    self.shared.pass_over(replica.node);
-                    *doubt = Some(match answer {
-                        Answer::Reply(Reply::Unknown(why)) => Uncertain::Doubt(why),
-                        _ => Uncertain::Stopped,
-                    });
-                    None
-                }
-                Said::Nothing => {
-                    self.shared.pass_over(replica.node);
-                    *doubt = Some(Uncertain::Stopped);
-                    None
-                }
-            };
-            let pace = self.shared.pace(ReadMode::Strict);
-            match self.shared.ask_in_turn(race, pace, &hand_over, &mut judge).await {
-                Some(Ok(settlement)) => return Some(settlement),
-                Some(Err(why)) => {
-                    *refusal = Some(why);
-                    // A replica that still owes an answer may have let the transaction happen.
-                    let settled = |replica: &Calls, said| judge(replica, said).and_then(Result::ok);
-                    return self.shared.hear_out(race, settled).await;
-                }
-                None => {}
-            }
-            refusal.clone_from(&last);
-            match last {
-                // A replica that still owes an answer may have let the transaction happen.
-                _ if !race.is_over() => {}
-                Some(refusal) if !is_awaited(&refusal, since) => return None,
-                None if self.shared.have_all_stopped() => return None,
-                _ => sleep(PAUSE).await,
-            }
-        }
-    }
-
-    /// Returns the answer of the first replica that can read, by calls of this mode. `call` makes
-    /// the call for a replica, and `take` takes the result out of its answer.
-    ///
-    /// With a `pace`, another replica may be asked while one has not answered yet.
+    /// Returns the answer of the first replica that can read. `call` makes the call for a replica,
+    /// and `take` takes the result out of its answer.
     pub(crate) async fn read_anywhere<A>(
         &self,
-        (mode, pace): (ReadMode, Option<&Arc<Pace>>),
+        kind: Kind,
         call: impl Fn(&Calls) -> Call,
         take: impl Fn(&Calls, Answer) -> Option<Result<A, SnapshotError>>,
     ) -> Result<A, ReadError> {
         check_runtime()?;
-        let mut refusal = None;
-        let reading = self.read_by_turns((mode, pace), call, take, &mut refusal);
-        match (timeout(self.shared.deadline, reading).await, refusal) {
-            (Ok(Err(ReadError::Refused(refusal))), _) => Err(ReadError::Refused(self.explained(refusal).await)),
-            (Ok(result), _) => result,
-            (Err(_), Some(refusal)) => Err(ReadError::Refused(refusal)),
-            (Err(_), None) => Err(ReadError::Deadline(self.shared.deadline)),
-        }
-    }
-
-    /// Leaves in `why_none` why the last replica refused, when all were asked and none could
-    /// answer.
-    ///
-    /// A call that fails because of a replica goes to the next one. A call that fails because of
-    /// the question does not.
-    async fn read_by_turns<A>(
-        &self,
-        (mode, pace): (ReadMode, Option<&Arc<Pace>>),
-        call: impl Fn(&Calls) -> Call,
-        take: impl Fn(&Calls, Answer) -> Option<Result<A, SnapshotError>>,
-        why_none: &mut Option<Refusal>,
-    ) -> Result<A, ReadError> {
-        let (mut pause, mut race) = (PAUSE, Race::default());
-        let since = self.is_impatient.then(Instant::now);
-        loop {
-            let (mut last, mut failure) = (None, None);
-            let judge = |replica: &Calls, said| match said {
-                Said::Answer(Answer::Reply(Reply::Refused(refusal))) if is_final(&refusal) => Some(Err(refusal)),
-                Said::Answer(Answer::Reply(Reply::Refused(refusal))) => {
-                    self.shared.on_refusal(replica.node, &refusal);
-                    keep(&mut last, refusal);
-                    None
-                }
-                Said::NotTaken(NotTaken::Refused(refusal)) => {
-                    last = Some(refusal);
-                    None
-                }
-                Said::Answer(answer) => match take(replica, answer)? {
-                    Ok(found) => Some(Ok(found)),
-                    // The replica cannot read its versions, or it has leapt over the snapshot.
-                    // Another replica may have the snapshot.
-                    Err(error) => {
-                        self.shared.pass_over(replica.node);
-                        failure = Some(error);
-                        None
-                    }
-                },
-                // The replica has stopped. A read can be asked again anywhere.
-                Said::NotTaken(NotTaken::Stopped) | Said::Nothing => None,
-            };
-            let hand_over = |replica: &Calls| replica.send(call(replica));
-            if let Some(found) = self.shared.ask_in_turn(&mut race, pace, hand_over, judge).await {
-                return found.map_err(ReadError::Refused);
-            }
-            // While a replica still owes an answer, this read waits for that answer.
-            *why_none = last.clone().filter(|_| race.is_over());
-            match (last, failure) {
-                _ if !race.is_over() => {}
-                (Some(refusal), _) if !is_awaited(&refusal, since) => {
-                    return Err(ReadError::Refused(refusal));
-                }
-                (None, Some(error @ SnapshotError::Failed)) => return Err(error.into()),
-                // In every other mode there is a newer snapshot to read.
-                (refusal, Some(error @ SnapshotError::Collected { .. }))
-                    if matches!(mode, ReadMode::At(_)) && !matches!(refusal, Some(Refusal::AnswersWait { .. })) =>
-                {
-                    return Err(error.into());
-                }
-                (None, _) if self.shared.have_all_stopped() => return Err(Unavailable::Stopped.into()),
-                (Some(Refusal::AnswersWait { .. }), _) => {
-                    sleep(pause).await;
-                    pause = PAUSE_MAX.min(2 * pause);
-                }
-                _ => sleep(PAUSE).await,
-            }
+        let send = |replica: &Calls| replica.send(call(replica));
+        let found = |replica: &Calls, answer| {
+            take(replica, answer)
+                .ok_or(Miss::Unknown(None))?
+                .map_err(Miss::Unreadable)
+        };
+        let ended = Running::new(&self.shared, self.question(kind, 0))
+            .run(send, found)
+            .await;
+        match ended {
+            Ok(found) => Ok(found),
+            Err(Failure::Refused(refusal)) => Err(ReadError::Refused(self.explained(refusal).await)),
+            Err(Failure::Unreadable(error)) => Err(error.into()),
+            Err(Failure::Deadline) => Err(ReadError::Deadline(self.shared.deadline)),
+            Err(Failure::Stopped | Failure::Unknown(_)) => Err(Unavailable::Stopped.into()),
         }
     }
 
@@ -463,7 +342,7 @@ impl Plimsoll {
 
     pub(super) async fn known_of(&self, id: TransactionId) -> Result<Status, Unavailable> {
         let mut lagging = None;
-        for replica in self.shared.by_turns().iter() {
+        for (_, replica) in self.shared.by_turns() {
             if let Ok(answer) = replica.send(Call::Status(id))
                 && let Ok(Answer::Status(status)) = answer.await
             {
@@ -534,59 +413,6 @@ impl Plimsoll {
             Ok(Answer::Reply(Reply::Unknown(doubt))) => Err(ChangeMembersError::Unknown(Uncertain::Doubt(doubt))),
             _ => Err(ChangeMembersError::Unknown(Uncertain::Stopped)),
         }
-    }
-}
-
-/// Whether a refusal passes by itself very soon: an epoch ends, a ceiling becomes durable, an
-/// answer is taken, or a client has paid off what it has spent.
-pub(crate) fn is_passing(refusal: &Refusal) -> bool {
-    matches!(
-        refusal,
-        Refusal::ClockExhausted
-            | Refusal::AnswersWait { .. }
-            | Refusal::ShareSpent
-            | Refusal::NotCoordinator { .. }
-            | Refusal::NotMember { .. }
-            | Refusal::Unreachable { .. }
-            | Refusal::Unavailable { .. }
-            | Refusal::Behind { .. }
-    )
-}
-
-/// Whether a call waits for a refusal to pass. `impatient_since` is when it began, if its handle is
-/// [impatient](Plimsoll::impatient).
-fn is_awaited(refusal: &Refusal, impatient_since: Option<Instant>) -> bool {
-    let is_not_ready = matches!(refusal, Refusal::Behind { .. } | Refusal::NotMember { .. });
-    is_passing(refusal) && !(is_not_ready && impatient_since.is_some_and(|since| since.elapsed() >= IMPATIENCE))
-}
-
-/// Keeps the refusal that matters most. A refusal that says only that a node cannot be reached
-/// tells nothing of the other nodes, so it does not replace another one.
-pub(crate) fn keep(last: &mut Option<Refusal>, refusal: Refusal) {
-    if last.is_none() || !matches!(refusal, Refusal::NoConnection { .. }) {
-        *last = Some(refusal);
-    }
-}
-
-/// Whether every other replica would refuse as well, now and later. Then the caller must change
-/// something.
-pub(crate) fn is_final(refusal: &Refusal) -> bool {
-    matches!(
-        refusal,
-        Refusal::NotAllowed { .. }
-            | Refusal::OutOfScope { .. }
-            | Refusal::TooLarge { .. }
-            | Refusal::NotWithGroups { .. }
-    ) || lacks_wrapper(refusal)
-}
-
-/// Whether a transaction was refused because a member runs a release without the wrapper. Such a
-/// member says so only in words.
-pub(super) fn lacks_wrapper(refusal: &Refusal) -> bool {
-    match refusal {
-        Refusal::Lacking { thunk, .. } => Wrapped::is(thunk),
-        Refusal::NotAdmitted { reason, .. } => reason.starts_with(&format!("thunk {} ", Wrapped::id())),
-        _ => false,
     }
 }
 

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use super::database::{Plimsoll, lacks_wrapper};
+use super::database::Plimsoll;
 use super::error::{DryRunError, ReadError};
 use crate::client;
+use crate::client::failover::{Kind, lacks_wrapper};
 use crate::driver::{Answer, Call, Tried};
 use crate::key::{Key, Value};
 use crate::protocol::ReadMode;
@@ -102,7 +103,7 @@ impl Plimsoll {
             Answer::Tried(tried, _) => Some(tried),
             _ => None,
         };
-        let (at, tried) = self.read_anywhere((mode, None), call, tried).await?;
+        let (at, tried) = self.read_anywhere(Kind::DryRun(mode), call, tried).await?;
         self.check_found(&tried).map_err(ReadError::Refused)?;
         Ok((at, tried))
     }

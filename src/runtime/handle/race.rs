@@ -1,182 +1,157 @@
-//! Asks several replicas one question and takes the first answer, so that one slow replica does not
-//! hold up the caller.
-//!
-//! This is safe: a transaction takes effect once under its id, however many replicas are asked for
-//! it, and a read has no effect. So a call that has no answer after some time goes to the next
-//! replica as well. `pace` says how long that time is.
+//! Runs the [race](crate::client::failover) of a call: sends it where the race says, and waits for
+//! answers and for the race's time.
 
 use std::future::{Future, pending, poll_fn};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{oneshot, watch};
+use tokio::time::sleep_until;
 
-use super::pace::{Pace, Second};
-use super::shared::{Replica, Shared};
+use super::shared::Shared;
+use crate::client::failover::{Failure, Miss, Next, Question, Race, SUSPECT_PATIENCE};
 use crate::driver::Answer;
-use crate::id::NodeId;
+use crate::protocol::Reply;
 use crate::runtime::mail::calls::{Calls, NotTaken};
 
-/// What a replica says to a question.
-pub(super) enum Said {
-    Answer(Answer),
-    /// The replica has certainly not seen the question.
-    NotTaken(NotTaken),
-    /// The replica has stopped, or the connection to it has broken, while the question was under
-    /// way.
-    Nothing,
+/// A call listens for news of silent nodes only once it has waited this long. Most calls end
+/// sooner, and no silence is noticed sooner.
+const LISTENS_AFTER: Duration = Duration::from_millis(10);
+
+/// A race, and the answers that it waits for. Dropping it ends the race.
+pub(super) struct Running<'a> {
+    shared: &'a Shared,
+    /// `None` only while this is dropped.
+    race: Option<Race>,
+    /// Each with the place of its replica.
+    open: Vec<(usize, oneshot::Receiver<Answer>)>,
 }
 
-/// The calls that are under way for one question, each at another replica.
-#[derive(Default)]
-pub(super) struct Race {
-    /// The bytes of the question.
-    pub(super) bytes: usize,
-    open: Vec<Open>,
-    seconds: Vec<Second>,
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        if let Some(race) = self.race.take() {
+            race.end(&mut self.shared.router());
+        }
+    }
 }
 
-struct Open {
-    replica: Replica,
-    answer: oneshot::Receiver<Answer>,
-    asked: Instant,
-}
-
-impl Race {
-    /// Whether no replica owes an answer to the question.
-    pub(super) fn is_over(&self) -> bool {
-        self.open.is_empty()
+impl<'a> Running<'a> {
+    pub(super) fn new(shared: &'a Shared, question: Question) -> Self {
+        Self {
+            shared,
+            race: Some(Race::new(question, shared.now())),
+            open: Vec::new(),
+        }
     }
 
-    fn is_asking(&self, node: NodeId) -> bool {
-        self.open.iter().any(|open| open.replica.node == node)
+    pub(super) fn race(&self) -> &Race {
+        self.race.as_ref().expect("it is not being dropped")
     }
 
-    /// Waits for the next answer. At least one replica must owe one.
-    async fn next(&mut self) -> (Open, Said) {
-        poll_fn(|context| {
-            for place in 0..self.open.len() {
-                if let Poll::Ready(answer) = Pin::new(&mut self.open[place].answer).poll(context) {
-                    let said = answer.map_or(Said::Nothing, Said::Answer);
-                    return Poll::Ready((self.open.remove(place), said));
-                }
+    /// Returns the first result. `hand_over` gives the call to a replica, and `take` takes the
+    /// result out of an answer that is no refusal.
+    pub(super) async fn run<A>(
+        &mut self,
+        hand_over: impl Fn(&Calls) -> Result<oneshot::Receiver<Answer>, NotTaken>,
+        take: impl Fn(&Calls, Answer) -> Result<A, Miss>,
+    ) -> Result<A, Failure> {
+        let Self { shared, race, open } = self;
+        let race = race.as_mut().expect("it is not being dropped");
+        let (mut now, mut words) = (shared.now(), None);
+        loop {
+            let next = race.next(&mut shared.router(), now);
+            match next {
+                Next::Fail(failure) => return Err(failure),
+                Next::Wait => {}
+                Next::Ask(place) => match hand_over(&shared.replicas()[place]) {
+                    Ok(answer) => open.push((place, answer)),
+                    Err(why) => {
+                        race.on_miss(&mut shared.router(), (place, Miss::NotTaken(why.refusal())), now);
+                        continue;
+                    }
+                },
             }
-            Poll::Pending
-        })
-        .await
+            let wake_at = match words.is_none() && shared.own.is_empty() {
+                true => race.wake_at().min(now.plus(LISTENS_AFTER)),
+                false => race.wake_at(),
+            };
+            let answered = tokio::select! {
+                biased;
+                answered = first_answer(open) => Some(answered),
+                () = sleep_until(shared.instant(wake_at)) => None,
+                () = news(&mut words) => None,
+            };
+            now = shared.now();
+            let Some((place, answer)) = answered else {
+                words.get_or_insert_with(|| shared.words.subscribe());
+                continue;
+            };
+            let result = match answer {
+                Some(Answer::Reply(Reply::Refused(refusal))) => Err(Miss::Refused(refusal)),
+                Some(Answer::Reply(Reply::Unknown(doubt))) => Err(Miss::Unknown(Some(doubt))),
+                Some(answer) => take(&shared.replicas()[place], answer),
+                None => Err(Miss::Unknown(None)),
+            };
+            match result {
+                Ok(result) => {
+                    race.on_result(&mut shared.router(), place, now);
+                    return Ok(result);
+                }
+                Err(miss) => race.on_miss(&mut shared.router(), (place, miss), now),
+            }
+        }
+    }
+}
+
+/// Waits for the next answer, and returns it with its place. There is no answer if the replica has
+/// stopped, or the connection to it has broken.
+async fn first_answer(open: &mut Vec<(usize, oneshot::Receiver<Answer>)>) -> (usize, Option<Answer>) {
+    poll_fn(|context| {
+        for number in 0..open.len() {
+            if let Poll::Ready(answer) = Pin::new(&mut open[number].1).poll(context) {
+                return Poll::Ready((open.remove(number).0, answer.ok()));
+            }
+        }
+        Poll::Pending
+    })
+    .await
+}
+
+/// Ends when the router has news of silence, if the caller listens.
+async fn news(words: &mut Option<watch::Receiver<()>>) {
+    match words {
+        // The sender lives as long as the handle.
+        Some(words) => drop(words.changed().await),
+        None => pending().await,
     }
 }
 
 impl Shared {
-    /// Ends when another replica should also be asked while this one owes an answer: because the
-    /// answer takes long, or because the node is said to be silent.
-    async fn is_doubtful(&self, node: NodeId, patience: Option<Duration>) {
-        let takes_long = async {
-            match patience {
-                Some(patience) => sleep(patience).await,
-                None => pending().await,
-            }
-        };
-        if !self.own.is_empty() {
-            return takes_long.await;
+    /// Ends when the replica at `place` becomes suspected. If it is suspected already, it ends after
+    /// a short time.
+    pub(super) async fn falls_silent(&self, place: usize) {
+        let (mut words, is_suspect) = (Some(self.words.subscribe()), || self.router().is_suspect(place));
+        if is_suspect() {
+            return tokio::time::sleep(SUSPECT_PATIENCE).await;
         }
-        tokio::select! {
-            () = takes_long => {}
-            () = self.suspects.gain(node) => {}
+        while !is_suspect() {
+            news(&mut words).await;
         }
-    }
-
-    /// Waits for all replicas that still owe an answer, until `judge` accepts one.
-    pub(super) async fn hear_out<A>(
-        &self,
-        race: &mut Race,
-        mut judge: impl FnMut(&Calls, Said) -> Option<A>,
-    ) -> Option<A> {
-        while !race.is_over() {
-            let (open, said) = race.next().await;
-            if let Some(found) = judge(&open.replica, said) {
-                return Some(found);
-            }
-        }
-        None
-    }
-
-    /// Asks one replica after the other, until `judge` accepts an answer or all were asked. `pace`
-    /// says when to ask the next replica although the one before has not answered yet. Without
-    /// `pace` only a suspicion that the node is silent does that, and no delay.
-    ///
-    /// `race` belongs to the question and is kept from call to call: a replica that still owes an
-    /// answer is not asked again.
-    pub(super) async fn ask_in_turn<A>(
-        &self,
-        race: &mut Race,
-        pace: Option<&Arc<Pace>>,
-        hand_over: impl Fn(&Calls) -> Result<oneshot::Receiver<Answer>, NotTaken>,
-        mut judge: impl FnMut(&Calls, Said) -> Option<A>,
-    ) -> Option<A> {
-        /// How long to wait for the replicas that owe an answer, before the others are asked again.
-        const BETWEEN: Duration = Duration::from_millis(100);
-        for replica in self.by_turns().iter() {
-            let node = replica.node;
-            if race.is_asking(node) {
-                continue;
-            }
-            match hand_over(&replica) {
-                Ok(answer) => race.open.push(Open {
-                    replica,
-                    answer,
-                    asked: Instant::now(),
-                }),
-                Err(why) => match judge(&replica, Said::NotTaken(why)) {
-                    Some(found) => return Some(found),
-                    None => continue,
-                },
-            }
-            while !race.is_over() {
-                let patience = pace.map(|pace| pace.patience(race.bytes));
-                let heard = tokio::select! {
-                    biased;
-                    heard = race.next() => Some(heard),
-                    () = self.is_doubtful(node, patience) => None,
-                };
-                let Some((open, said)) = heard else {
-                    let second = pace.map(Pace::second);
-                    if let Some(None) = second {
-                        continue;
-                    }
-                    // The next question goes to another replica at once.
-                    self.pass_over(node);
-                    race.seconds.extend(second.flatten());
-                    break;
-                };
-                if let Some(found) = judge(&open.replica, said) {
-                    self.on_answer(open.replica.node);
-                    pace.inspect(|pace| pace.on_answer(open.asked));
-                    return Some(found);
-                }
-            }
-        }
-        if !race.is_over()
-            && let Ok((open, said)) = timeout(BETWEEN, race.next()).await
-        {
-            return judge(&open.replica, said);
-        }
-        None
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use std::sync::{Arc, Mutex};
 
     use super::*;
     use crate::client;
-    use crate::driver::{Call, Gate, HeldBytes};
-    use crate::id::TransactionId;
+    use crate::client::failover::Kind;
+    use crate::driver::{Call, HeldBytes};
+    use crate::id::{NodeId, TransactionId};
     use crate::key::Value;
+    use crate::protocol::ReadMode;
     use crate::runtime::handle::database::Plimsoll;
     use crate::runtime::handle::shared::Elsewhere;
     use crate::runtime::mail::code::Code;
@@ -245,15 +220,15 @@ mod tests {
         let (database, [silent, other]) = database();
         let shared = &database.shared;
         let (first, second) = (NodeId::new(1), NodeId::new(2));
-        // Without a pace, no delay sends a call to another replica.
+        // No delay sends a dry run to another replica.
         let ask = async || {
             let transaction = || client::resolve(Plimsoll::new_id(), Plimsoll::new_id());
             let hand_over = |replica: &Calls| replica.submit(transaction);
-            let judge = |replica: &Calls, _| Some(replica.node);
-            shared.ask_in_turn(&mut Race::default(), None, hand_over, judge).await
+            let mut running = Running::new(shared, database.question(Kind::DryRun(ReadMode::Strict), 0));
+            running.run(hand_over, |replica, _| Ok(replica.node)).await.ok()
         };
         let telling = async {
-            sleep(Duration::from_millis(10)).await;
+            tokio::time::sleep(3 * LISTENS_AFTER).await;
             shared.on_word(second, &[first]);
         };
         let counts = || [&silent, &other].map(|ids| ids.lock().unwrap().len());
@@ -264,25 +239,5 @@ mod tests {
             (Some(second), [1, 2]),
             "the silent one is not asked any more"
         );
-    }
-
-    #[tokio::test]
-    async fn the_first_answer_is_heard_whoever_was_asked_first() {
-        let mut race = Race::default();
-        let mut ask = |number| {
-            let (sender, answer) = oneshot::channel();
-            let (replica, _) = Calls::new(NodeId::new(number), Gate::new(1));
-            let (replica, asked) = (Replica::only(replica), Instant::now());
-            race.open.push(Open { replica, answer, asked });
-            sender
-        };
-        let (slow, quick) = (ask(1), ask(2));
-        assert!(quick.send(Answer::Resigned).is_ok());
-        let (open, said) = race.next().await;
-        assert!(open.replica.node.number() == 2 && matches!(said, Said::Answer(Answer::Resigned)));
-        assert!(race.is_asking(NodeId::new(1)) && !race.is_asking(NodeId::new(2)));
-        drop(slow);
-        assert!(matches!(race.next().await, (_, Said::Nothing)));
-        assert!(race.is_over());
     }
 }

@@ -8,6 +8,7 @@ use tokio::task::yield_now;
 
 use super::database::{Plimsoll, Rows};
 use super::error::ReadError;
+use crate::client::failover::Kind;
 use crate::driver::{Answer, Call, Page};
 use crate::executor;
 use crate::key::{Key, KeyRange, Value};
@@ -165,9 +166,7 @@ async fn ask(database: &Plimsoll, mode: ReadMode, query: &Query) -> Result<Page,
         Answer::Rows(page, _) => Some(page),
         _ => None,
     };
-    database
-        .read_anywhere((mode, database.shared().pace(mode)), call, page)
-        .await
+    database.read_anywhere(Kind::Read(mode), call, page).await
 }
 
 #[cfg(test)]

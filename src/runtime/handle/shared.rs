@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
-use std::ops::Deref;
+
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
 use super::error::{ReadError, Unavailable};
-use super::pace::Pace;
-use super::spread::{self, Load};
-use super::suspects::Suspects;
+
 use super::together::StrictReads;
+use crate::client::failover::{Reach, Router};
 use crate::driver::{Budget, Page};
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
@@ -26,10 +26,10 @@ use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::ReplicaHandle;
 use crate::runtime::process::Process;
 use crate::runtime::time::wall;
-use crate::time::{Hlc, Timestamp};
+use crate::time::{Hlc, Monotonic, Timestamp};
 
-/// How often to try the first replica while another one is asked first.
-const PROBE_EVERY: Duration = Duration::from_secs(5);
+/// A timer is set no further ahead than this, because an `Instant` can overflow.
+const FAR: Duration = Duration::from_secs(30 * 365 * 86_400);
 
 /// From this difference to the database's time on, this machine's clock counts as wrong.
 const CLOCK_WRONG_FROM: Duration = Duration::from_secs(10);
@@ -66,11 +66,6 @@ pub(crate) trait Network: Send + Sync {
 
     /// How requests reach another node. `None` if its address is unknown.
     fn remote(&self, node: NodeId) -> Option<Arc<Remote>>;
-
-    /// How busy the handle keeps a node. `None` without a connection for calls.
-    fn load(&self, _: NodeId) -> Option<Load> {
-        None
-    }
 }
 
 pub(crate) struct Shared {
@@ -87,19 +82,13 @@ pub(crate) struct Shared {
     pub(crate) process: OnceLock<Arc<Process>>,
     /// The tables whose key type was compared with a stored row, each with the name of that type.
     pub(super) probed: Mutex<BTreeSet<(&'static str, &'static str)>>,
-    /// Which replica to ask first next time.
-    next: AtomicUsize,
-    /// When to try the first replica again, if another one is asked first; in milliseconds after
-    /// `began`.
-    probe_at_ms: AtomicU64,
-    /// When to try the wrapper again, in the same terms; 0 if it was never refused.
+    /// Knows the replicas by their places in `replicas`.
+    router: Mutex<Router>,
+    /// Changes when the router has news of silent nodes.
+    pub(super) words: watch::Sender<()>,
+    /// When to try the wrapper again, in milliseconds after `began`; 0 if it was never refused.
     wrap_at_ms: AtomicU64,
     began: Instant,
-    /// How long answers take: first of calls that wait for other nodes, then of calls that one node
-    /// answers alone.
-    paces: [Arc<Pace>; 2],
-    /// Which of the nodes elsewhere are said to be silent.
-    pub(super) suspects: Suspects,
     strict_reads: StrictReads,
     /// The newest timestamp that any answer has named, in milliseconds since the Unix epoch.
     newest_ms: AtomicU64,
@@ -139,7 +128,14 @@ impl Shared {
         deadline: Duration,
         network: Option<Box<dyn Network>>,
     ) -> Arc<Self> {
+        let reach = if network.is_some() {
+            Reach::Network
+        } else {
+            Reach::InProcess
+        };
         Arc::new(Self {
+            router: Mutex::new(Router::new(reach, replicas.iter().map(|replica| replica.node))),
+            words: watch::Sender::new(()),
             replicas: RwLock::new(replicas.into()),
             own,
             network,
@@ -148,12 +144,10 @@ impl Shared {
             budget: OnceLock::new(),
             process: OnceLock::new(),
             probed: Mutex::default(),
-            next: AtomicUsize::new(0),
-            probe_at_ms: AtomicU64::new(0),
+
             wrap_at_ms: AtomicU64::new(0),
             began: Instant::now(),
-            paces: Default::default(),
-            suspects: Suspects::default(),
+
             strict_reads: StrictReads::default(),
             newest_ms: AtomicU64::new(0),
             ahead_ms: AtomicI64::new(0),
@@ -173,7 +167,22 @@ impl Shared {
     /// Adds a node that was not known.
     pub(crate) fn add_replica(&self, replica: Calls) {
         let mut replicas = self.replicas.write().unwrap_or_else(PoisonError::into_inner);
+        self.router().add(replica.node);
         *replicas = replicas.iter().cloned().chain([replica]).collect();
+    }
+
+    pub(crate) fn router(&self) -> MutexGuard<'_, Router> {
+        // Each change is one step, so the data is complete even if a thread has panicked.
+        self.router.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The time as the router counts it.
+    pub(super) fn now(&self) -> Monotonic {
+        Monotonic(self.began.elapsed().as_micros() as u64)
+    }
+
+    pub(super) fn instant(&self, at: Monotonic) -> Instant {
+        self.began + Duration::from_micros(at.0).min(FAR)
     }
 
     /// Notes a timestamp that an answer has named.
@@ -245,26 +254,24 @@ impl Shared {
         self.own.iter().for_each(ReplicaHandle::stop);
     }
 
-    /// Returns the replicas in the order in which to ask them. If all replicas are in this process,
-    /// they take turns at being first. Otherwise a replica that answers stays first, until it has
-    /// [many calls](spread).
-    pub(crate) fn by_turns(&self) -> Turns {
-        let turns = self.beginning_at(self.turn());
-        Turns {
-            relief: self.relief(&turns),
-            ..turns
-        }
+    /// Returns the replicas in the order in which to ask them.
+    pub(super) fn by_turns(&self) -> Vec<(usize, Calls)> {
+        let order = self.router().order(self.now());
+        self.at_places(order)
     }
 
-    /// The place of a replica that should be asked before the first one of these.
-    fn relief(&self, turns: &Turns) -> Option<usize> {
-        let network = self.network.as_ref()?;
-        // Those before the first one were passed over.
-        let rest = turns.replicas.iter().enumerate().skip(turns.first);
-        let heard = rest.filter(|(_, replica)| !turns.suspects.contains(&replica.node));
-        let mut loads = heard.map(|(place, replica)| Some((place, network.load(replica.node)?)));
-        let (_, first) = loads.next()??;
-        spread::relief(first, loads.flatten())
+    /// Returns the replicas from this one on. Those that are said to be silent come last.
+    pub(super) fn beginning_at(&self, turn: usize) -> Vec<(usize, Calls)> {
+        let order = self.router().order_from(turn);
+        self.at_places(order)
+    }
+
+    fn at_places(&self, places: Vec<usize>) -> Vec<(usize, Calls)> {
+        let replicas = self.replicas();
+        places
+            .into_iter()
+            .map(|place| (place, replicas[place].clone()))
+            .collect()
     }
 
     /// Reads a page on this thread, without a call. Returns `None` if no replica of this process
@@ -313,75 +320,14 @@ impl Shared {
 
     /// Returns which replica to ask first next.
     pub(crate) fn turn(&self) -> usize {
-        match self.network {
-            None => self.next.fetch_add(1, Ordering::Relaxed),
-            // The first replica is the nearest. From time to time it is tried again, in case it is
-            // back.
-            Some(_) => match self.next.load(Ordering::Relaxed) {
-                next if next.is_multiple_of(self.replicas().len()) || !self.is_probe_due() => next,
-                _ => 0,
-            },
-        }
+        self.router().turn(self.now())
     }
 
-    /// Whether it is time to try the first replica again. After a `true` the next one comes only
-    /// some time later.
-    fn is_probe_due(&self) -> bool {
-        let now_ms = self.began.elapsed().as_millis() as u64;
-        let next_ms = now_ms + PROBE_EVERY.as_millis() as u64;
-        let taken = self
-            .probe_at_ms
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |at_ms| {
-                (at_ms <= now_ms).then_some(next_ms)
-            });
-        taken.is_ok()
-    }
-
-    /// How long answers to submits, and to reads of this mode, take. Returns `None` where no second
-    /// replica is asked meanwhile: there is no other, or all replicas share a process.
-    pub(super) fn pace(&self, mode: ReadMode) -> Option<&Arc<Pace>> {
-        let [of_many, of_one] = &self.paces;
-        let pace = match mode {
-            ReadMode::Snapshot | ReadMode::At(_) => of_one,
-            ReadMode::Strict | ReadMode::After(_) | ReadMode::Bounded(_) => of_many,
-        };
-        let are_others = self.network.is_some() && self.replicas().len() > 1;
-        are_others.then_some(pace)
-    }
-
-    /// Notes which nodes `witness` says are silent, in place of what it said before. For a witness
-    /// that does not answer, `silent` names only the witness itself.
+    /// See [`Router::on_word`].
     pub(crate) fn on_word(&self, witness: NodeId, silent: &[NodeId]) {
-        for node in self.suspects.on_word(witness, silent) {
-            self.ask_first_again(node);
-        }
-    }
-
-    /// Notes that a replica has answered a call.
-    pub(super) fn on_answer(&self, replica: NodeId) {
-        self.suspects.on_answer(replica);
-        self.ask_first_again(replica);
-    }
-
-    /// Notes that a replica answers. If it is the first one, calls ask it first again.
-    fn ask_first_again(&self, replica: NodeId) {
-        let is_first = || self.replicas().first().is_some_and(|first| first.node == replica);
-        if self.network.is_some() && self.next.load(Ordering::Relaxed) != 0 && is_first() {
-            self.next.store(0, Ordering::Relaxed);
-        }
-    }
-
-    /// Returns the replicas with this one first. Those that are said to be silent come after all
-    /// others.
-    pub(crate) fn beginning_at(&self, turn: usize) -> Turns {
-        let replicas = self.replicas();
-        let first = turn % replicas.len();
-        let suspects = self.suspects.among(replicas.iter().map(|replica| replica.node));
-        Turns {
-            replicas,
-            first,
-            relief: None,
-            suspects,
+        let is_news = self.router().on_word(witness, silent);
+        if is_news {
+            self.words.send_replace(());
         }
     }
 
@@ -395,92 +341,8 @@ impl Shared {
         }
     }
 
-    /// Notes that a replica cannot be asked: the next call asks another one first.
-    pub(crate) fn pass_over(&self, replica: NodeId) {
-        if self.network.is_some() {
-            let replicas = self.replicas();
-            let place = replicas.iter().position(|other| other.node == replica);
-            let place = place.unwrap_or_default();
-            // Only the first call that passes this replica over moves the turn.
-            let moved = self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| {
-                (next % replicas.len() == place).then_some(place + 1)
-            });
-            if moved.is_ok() {
-                // Some time passes before the replica is tried again.
-                let probe_at = self.began.elapsed() + PROBE_EVERY;
-                self.probe_at_ms.store(probe_at.as_millis() as u64, Ordering::Relaxed);
-            }
-        }
-    }
-
-    /// Passes over a replica that cannot be reached, or is behind. Other refusals pass sooner.
-    pub(crate) fn on_refusal(&self, replica: NodeId, refusal: &Refusal) {
-        if matches!(
-            refusal,
-            Refusal::Unreachable { .. } | Refusal::NoConnection { .. } | Refusal::Behind { .. }
-        ) {
-            self.pass_over(replica);
-        }
-    }
-
     pub(crate) fn have_all_stopped(&self) -> bool {
         self.replicas().iter().all(Calls::has_stopped)
-    }
-}
-
-/// Replicas in the order in which to ask them.
-pub(crate) struct Turns {
-    replicas: Arc<[Calls]>,
-    first: usize,
-    /// Comes before the first one, which is busy.
-    relief: Option<usize>,
-    suspects: Vec<NodeId>,
-}
-
-impl Turns {
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Replica> {
-        let count = self.replicas.len();
-        let places = move || (self.first..self.first + count).map(move |turn| turn % count);
-        let is_suspect = |place: &usize| self.suspects.contains(&self.replicas[*place].node);
-        let heard = places().filter(move |place| !is_suspect(place));
-        let order = heard.chain(places().filter(move |place| is_suspect(place)));
-        let rest = order.filter(|place| Some(*place) != self.relief);
-        self.relief.into_iter().chain(rest).map(|place| Replica {
-            all: Arc::clone(&self.replicas),
-            place,
-        })
-    }
-}
-
-/// How to reach one replica. A caller may keep it for longer than the replica's turn lasts.
-pub(crate) struct Replica {
-    all: Arc<[Calls]>,
-    place: usize,
-}
-
-impl Replica {
-    /// The replica's place among all replicas, as a turn.
-    pub(super) fn place(&self) -> usize {
-        self.place
-    }
-}
-
-#[cfg(test)]
-impl Replica {
-    /// The only replica of a database.
-    pub(super) fn only(calls: Calls) -> Self {
-        Self {
-            all: Arc::new([calls]),
-            place: 0,
-        }
-    }
-}
-
-impl Deref for Replica {
-    type Target = Calls;
-
-    fn deref(&self) -> &Calls {
-        &self.all[self.place]
     }
 }
 
@@ -506,76 +368,5 @@ impl Network for Elsewhere {
 
     fn remote(&self, _: NodeId) -> Option<Arc<Remote>> {
         None
-    }
-
-    /// Nodes from 10 on are connected, and n10 is busy.
-    fn load(&self, node: NodeId) -> Option<Load> {
-        let (calls, round_trip) = (if node.number() == 10 { 10_000 } else { 0 }, Duration::ZERO);
-        (node.number() >= 10).then_some(Load { calls, round_trip })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::driver::Gate;
-    use crate::thunk::Registry;
-
-    #[tokio::test]
-    async fn who_is_said_to_be_silent_is_asked_last_until_nobody_says_so_or_it_answers() {
-        let ways = [1, 2, 3].map(|node| Calls::new(NodeId::new(node), Gate::new(1)).0);
-        let code = Code::new(Registry::with_builtins());
-        let shared = Shared::elsewhere(ways.to_vec(), code, DEADLINE, Box::new(Elsewhere));
-        let [first, second, third] = ways.map(|way| way.node);
-        let order = || shared.by_turns().iter().map(|replica| replica.node).collect::<Vec<_>>();
-        shared.on_word(second, &[first]);
-        assert_eq!(order(), [second, third, first]);
-        shared.on_word(third, &[first]);
-        shared.on_word(second, &[]);
-        assert_eq!(order(), [second, third, first], "the third still says so");
-        // A call had passed the node over before any witness named it.
-        shared.pass_over(first);
-        shared.on_word(third, &[]);
-        assert_eq!(order(), [first, second, third]);
-        shared.on_word(second, &[first]);
-        shared.on_answer(first);
-        assert_eq!(order(), [first, second, third], "it has answered since");
-        for silent in [first, second, third] {
-            shared.on_word(silent, &[silent]);
-        }
-        assert_eq!(order(), [first, second, third], "nobody is better than another");
-    }
-
-    #[tokio::test]
-    async fn the_first_replica_is_tried_again_and_is_the_first_once_it_answers() {
-        let ways: Vec<Calls> = (1..=3)
-            .map(|node| Calls::new(NodeId::new(node), Gate::new(1)).0)
-            .collect();
-        let code = Code::new(Registry::with_builtins());
-        let shared = Shared::elsewhere(ways.clone(), code, DEADLINE, Box::new(Elsewhere));
-        assert_eq!(shared.turn(), 0);
-        shared.pass_over(ways[0].node);
-        assert_eq!([shared.turn(), shared.turn()], [1, 1], "it is given time");
-        shared.probe_at_ms.store(0, Ordering::Relaxed);
-        assert_eq!([shared.turn(), shared.turn()], [0, 1], "one question tries it");
-        shared.on_answer(ways[1].node);
-        assert_eq!(shared.turn(), 1);
-        shared.on_answer(ways[0].node);
-        assert_eq!(shared.turn(), 0);
-    }
-
-    #[tokio::test]
-    async fn a_busy_replica_is_relieved_by_one_that_is_connected_and_heard() {
-        let ways = [10, 2, 11, 12].map(|node| Calls::new(NodeId::new(node), Gate::new(1)).0);
-        let code = Code::new(Registry::with_builtins());
-        let shared = Shared::elsewhere(ways.to_vec(), code, DEADLINE, Box::new(Elsewhere));
-        for (silent, order) in [
-            (vec![], [11, 10, 2, 12]),
-            (vec![ways[2].node], [12, 10, 2, 11]),
-            (vec![ways[2].node, ways[3].node], [10, 2, 11, 12]),
-        ] {
-            shared.on_word(ways[0].node, &silent);
-            assert!(shared.by_turns().iter().map(|replica| replica.node.number()).eq(order));
-        }
     }
 }

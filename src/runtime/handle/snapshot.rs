@@ -8,10 +8,11 @@ use futures_util::stream::{Stream, try_unfold};
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
-use super::database::{PAUSE, Plimsoll};
+use super::database::Plimsoll;
 use super::error::ReadError;
 use super::read::Pages;
 use super::shared::check_runtime;
+use crate::client::failover::PAUSE;
 use crate::driver::LocalReader;
 use crate::executor::{Answer, Lease, SnapshotError};
 use crate::key::{Key, Value};

@@ -5,9 +5,10 @@ use std::task::{Context, Poll};
 
 use tokio::time::{Instant, timeout};
 
-use super::database::{Committed, PAUSE, Plimsoll, committed, lacks_wrapper};
+use super::database::{Committed, Plimsoll, committed};
 use super::error::{ReadError, StagedError, SubmitError, Uncertain};
 use super::shared::check_runtime;
+use crate::client::failover::{PAUSE, lacks_wrapper};
 use crate::client::staged::{self, Ask, AskId, End, Ended, Invalid, Mailbox, Stage, Staging, Told};
 use crate::codec::decode_value;
 use crate::executor::{Known, SnapshotError, content_of};

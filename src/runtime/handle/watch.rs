@@ -11,10 +11,11 @@ use std::time::Duration;
 use futures_util::stream::{Stream, try_unfold};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::database::{PAUSE, Plimsoll, is_passing, keep};
+use super::database::Plimsoll;
 use super::error::{ReadError, Unavailable, WatchError};
 use super::shared::check_runtime;
 use super::snapshot::{Entries, Snapshot};
+use crate::client::failover::{PAUSE, is_passing, keep};
 use crate::driver::{Answer, Call};
 use crate::executor::{Changes, ChangesQuery, KeyChange, Place, SnapshotError};
 use crate::key::{Key, KeyRange};
@@ -286,7 +287,7 @@ impl Watch {
             limit: 1,
         };
         let replicas = self.database.shared().beginning_at(self.turn);
-        if let Some(replica) = replicas.iter().next() {
+        if let Some((_, replica)) = replicas.into_iter().next() {
             // The answer says nothing. A replica without old versions gives it only after a while.
             let _ = timeout(ANNOUNCED_WITHIN, ask_one(&replica, &query)).await;
         }
@@ -309,16 +310,16 @@ impl Watch {
         loop {
             let (mut refusal, mut oldest_kept, mut is_any_silent) = (None, None::<Hlc>, false);
             let replicas = self.database.shared().beginning_at(self.turn);
-            for replica in replicas.iter() {
+            for (place, replica) in replicas {
                 let asked = tokio::select! {
                     asked = ask_one(&replica, &query) => asked,
-                    () = self.database.shared().suspects.gain(replica.node) => Asked::Gone,
+                    () = self.database.shared().falls_silent(place) => Asked::Gone,
                 };
                 match asked {
                     Asked::Answer(changes) => {
                         // A replica that has made no progress may be cut off from the others.
                         let has_come_on = changes.upto > query.after;
-                        self.turn = replica.place() + usize::from(!has_come_on);
+                        self.turn = place + usize::from(!has_come_on);
                         return Ok(changes);
                     }
                     Asked::Refused(why) => keep(&mut refusal, why),

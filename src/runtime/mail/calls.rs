@@ -6,11 +6,12 @@
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::sync::mpsc::{Permit, Receiver, Sender, channel};
 use tokio::sync::oneshot;
 
 use crate::driver::{self, Answer, Call, ClientShare, Gate, Intent, LocalReader, NotLetIn, Page, Ticket};
 use crate::id::NodeId;
+use crate::net::{AnswerBytes, Duty};
 use crate::protocol::{Query, ReadMode, Refusal, Reply};
 use crate::time::Hlc;
 use crate::time::Now;
@@ -19,10 +20,19 @@ use crate::transaction::Transaction;
 /// How many calls may wait until a replica takes them in.
 const CALLS_MAX: usize = 4_096;
 
+/// Encodes an answer for a client elsewhere.
+pub(crate) type Respond = Arc<dyn Fn(Answer) -> AnswerBytes + Send + Sync>;
+
+/// Who waits for an answer.
+enum Waiter {
+    Task(oneshot::Sender<Answer>),
+    /// The thread that has the answer encodes it, and no task waits for it.
+    Connection(Duty, Respond),
+}
+
 /// Where the answer to a call goes.
-#[derive(Debug)]
 pub(crate) struct Caller {
-    answer: oneshot::Sender<Answer>,
+    waiter: Waiter,
     /// The share of the client elsewhere for which the call is made.
     share: Option<Arc<ClientShare>>,
     /// The gate of the replica, which counts refusals.
@@ -35,13 +45,25 @@ impl Caller {
         if let Answer::Reply(Reply::Refused(refusal)) = &answer {
             self.gate.count_refusal(refusal);
         }
-        let _ = self.answer.send(answer);
+        match self.waiter {
+            Waiter::Task(task) => drop(task.send(answer)),
+            Waiter::Connection(duty, respond) => duty.answer(respond(answer)),
+        }
+    }
+}
+
+impl std::fmt::Debug for Caller {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Caller").finish_non_exhaustive()
     }
 }
 
 impl driver::Caller for Caller {
     fn is_gone(&self) -> bool {
-        self.answer.is_closed()
+        match &self.waiter {
+            Waiter::Task(task) => task.is_closed(),
+            Waiter::Connection(duty, _) => duty.is_void(),
+        }
     }
 
     fn share(&self) -> Option<&Arc<ClientShare>> {
@@ -56,6 +78,16 @@ pub(crate) enum NotTaken {
     Refused(Refusal),
     /// The replica has stopped.
     Stopped,
+}
+
+impl NotTaken {
+    /// The refusal; `None` if the replica has stopped.
+    pub(crate) fn refusal(self) -> Option<Refusal> {
+        match self {
+            Self::Refused(refusal) => Some(refusal),
+            Self::Stopped => None,
+        }
+    }
 }
 
 /// How calls reach a replica, which may be in another process.
@@ -155,7 +187,8 @@ impl Calls {
         }
         let enter = self.gate.enter();
         let ticket = enter.map_err(|refusal| NotTaken::Refused(self.refuse(refusal)))?;
-        self.submit_with(ticket, transaction())
+        let transaction = transaction();
+        self.send(Call::Submit { transaction, ticket })
     }
 
     /// Admits a transaction of the client for which calls are made, by [the client's
@@ -167,32 +200,40 @@ impl Calls {
         }
     }
 
-    /// Hands over a transaction that was admitted.
-    pub(crate) fn submit_with(
-        &self,
-        ticket: Ticket,
-        transaction: Transaction,
-    ) -> Result<oneshot::Receiver<Answer>, NotTaken> {
-        self.send(Call::Submit { transaction, ticket })
-    }
-
     /// Returns a caller of the replica, and the receiver of its answer. If the caller is dropped,
     /// the receiver closes without an answer.
     pub(crate) fn caller(&self) -> (Caller, oneshot::Receiver<Answer>) {
         let (answer, coming) = oneshot::channel();
+        (self.caller_for(Waiter::Task(answer)), coming)
+    }
+
+    fn caller_for(&self, waiter: Waiter) -> Caller {
         let (share, gate) = (self.share.clone(), Arc::clone(&self.gate));
-        (Caller { answer, share, gate }, coming)
+        Caller { waiter, share, gate }
     }
 
     /// Hands over a call. Returns the receiver of its answer; that closes without an answer if the
     /// replica stops.
     pub(crate) fn send(&self, call: Call) -> Result<oneshot::Receiver<Answer>, NotTaken> {
-        let (caller, answer) = self.caller();
-        match self.sender.try_send((caller, call)) {
-            Ok(()) => Ok(answer),
-            Err(TrySendError::Full(_)) => Err(NotTaken::Refused(self.refuse(calls_wait()))),
-            Err(TrySendError::Closed(_)) => Err(NotTaken::Stopped),
+        let (place, (caller, answer)) = (self.reserve()?, self.caller());
+        place.send((caller, call));
+        Ok(answer)
+    }
+
+    /// Hands over the call of a request. Returns the duty if the replica does not take the call.
+    pub(crate) fn forward(&self, call: Call, duty: Duty, respond: &Respond) -> Option<(Duty, NotTaken)> {
+        match self.reserve() {
+            Ok(place) => place.send((self.caller_for(Waiter::Connection(duty, Arc::clone(respond))), call)),
+            Err(why) => return Some((duty, why)),
         }
+        None
+    }
+
+    fn reserve(&self) -> Result<Permit<'_, (Caller, Call)>, NotTaken> {
+        self.sender.try_reserve().map_err(|error| match error {
+            TrySendError::Full(()) => NotTaken::Refused(self.refuse(calls_wait())),
+            TrySendError::Closed(()) => NotTaken::Stopped,
+        })
     }
 }
 

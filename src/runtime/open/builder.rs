@@ -21,6 +21,7 @@ use super::tables;
 use super::thunks::Thunks;
 use crate::runtime::mail::inbox::{ReplicaHandle, inbox};
 use crate::runtime::mail::transport::Channels;
+use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::{Clocks, wall};
 
@@ -319,6 +320,7 @@ impl Builder {
                 seed: uuid::Uuid::new_v4().as_u64_pair().0,
             };
             let transport = Channels::new(node, inboxes.clone());
+            let event_loop = EventLoop::start(node)?;
             let thread = match stores.next() {
                 Some(store) => {
                     let (flushed, now) = (&store.flushed(), clocks.now().monotonic);
@@ -341,6 +343,7 @@ impl Builder {
                     let mut driver = Driver::new(config, shape.clone(), Some(restart), Policy::default(), gate);
                     driver.assume_current_level();
                     replica::start(Parts {
+                        event_loop,
                         driver,
                         log: LogWriter::new(log),
                         worker: shaped(Worker::noting(id, state, Policy::default(), notes), &shape, groups)?
@@ -359,6 +362,7 @@ impl Builder {
                     let state = || MemoryState::new(Arc::clone(&registry));
                     let groups = (1..=self.groups).map(|group| (GroupId::new(group), state()));
                     replica::start(Parts {
+                        event_loop,
                         driver: Driver::new(config, shape.clone(), None, Policy::default(), gate),
                         log: LogWriter::new(log),
                         worker: shaped(Worker::new(id, state(), Policy::default()), &shape, groups)?.within(budget),

@@ -19,7 +19,7 @@ use crate::runtime::elsewhere::directory::Directory;
 use crate::runtime::elsewhere::remote::{Common, Remote, anywhere};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Network, Shared, check_runtime};
-use crate::runtime::handle::spread::Load;
+
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::thunk::{Registry, Thunk, ThunkList};
@@ -198,11 +198,6 @@ impl Network for Arc<Remotes> {
     fn remote(&self, node: NodeId) -> Option<Arc<Remote>> {
         self.known().remotes.get(&node).cloned()
     }
-
-    fn load(&self, node: NodeId) -> Option<Load> {
-        let (calls, round_trip) = self.known().remotes.get(&node)?.load()?;
-        Some(Load { calls, round_trip })
-    }
 }
 
 impl Remotes {
@@ -243,7 +238,6 @@ async fn follow(shared: Weak<Shared>, remotes: Arc<Remotes>) {
             remotes.known().tasks.push(listening.abort_handle());
         }
         for remote in all {
-            remote.note_round_trip();
             let Some(theirs) = remote.directory(Directory::default()).await else {
                 continue;
             };
@@ -278,6 +272,7 @@ async fn listen(shared: Weak<Shared>, remote: Arc<Remote>) {
         // never names itself, so the next answer comes at once.
         known = told.unwrap_or_else(|| nothing.clone());
         let Some(shared) = shared.upgrade() else { return };
+        shared.router().set_round_trip(node, remote.round_trip());
         shared.on_word(node, &known);
         drop(shared);
         sleep(pause).await;

@@ -16,6 +16,7 @@ pub(crate) mod rebuild;
 mod recovery;
 pub(crate) mod repair;
 mod serving;
+mod sessions;
 mod shares;
 mod storage;
 mod swap;

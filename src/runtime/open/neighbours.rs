@@ -21,6 +21,7 @@ use crate::runtime::handle::shared::Network;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::{Event, ReplicaHandle};
+use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::time::wall;
 
 /// How often a node tells each of the others where it is, and asks where others are.
@@ -36,6 +37,8 @@ pub(super) struct Connected {
     pub(super) neighbours: Arc<Neighbours>,
     #[expect(dead_code, reason = "it ends the tasks when it is dropped")]
     pub(super) tasks: Arc<Tasks>,
+    #[expect(dead_code, reason = "the endpoint runs on it, also after the replica has stopped")]
+    pub(super) event_loop: Arc<EventLoop>,
 }
 
 impl Network for Connected {

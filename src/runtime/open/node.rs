@@ -29,6 +29,7 @@ use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::{Event, Inbox, inbox};
 use crate::runtime::process::Process;
+use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
 use crate::table::Definition;
@@ -225,7 +226,8 @@ impl NodeBuilder {
     }
 
     /// Starts the node. It serves at once, but most answers need a majority of the members. Call it
-    /// within a tokio runtime of several threads, on which the network runs.
+    /// within a tokio runtime, on which the node runs its periodic tasks. The network and the
+    /// protocol have a thread of their own.
     ///
     /// # Errors
     ///
@@ -250,7 +252,8 @@ impl NodeBuilder {
         let code = Code::new(self.thunks.into_registry()?);
         let (budget, options) = self.memory.of_each(1)?;
         let bounds = self.bounds.within(budget.in_flight_bytes());
-        let endpoint = Arc::new(endpoint_when_free(self.listen, &self.credentials, bounds).await?);
+        let event_loop = EventLoop::start(own)?;
+        let endpoint = Arc::new(endpoint_when_free(&event_loop, self.listen, &self.credentials, bounds).await?);
         endpoint.limit_requests(budget.in_flight_bytes());
         let founders = Founders::new(own, self.members.as_deref(), self.peers.keys().copied())?;
         let kept = blocking({
@@ -282,12 +285,14 @@ impl NodeBuilder {
             endpoint: Arc::clone(&endpoint),
             neighbours,
             tasks: Arc::clone(&tasks),
+            event_loop: Arc::clone(&event_loop),
         });
         let shared = Shared::here(vec![handle], code, self.deadline, Some(network));
         shared.budget.get_or_init(|| budget);
         shared.process.get_or_init(|| process);
         machine::keep_heaps_small(budget);
         let starting = Starting {
+            event_loop,
             cluster: self.credentials.cluster(),
             folder,
             profile: self.profile,
@@ -330,6 +335,7 @@ impl NodeBuilder {
 
 /// What starts the replica of a node, once its cluster is known.
 struct Starting {
+    event_loop: Arc<EventLoop>,
     cluster: ClusterId,
     folder: PathBuf,
     profile: Profile,
@@ -407,6 +413,7 @@ impl Starting {
         driver.set_commit(self.commit);
         served.on_started(genesis, opened.notes.journal());
         shared.add_thread(replica::start(Parts {
+            event_loop: self.event_loop,
             driver,
             log: LogWriter::new(opened.log),
             worker: Worker::noting(own, opened.state, Policy::default(), opened.notes).within(self.budget),
@@ -437,13 +444,18 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 
 /// Opens an endpoint at an address that an earlier node may be about to free.
 async fn endpoint_when_free(
+    event_loop: &EventLoop,
     listen: SocketAddr,
     credentials: &Credentials,
     bounds: Bounds,
 ) -> Result<Endpoint, net::EndpointError> {
     let until = Instant::now() + ADDRESS_PATIENCE;
     loop {
-        match Endpoint::open(listen, credentials, bounds.clone()) {
+        let opened = {
+            let _in_loop = event_loop.handle().enter();
+            Endpoint::open(listen, credentials, bounds.clone())
+        };
+        match opened {
             Err(net::EndpointError::Socket { source, .. })
                 if source.kind() == ErrorKind::AddrInUse && Instant::now() < until =>
             {

@@ -1,6 +1,10 @@
-//! The threads of a replica: one for each machine of its driver.
+//! The threads of a replica: its event loop, and one for each other machine of its driver.
 
+pub(crate) mod event_loop;
+mod gather;
 mod load;
 mod log;
 pub(crate) mod replica;
+mod ticker;
+mod turns;
 mod worker;

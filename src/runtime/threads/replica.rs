@@ -1,41 +1,34 @@
-//! One replica: the thread that steps its driver, and the threads that carry out the effects.
-//!
-//! Inputs come through two kinds of channels. Those from outside (frames, calls) are bounded, so
-//! that a sender notices when it sends too much. The one from the replica's own threads is
-//! unbounded, because these must never wait for this thread. The thread takes in all inputs that
-//! are there, and only then hands the resulting writes to the log.
+//! Starts the threads of one replica, and ends them after it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
-use std::task::Poll;
 use std::thread;
 use std::time::Duration;
 
-use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::task::coop::unconstrained;
 
+use super::event_loop::{EventLoop, thread_of};
+use super::gather::Gathering;
 use super::log;
+use super::ticker::Ticker;
+use super::turns::{Inlets, Replica};
 use super::worker::{self, Asked, Order, Outlets};
-use crate::driver::{
-    Call, Driver, Effect, Input, LocalReader, LogWriter, MayBeFull, Pipeline, Reader, Work, Worker, Write,
-};
+use crate::driver::{Driver, Input, LocalReader, LogWriter, MayBeFull, Reader, Work, Worker};
 use crate::protocol::LogEntry;
 use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::mail::code::Code;
-use crate::runtime::mail::inbox::{Event, Inbox};
+use crate::runtime::mail::inbox::Inbox;
 use crate::runtime::mail::transport::Transport;
-use crate::runtime::time::{Clocks, ClusterClock, Waiter};
+use crate::runtime::time::Clocks;
 use crate::store::Log;
 use crate::store::versions::Flush;
-use crate::time::{Hlc, Monotonic};
 
 /// How long a thread that runs thunks may take to end. Every thunk within the allowed cost ends
 /// sooner.
 const ENDING: Duration = Duration::from_secs(3);
-
-/// A worker that stays at one record for this long is not asked for the last flush.
-const STUCK: Duration = Duration::from_secs(1);
 
 /// The stack of a thread that runs thunks, in bytes. The machine provides only what is used of it.
 ///
@@ -46,11 +39,9 @@ const STUCK: Duration = Duration::from_secs(1);
 /// databases evaluate them twice in debug builds.
 pub(crate) const EVALUATION_STACK_BYTES: usize = 64 << 20;
 
-/// How many inputs are taken in before the log gets the resulting writes.
-const INPUTS_AT_ONCE: usize = 256;
-
 /// The parts with which a replica is started.
 pub(crate) struct Parts<L, S, T> {
+    pub(crate) event_loop: Arc<EventLoop>,
     pub(crate) driver: Driver<Caller>,
     pub(crate) log: LogWriter<L>,
     pub(crate) worker: Worker<S>,
@@ -62,7 +53,8 @@ pub(crate) struct Parts<L, S, T> {
     /// The replica's own folder; `None` for a replica in memory.
     pub(crate) folder: Option<PathBuf>,
     pub(crate) inbox: Inbox,
-    /// Whether the worker gets nothing before [`Event::Release`].
+    /// Whether the worker gets nothing before it is
+    /// [released](crate::runtime::mail::inbox::Event::Release).
     pub(crate) is_held: bool,
 }
 
@@ -76,6 +68,10 @@ where
     T: Transport,
 {
     let id = parts.driver.node().id();
+    let ticker = {
+        let _in_loop = parts.event_loop.handle().enter();
+        Ticker::new()?
+    };
     let (inputs_in, inputs) = unbounded_channel();
     let (writes, to_write) = mpsc::channel();
     let (work, orders) = mpsc::channel();
@@ -87,11 +83,11 @@ where
         driver: inputs_in.clone(),
         reader: questions.clone(),
     };
-    let name = |part: &str| format!("plimsoll-{id}-{part}");
+    let name = |part: &str| thread_of(id, part);
     let (flushes, to_flush) = mpsc::channel();
     let flush_thread = start_flusher(name("flush"), to_flush, work.clone(), inputs_in.clone())?;
     let (log, log_inputs, gate) = (parts.log, inputs_in.clone(), Arc::clone(&parts.inbox.gate));
-    let log_thread = thread::Builder::new().name(name("log")).spawn(move || {
+    let log_thread = name("log").spawn(move || {
         loud(&log_inputs, "the log's thread", || {
             log::run(log, &to_write, &log_inputs, &gate)
         });
@@ -103,9 +99,9 @@ where
     let Inbox {
         events,
         calls,
+        gate,
         reader,
         clock,
-        ..
     } = parts.inbox;
     // Setting it cannot fail: an inbox has only one replica.
     let _ = reader.set(LocalReader::beside(&worker));
@@ -123,7 +119,13 @@ where
             worker::evaluate(worker, &orders, &outlets);
         });
     })?;
+    let ending = (work.clone(), questions.clone(), trials.clone());
     let replica = Replica {
+        event_loop: Arc::clone(&parts.event_loop),
+        ticker,
+        ticks_at: None,
+        gate,
+        gathering: Gathering::default(),
         driver,
         effects: Vec::new(),
         clocks: parts.clocks,
@@ -140,9 +142,10 @@ where
         has_halted: false,
         closes: false,
     };
-    thread::Builder::new().name(name("protocol")).spawn(move || {
-        let (work, questions, trials) = (replica.work.clone(), replica.questions.clone(), replica.trials.clone());
-        let evaluated = replica.run(Inlets { events, calls, inputs });
+    let (tell_end, end) = mpsc::channel();
+    let last = name("end").spawn(move || {
+        // There is no bound if the driver has panicked.
+        let (evaluated, (work, questions, trials)) = (end.recv().ok(), ending);
         // No thread sends to the log any more. The folder is free for another replica when no
         // thread has a file of it open.
         let _ = work.send(None);
@@ -150,7 +153,7 @@ where
         let _ = trials.send(None);
         pipeline.end();
         let works = Some(work_thread).filter(ends);
-        if let (None, Some(record)) = (&works, pipeline.turn()) {
+        if let (None, Some(record), Some(evaluated)) = (&works, pipeline.turn(), evaluated) {
             tracing::error!(node = %id, %record, "stopping while a transaction is still being evaluated; it will not be evaluated at the next start");
             pipeline.give_up(record, evaluated);
         }
@@ -159,20 +162,22 @@ where
         let threads = [Some(log_thread), works, Some(flush_thread)].into_iter().chain(others);
         for thread in threads.flatten() {
             // A thread that has panicked has reported that itself.
-            let _ = thread.join();
-        }
-    })
+            let _ = thread.join(); } })?;
+    let running = async move { tell_end.send(replica.run(Inlets { events, calls, inputs }).await) };
+    // A turn has a limit of its own.
+    parts.event_loop.handle().spawn(unconstrained(running));
+    Ok(last)
 }
 
 /// Starts a thread that answers questions.
 fn start_reader<S: ReplicaState + 'static>(
-    name: String,
+    thread: thread::Builder,
     reader: Reader<S, Caller>,
     asked: mpsc::Receiver<Asked>,
     outlets: Outlets,
 ) -> std::io::Result<thread::JoinHandle<()>> {
     let inputs = outlets.driver.clone();
-    evaluating(name).spawn(move || {
+    evaluating(thread).spawn(move || {
         loud(&inputs, "a reader's thread", || worker::read(reader, &asked, &outlets));
     })
 }
@@ -191,8 +196,8 @@ fn ends(thread: &thread::JoinHandle<()>) -> bool {
 }
 
 /// A thread with a stack for running thunks, also in dry runs.
-fn evaluating(name: String) -> thread::Builder {
-    thread::Builder::new().name(name).stack_size(EVALUATION_STACK_BYTES)
+fn evaluating(thread: thread::Builder) -> thread::Builder {
+    thread.stack_size(EVALUATION_STACK_BYTES)
 }
 
 /// Runs `part`, and tells the driver if it panics: the replica must not go on without one of its
@@ -203,187 +208,17 @@ fn loud(driver: &UnboundedSender<Input<Caller>>, what: &str, part: impl FnOnce()
     }
 }
 
-/// Where inputs come from.
-struct Inlets {
-    events: Receiver<Event>,
-    calls: Receiver<(Caller, Call)>,
-    /// Inputs from the replica's own threads.
-    inputs: UnboundedReceiver<Input<Caller>>,
-}
-
-struct Replica<T> {
-    driver: Driver<Caller>,
-    effects: Vec<Effect<Caller>>,
-    clocks: Clocks,
-    code: Arc<Code>,
-    transport: T,
-    writes: mpsc::Sender<Write>,
-    work: mpsc::Sender<Order>,
-    questions: mpsc::Sender<Asked>,
-    trials: mpsc::Sender<Asked>,
-    flushes: mpsc::Sender<Flush>,
-    clock: Arc<ClusterClock>,
-    /// The work that waits while the worker is held.
-    held: Option<Vec<Work>>,
-    pipeline: Arc<Pipeline>,
-    has_halted: bool,
-    /// Whether it flushes before it stops.
-    closes: bool,
-}
-
-/// What has woken a waiting replica.
-enum First {
-    Input(Input<Caller>),
-    Event(Event),
-    /// All senders are gone.
-    Nobody,
-}
-
-impl<T: Transport> Replica<T> {
-    /// Runs until the replica stops. Returns how far it has evaluated.
-    fn run(mut self, mut inlets: Inlets) -> Hlc {
-        let id = self.driver.node().id();
-        let waiter = Waiter::of_this_thread();
-        self.on_event(Event::Load);
-        while !self.has_halted {
-            let wake_at = self.driver.wake_at();
-            let deadline = (wake_at != Monotonic::NEVER).then(|| self.clocks.moment(wake_at));
-            let first = waiter.wait(deadline, |context| {
-                // Results of the replica's own threads come first.
-                if let Poll::Ready(Some(input)) = inlets.inputs.poll_recv(context) {
-                    return Poll::Ready(First::Input(input));
-                }
-                if let Poll::Ready(event) = inlets.events.poll_recv(context) {
-                    return Poll::Ready(event.map_or(First::Nobody, First::Event));
-                }
-                match inlets.calls.poll_recv(context) {
-                    Poll::Ready(Some((caller, call))) => Poll::Ready(First::Input(Input::Call(caller, call))),
-                    // The inbox may still bring the order to stop.
-                    Poll::Ready(None) | Poll::Pending => Poll::Pending,
-                }
-            });
-            match first {
-                Some(First::Input(input)) => self.step(input),
-                Some(First::Event(event)) => self.on_event(event),
-                Some(First::Nobody) => self.has_halted = true,
-                None => self.step(Input::Wake),
-            }
-            self.take_in(&mut inlets);
-            if self.driver.is_in_step() && !self.has_halted {
-                self.step(Input::Wake);
-            }
-            self.driver.write_out(&mut self.effects);
-            self.carry_out();
-        }
-        if self.closes && self.held.is_none() {
-            self.close(&mut inlets.inputs, &waiter);
-        }
-        // Callers learn of the end when the inlets close, which is after this.
-        self.driver.end();
-        tracing::info!(node = %id, "replica stopped");
-        self.driver.node().evaluated()
-    }
-
-    /// Carries out the last flushes. It gives up if a thunk keeps the worker from beginning them.
-    fn close(&mut self, inputs: &mut UnboundedReceiver<Input<Caller>>, waiter: &Waiter) {
-        self.driver.close(&mut self.effects);
-        loop {
-            self.carry_out();
-            let (turn, deadline) = (
-                self.pipeline.turn(),
-                self.clocks.moment(self.clocks.now().monotonic.plus(STUCK)),
-            );
-            let goes_on = match waiter.wait(Some(deadline), |context| inputs.poll_recv(context)) {
-                Some(input) => input.is_some_and(|input| self.driver.step_closing(input, &mut self.effects)),
-                None => turn.is_none() || turn != self.pipeline.turn(),
-            };
-            if !goes_on {
-                return;
-            }
-        }
-    }
-
-    /// Takes in the inputs that are there already.
-    fn take_in(&mut self, inlets: &mut Inlets) {
-        for _ in 0..INPUTS_AT_ONCE {
-            if self.has_halted {
-                break;
-            }
-            if let Ok(input) = inlets.inputs.try_recv() {
-                self.step(input);
-            } else if let Ok(event) = inlets.events.try_recv() {
-                self.on_event(event);
-            } else if let Ok((caller, call)) = inlets.calls.try_recv() {
-                self.step(Input::Call(caller, call));
-            } else {
-                break;
-            }
-        }
-    }
-
-    fn on_event(&mut self, event: Event) {
-        match event {
-            Event::Frame { from, messages, held } => {
-                drop(held);
-                self.step(Input::Frame { from, messages })
-            }
-            Event::Reachable(node) => self.step(Input::Reachable(node)),
-            Event::Gone(node) => self.step(Input::Gone(node)),
-            Event::Resign(caller) => self.step(Input::Call(caller, Call::Resign)),
-            Event::Load => self.step(Input::Load(self.code.current())),
-            Event::PeerCode(node, hashes) => self.step(Input::PeerCode(node, hashes)),
-            Event::Release => {
-                self.effects
-                    .extend(self.held.take().into_iter().flatten().map(Effect::Work));
-                self.carry_out();
-            }
-            Event::Close => (self.has_halted, self.closes) = (true, true),
-            Event::Stop => self.has_halted = true,
-        }
-    }
-
-    fn step(&mut self, input: Input<Caller>) {
-        let now = self.clocks.now();
-        self.driver.step(now, input, &mut self.effects);
-        self.clock.set(self.clocks, now.monotonic, self.driver.node().time(now));
-        self.carry_out();
-    }
-
-    /// Carries out the effects. If the receiving thread is gone, it has reported that itself, and
-    /// the replica stops soon.
-    fn carry_out(&mut self) {
-        for effect in self.effects.drain(..) {
-            match effect {
-                Effect::Send { to, messages } => self.transport.send(to, messages),
-                Effect::Answer(caller, answer) => caller.send(answer),
-                Effect::Write(write) => drop(self.writes.send(write)),
-                Effect::Work(work) => match &mut self.held {
-                    Some(held) => held.push(work),
-                    None => drop(self.work.send(Some(work))),
-                },
-                Effect::Ask(question) => drop(self.questions.send(Some(question))),
-                Effect::Try(question) => drop(self.trials.send(Some(question))),
-                Effect::Flush(flush) => drop(self.flushes.send(flush)),
-                Effect::Halt(why) => {
-                    tracing::error!(node = %self.driver.node().id(), why, "stopping the replica because a component failed");
-                    self.has_halted = true;
-                }
-            }
-        }
-    }
-}
-
 /// Starts the thread that writes flushes while evaluation goes on.
 ///
 /// Allocators keep a heap for each thread. With a new thread for each flush, every heap of the
 /// process would in time grow to the size of the cache and of the largest flush.
 fn start_flusher(
-    name: String,
+    thread: thread::Builder,
     flushes: mpsc::Receiver<Flush>,
     work: mpsc::Sender<Order>,
     inputs: UnboundedSender<Input<Caller>>,
 ) -> std::io::Result<thread::JoinHandle<()>> {
-    thread::Builder::new().name(name).spawn(move || {
+    thread.spawn(move || {
         lower_priority();
         let clocks = Clocks::start();
         loud(&inputs, "the flush thread", || {

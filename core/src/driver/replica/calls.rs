@@ -3,6 +3,7 @@
 use std::sync::PoisonError;
 
 use super::super::call::{Answer, Call, Caller};
+use super::super::observer::Observer;
 use super::super::queues::Queues;
 use super::super::status::ReplicaStatus;
 use super::super::work::Question;
@@ -14,6 +15,31 @@ use crate::protocol::{self, Query, ReadMode, Refusal, Reply};
 use crate::time::Now;
 
 impl<C: Caller> Driver<C> {
+    /// Hands calls to the core, which does what follows from them at its next step. Returns the
+    /// input for that step, if one is needed.
+    pub(super) fn on_calls(
+        &mut self,
+        observer: &mut impl Observer,
+        now: Now,
+        calls: Vec<(C, Call)>,
+        effects: &mut Vec<Effect<C>>,
+    ) -> Option<protocol::Input> {
+        let mut last = None;
+        for (caller, call) in calls {
+            match last.take() {
+                Some(input) if self.groups.is_some() => self.step_node(observer, now, input, effects),
+                Some(input) => {
+                    observer.on_input(self.node.id(), &input);
+                    self.node.take_ahead(now, input, &mut self.steps);
+                    last = Some(protocol::Input::Wake);
+                }
+                None => {}
+            }
+            last = self.on_call(now, caller, call, effects).or(last);
+        }
+        last
+    }
+
     /// Converts a call into an input for the core. Returns `None` if the core need not know of it.
     pub(super) fn on_call(
         &mut self,

@@ -18,6 +18,16 @@ impl Node {
         self.state.promise_if_due(&mut self.process, now);
         self.state.end_step(&mut self.process, raw, now, effects);
     }
+
+    /// Takes a request as a part of the next [step](Node::step), which must follow at the same time
+    /// and with the same `effects`.
+    pub(crate) fn take_ahead(&mut self, raw: Now, input: Input, effects: &mut Vec<Effect>) {
+        if self.state.last_step != raw.monotonic {
+            self.state.note_step(&mut self.process, raw.monotonic);
+        }
+        let now = self.state.keep_time(&mut self.process, raw);
+        self.state.take(&mut self.process, (raw, now), input, effects);
+    }
 }
 
 impl GroupState {

@@ -1,6 +1,7 @@
 //! A machine's clients: their requests become calls of the driver, and its answers go back to them.
 
 use plimsoll::client;
+use plimsoll::client::failover::Miss;
 use plimsoll::driver::{Answer, Call, Done, Input, Page, Question};
 use plimsoll::executor::Known;
 use plimsoll::id::TransactionId;
@@ -18,25 +19,31 @@ use super::{Host, Running};
 use crate::calibration::Effort;
 use crate::port::{ClientRequest, ClientResponse, RequestBody, ResponseBody};
 
+/// On a machine without calibration, the calls of handles that arrive within so long are one batch.
+const READ_EVERY_US: u64 = 100;
+
 impl Running {
-    /// Converts a request to a call. The error says why it is refused.
-    fn call_of(&self, body: RequestBody) -> Result<Call, String> {
-        let refused = |refusal: Refusal| refusal.to_string();
+    /// Converts a request to a call.
+    fn call_of(&self, body: RequestBody) -> Result<Call, Refusal> {
+        let node = self.driver.node().id();
+        let admit = |id, thunk, arguments| {
+            client::admit(self.driver.registry(), id, thunk, arguments).map_err(|error| Refusal::NotAdmitted {
+                node,
+                reason: error.to_string(),
+            })
+        };
         Ok(match body {
-            RequestBody::Submit { id, thunk, arguments } => {
-                let ticket = self.gate.enter().map_err(refused)?;
-                let admitted = client::admit(self.driver.registry(), id, thunk, arguments);
-                let transaction = admitted.map_err(|error| error.to_string())?;
-                Call::Submit { transaction, ticket }
-            }
+            RequestBody::Submit { id, thunk, arguments } => Call::Submit {
+                ticket: self.gate.enter()?,
+                transaction: admit(id, thunk, arguments)?,
+            },
             RequestBody::Resolve { id, target } => Call::Submit {
-                ticket: self.gate.enter().map_err(refused)?,
+                ticket: self.gate.enter()?,
                 transaction: client::resolve(id, target),
             },
             RequestBody::Find { mode, thunk, arguments } => {
                 // Nothing of a dry run is kept, so its id need not be unique.
-                let admitted = client::admit(self.driver.registry(), TransactionId::from_u128(0), thunk, arguments);
-                let transaction = admitted.map_err(|error| error.to_string())?;
+                let transaction = admit(TransactionId::from_u128(0), thunk, arguments)?;
                 Call::DryRun { mode, transaction }
             }
             RequestBody::Status { id } => Call::Status(id),
@@ -80,7 +87,9 @@ impl Host {
         let ClientRequest { client, call, body } = request;
         if self.config.genesis != outside.genesis() {
             // The client's own side says this, because it knows the cluster with which it began.
-            let body = ResponseBody::Refused("it belongs to another cluster".to_owned());
+            let (node, reason) = (self.id, "it belongs to another cluster".to_owned());
+            let body = ResponseBody::Refused(reason.clone());
+            outside.expect_miss(call, Some(Miss::Refused(Refusal::Unreachable { node, reason })));
             return outside.respond(time_us, client, ClientResponse { call, body });
         }
         let about = match &body {
@@ -93,7 +102,11 @@ impl Host {
             Err(why) => {
                 self.protocol.begin(time_us);
                 let at_us = self.protocol.work(outside.prices.call);
-                let body = ResponseBody::Refused(why);
+                let body = ResponseBody::Refused(match &why {
+                    Refusal::NotAdmitted { reason, .. } => reason.clone(),
+                    other => other.to_string(),
+                });
+                outside.expect_miss(call, Some(Miss::Refused(why)));
                 return outside.respond(at_us, client, ClientResponse { call, body });
             }
         };
@@ -110,7 +123,38 @@ impl Host {
             }
             _ => {}
         }
-        self.step(time_us, outside.prices.call, Input::Call(caller, asked), outside);
+        if outside.library.is_none() {
+            return self.step(time_us, outside.prices.call, Input::Call(caller, asked), outside);
+        }
+        running.calls.push((caller, asked));
+        match &mut outside.machines {
+            Some(machines) => {
+                running.calls_unread += 1;
+                machines.post(self.machine, Thread::Protocol, Effort::items(1), Job::Call);
+            }
+            None => self.wake_at(
+                self.protocol.free_at_us().max(time_us).next_multiple_of(READ_EVERY_US),
+                outside,
+            ),
+        }
+    }
+
+    /// Steps the driver with the calls of handles that have arrived. Returns whether there were any.
+    pub(super) fn take_calls(&mut self, time_us: u64, outside: &mut Outside) -> bool {
+        let running = self
+            .running
+            .as_mut()
+            .filter(|running| running.calls_unread == 0 && !running.calls.is_empty());
+        let Some(calls) = running.map(|running| std::mem::take(&mut running.calls)) else {
+            return false;
+        };
+        self.step_now(
+            time_us,
+            outside.prices.call * calls.len() as u64,
+            Input::Calls(calls),
+            outside,
+        );
+        true
     }
 
     /// Passes an answer on, at `at_us`.
@@ -124,12 +168,13 @@ impl Host {
                 {
                     self.check_durable(id, outcome, outside);
                 }
+                outside.expect_miss(call, miss_of(&answer));
                 let body = self.body_of(answer, outside);
                 let response = ClientResponse { call, body };
                 match outside.networked() {
                     Some(all) => all.post(
                         self.machine,
-                        Thread::Network,
+                        all.network,
                         Effort::items(1),
                         Job::Respond(client, response),
                     ),
@@ -197,5 +242,15 @@ impl Host {
         if let Err(what) = outside.durability.check(id, outcome) {
             self.breach(Rule::Durability, what);
         }
+    }
+}
+
+/// Why an answer is no result, if it is none.
+fn miss_of(answer: &Answer) -> Option<Miss> {
+    match answer {
+        Answer::Reply(Reply::Refused(refusal)) => Some(Miss::Refused(refusal.clone())),
+        Answer::Reply(Reply::Unknown(doubt)) => Some(Miss::Unknown(Some(doubt.clone()))),
+        Answer::Rows(Err(error), _) => Some(Miss::Unreadable(*error)),
+        _ => None,
     }
 }

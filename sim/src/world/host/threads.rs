@@ -1,8 +1,8 @@
 //! A node on a calibrated machine: which of its threads does what.
 //!
 //! ```text
-//!   frames, calls ──▶ network ──▶ protocol ──▶ log ──▶ disk ──▶ log ──▶ protocol
-//!   frames, answers ◀── network ◀──┘    └────▶ executor, flush ───────▶ protocol
+//!   frames, calls ◀──▶ protocol ──▶ log ──▶ disk ──▶ log ──▶ protocol
+//!                         └───────▶ executor, flush ───────▶ protocol
 //! ```
 //!
 //! The scheduler charges every job before it takes effect. So the host's own two processors take
@@ -134,6 +134,10 @@ impl Host {
             Job::Receive(effort, input) => machines(outside).post(host, Thread::Protocol, effort, Job::Step(input)),
             Job::Send(to, packet) => outside.send(time_us, self.place, to, packet),
             Job::Respond(client, response) => outside.respond(time_us, client, response),
+            Job::Call => {
+                self.running.iter_mut().for_each(|running| running.calls_unread -= 1);
+                self.take_calls(time_us, outside);
+            }
             Job::Step(input) => self.step_now(time_us, 0, input, outside),
             Job::Work(work) => self.work_at(time_us, Task::Work(work), outside),
             Job::Read(question) => self.work_at(time_us, Task::Question(question), outside),

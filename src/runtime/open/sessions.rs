@@ -1,0 +1,357 @@
+//! What a node does with what comes in: frames go to its replica, and requests are answered.
+//!
+//! This runs on the event loop. A request that only the replica answers is passed on at once, with
+//! the duty to answer it, so transactions and reads need no task of their own.
+
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::serving::Served;
+use super::shares::{Client, Door, Shares};
+use crate::driver::{Answer, Call, Intent, NotLetIn, Ticket};
+use crate::executor::Changes;
+use crate::id::{NodeId, TransactionId};
+use crate::key::Value;
+use crate::net::{AnswerBytes, Caller, Duty, Endpoint, Later, Service, weight};
+use crate::protocol::message::Message;
+use crate::protocol::{Refusal, Reply};
+use crate::replica::Genesis;
+use crate::runtime::elsewhere::allowed::{
+    ADMINISTRATION, check, check_confined, check_found, check_transaction, confined,
+};
+use crate::runtime::elsewhere::wire::{Answered, Request, Response, admit, decode, encode};
+use crate::runtime::mail::calls::{Calls, NotTaken, Respond};
+use crate::runtime::mail::inbox::Event;
+use crate::thunk::Registry;
+use crate::time::Now;
+use crate::transaction::{ThunkId, Transaction};
+
+/// How long a client waits here for changes of a range, or for other silent nodes, before the
+/// answer is that there are none. The client itself waits longer before it gives up on the node.
+const CHANGES_PATIENCE: Duration = Duration::from_secs(4);
+
+/// Larger arguments are admitted, and larger answers encoded, on another thread than the loop's.
+const LOOP_BYTES_MAX: usize = 16 << 10;
+
+/// A transaction as a client sends it.
+type Sent = (TransactionId, ThunkId, Value);
+
+impl Served {
+    /// Begins to serve before the replica starts, if the node proposes to found a cluster.
+    pub(super) fn serve_unfounded(self: &Arc<Self>, endpoint: &Endpoint, proposed: Vec<NodeId>) {
+        if !self.proposed.get_or_init(|| proposed).is_empty() {
+            self.serve(endpoint);
+        }
+    }
+
+    /// Begins to serve, unless it has begun already.
+    pub(super) fn serve(self: &Arc<Self>, endpoint: &Endpoint) {
+        self.serving.call_once(|| endpoint.serve(service(Arc::clone(self))));
+    }
+}
+
+fn service(served: Arc<Served>) -> Service {
+    let frames = served.replica.inbox.clone();
+    let room = Arc::new(Semaphore::new(served.frames_bytes as usize));
+    let most = served.frames_bytes;
+    // While the replica's thread is held up, peers keep resending their unacknowledged records.
+    let take = move |from, messages: Vec<Message>| {
+        let bytes = messages.iter().map(weight).sum::<usize>().min(most as usize);
+        let held = Arc::clone(&room).try_acquire_many_owned(bytes as u32).ok();
+        held.is_some() && frames.try_send(Event::Frame { from, messages, held }).is_ok()
+    };
+    let shares = Shares::default();
+    Service::for_batches(take, move |caller, reads_annex| {
+        let session = Session::new(Arc::clone(&served), shares.of(&caller), caller, reads_annex);
+        Box::new(move |batch| {
+            let arrival = session.arrival();
+            let take = |(bytes, duty)| session.take(&arrival, bytes, duty);
+            batch.into_iter().filter_map(take).collect()
+        })
+    })
+}
+
+/// One connection of a client or of another node.
+struct Session {
+    served: Arc<Served>,
+    caller: Caller,
+    client: Arc<Client>,
+    calls: Calls,
+    reads_annex: bool,
+    respond: Respond,
+    /// The same for transactions that are [`confined`].
+    respond_confined: Respond,
+}
+
+/// What the requests of a batch share.
+struct Arrival {
+    registry: Arc<Registry>,
+    now: Now,
+}
+
+fn encoded(Answered { mut response, held }: Answered, reads_annex: bool) -> AnswerBytes {
+    if !reads_annex {
+        response.remove_annexes();
+    }
+    match held.bytes() {
+        0 => encode(&response).into(),
+        _ => AnswerBytes::holding(encode(&response), held),
+    }
+}
+
+/// Does work on so many bytes: here if they are few, and otherwise on a thread that may wait.
+async fn by_size<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    if bytes <= LOOP_BYTES_MAX {
+        return Some(work());
+    }
+    match spawn_blocking(work).await {
+        Err(failed) if failed.is_panic() => resume_unwind(failed.into_panic()),
+        // It is cancelled only when the loop ends.
+        ended => ended.ok(),
+    }
+}
+
+impl Session {
+    fn new(served: Arc<Served>, client: Arc<Client>, caller: Caller, reads_annex: bool) -> Arc<Self> {
+        let calls = served.replica.calls.of_client(Arc::clone(&client.share));
+        let (counting, limited) = (calls.clone(), caller.clone());
+        let kept_to_scope = move |answer| match answer {
+            Answer::Settled(settlement, held) => match check_confined(&limited, &settlement) {
+                Ok(()) => Answer::Settled(settlement, held),
+                Err(refusal) => Answer::Reply(Reply::Refused(counting.refuse(refusal))),
+            },
+            other => other,
+        };
+        Arc::new(Self {
+            served,
+            caller,
+            client,
+            calls,
+            reads_annex,
+            respond: Arc::new(move |answer| encoded(answer.into(), reads_annex)),
+            respond_confined: Arc::new(move |answer| encoded(kept_to_scope(answer).into(), reads_annex)),
+        })
+    }
+
+    fn arrival(&self) -> Arrival {
+        Arrival {
+            registry: self.served.code.current(),
+            now: self.served.clocks.now(),
+        }
+    }
+
+    /// Answers a request or passes it on. Returns the rest of the work if that has to wait.
+    fn take(self: &Arc<Self>, arrival: &Arrival, bytes: Bytes, duty: Duty) -> Option<Later> {
+        let request = match decode(&bytes) {
+            Ok(request) => self.rejection(&request).map_or(Ok(request), Err),
+            Err(error) => Err(Response::Malformed(error)),
+        };
+        let call = match request {
+            Ok(Request::Submit { id, thunk, arguments }) => return self.enter(arrival, (id, thunk, arguments), duty),
+            Ok(Request::Read { mode, query }) => Call::Read { mode, query },
+            Ok(Request::Status(id)) => Call::Status(id),
+            Ok(Request::Trace(id)) => Call::Trace(id),
+            Ok(Request::Code) => Call::Code,
+            Ok(Request::Health) => Call::Health,
+            Ok(other) => return Some(Box::pin(Arc::clone(self).answer_later(other, duty))),
+            Err(response) => {
+                self.respond(duty, response);
+                return None;
+            }
+        };
+        self.forward(call, duty, &self.respond);
+        None
+    }
+
+    /// The response to a request that the caller may not make, or that comes before the replica has
+    /// started.
+    fn rejection(&self, request: &Request) -> Option<Response> {
+        match (check(&self.caller, request), self.served.started.get(), request) {
+            (Err(refusal), ..) => Some(self.refused(refusal)),
+            (_, Some(_), _) => None,
+            (_, None, Request::Genesis) => Some(Response::Unfounded(
+                self.served.proposed.get().cloned().unwrap_or_default(),
+            )),
+            (_, None, _) => Some(Response::Stopped),
+        }
+    }
+
+    fn respond(&self, duty: Duty, response: Response) {
+        duty.answer(encoded(response.into(), self.reads_annex));
+    }
+
+    fn refused(&self, refusal: Refusal) -> Response {
+        Response::Reply(Reply::Refused(self.calls.refuse(refusal)))
+    }
+
+    fn forward(&self, call: Call, duty: Duty, respond: &Respond) {
+        if let Some((duty, why)) = self.calls.forward(call, duty, respond) {
+            self.respond(duty, not_taken(why));
+        }
+    }
+
+    /// Asks for the admission of a transaction, and submits it.
+    fn enter(self: &Arc<Self>, arrival: &Arrival, sent: Sent, duty: Duty) -> Option<Later> {
+        let (_, thunk, arguments) = &sent;
+        let is_small = arguments.as_bytes().len() <= LOOP_BYTES_MAX;
+        match is_small.then(|| self.calls.enter(&Intent::of(thunk, arguments), arrival.now)) {
+            Some(Ok(ticket)) => self.submit(&arrival.registry, (sent, ticket), duty),
+            Some(Err(NotLetIn::Refused(refusal))) => self.respond(duty, self.refused(refusal)),
+            Some(Err(NotLetIn::Until(_))) | None => return Some(Box::pin(Arc::clone(self).enter_later(sent, duty))),
+        }
+        None
+    }
+
+    async fn enter_later(self: Arc<Self>, sent: Sent, duty: Duty) {
+        let (id, thunk, arguments) = &sent;
+        match self
+            .client
+            .enter(&self.calls, (*id, thunk, arguments), self.served.clocks)
+            .await
+        {
+            Door::Open(ticket) => {
+                let bytes = arguments.as_bytes().len();
+                by_size(bytes, move || {
+                    self.submit(&self.served.code.current(), (sent, ticket), duty)
+                })
+                .await;
+            }
+            Door::Settled(settlement) => self.respond(duty, Response::Reply(Reply::Settled(settlement))),
+            Door::Refused(refusal) => self.respond(duty, self.refused(refusal)),
+        }
+    }
+
+    fn submit(&self, registry: &Registry, ((id, thunk, arguments), ticket): (Sent, Ticket), duty: Duty) {
+        let (arguments, respond) = match confined(&self.caller, &thunk, &arguments) {
+            Some(confined) => (confined, &self.respond_confined),
+            None => (arguments, &self.respond),
+        };
+        match self.admit(registry, (id, thunk, arguments)) {
+            Ok(transaction) => self.forward(Call::Submit { transaction, ticket }, duty, respond),
+            Err(refusal) => {
+                // Its place is free before the client hears of it.
+                drop(ticket);
+                self.respond(duty, self.refused(refusal));
+            }
+        }
+    }
+
+    /// Makes a transaction, if it is valid and lies in the caller's scope.
+    fn admit(&self, registry: &Registry, (id, thunk, arguments): Sent) -> Result<Transaction, Refusal> {
+        let node = self.served.neighbours.own();
+        let transaction =
+            admit(registry, id, thunk, arguments).map_err(|reason| Refusal::NotAdmitted { node, reason })?;
+        check_transaction(&self.caller, &transaction).map(|()| transaction)
+    }
+
+    async fn answer_later(self: Arc<Self>, request: Request, duty: Duty) {
+        let (genesis, _) = self.served.started.get().expect("the request was taken");
+        let (answered, reads_annex) = (self.answer(genesis, request).await, self.reads_annex);
+        by_size(answered.held.bytes(), move || {
+            duty.answer(encoded(answered, reads_annex))
+        })
+        .await;
+    }
+
+    async fn answer(self: &Arc<Self>, genesis: &Genesis, request: Request) -> Answered {
+        let Self {
+            served, caller, calls, ..
+        } = &**self;
+        let neighbours = &served.neighbours;
+        match request {
+            Request::Submit { .. }
+            | Request::Read { .. }
+            | Request::Status(_)
+            | Request::Trace(_)
+            | Request::Code
+            | Request::Health => {
+                unreachable!("it was passed on at once")
+            }
+            Request::Change(change) => {
+                let response = answered(calls.send(Call::Change(change.clone()))).await;
+                let (role, name) = (caller.role(), caller.name());
+                tracing::info!(target: ADMINISTRATION, %role, name, %change, response = ?response.response, "answered");
+                response
+            }
+            Request::Inspect => match answered(calls.send(Call::Inspect)).await.response {
+                Response::Inspected(mut status) => {
+                    let endpoint = neighbours.endpoint();
+                    status.certificate_ends_unix_s = endpoint.map(|endpoint| endpoint.validity().ends_unix_s);
+                    Response::Inspected(status).into()
+                }
+                other => other.into(),
+            },
+            Request::DryRun {
+                mode,
+                id,
+                thunk,
+                arguments,
+            } => {
+                let (session, bytes) = (Arc::clone(self), arguments.as_bytes().len());
+                let admit = move || session.admit(&session.served.code.current(), (id, thunk, arguments));
+                let tried = match by_size(bytes, admit).await {
+                    Some(Ok(transaction)) => answered(calls.send(Call::DryRun { mode, transaction })).await,
+                    Some(Err(refusal)) => self.refused(refusal).into(),
+                    None => Response::Stopped.into(),
+                };
+                let found = match &tried.response {
+                    Response::Tried(Ok((_, found))) => check_found(caller, found),
+                    _ => Ok(()),
+                };
+                found.map_or_else(|refusal| self.refused(refusal).into(), |()| tried)
+            }
+            Request::Changes(query) => {
+                // The caller may be gone, and changes may never come. So no place is kept for ever.
+                let upto = query.after.clone();
+                let asked = answered(calls.send(Call::Changes(query)));
+                let answer = timeout(CHANGES_PATIENCE, asked).await;
+                answer.unwrap_or_else(|_| Response::Changes(Ok(Changes::none(upto))).into())
+            }
+            Request::Silent(known) => {
+                let asked = answered(calls.send(Call::Silent(known.clone())));
+                let answer = timeout(CHANGES_PATIENCE, asked).await;
+                answer.unwrap_or_else(|_| Response::Silent(known).into())
+            }
+            Request::Genesis => Response::Genesis(genesis.id, genesis.first.members.clone()).into(),
+            Request::Process => Response::Process(served.process.status()).into(),
+            Request::BackedUp(upto) => {
+                if let Some(now_ms) = served.replica.clock.unix_millis() {
+                    Arc::clone(&served.process).on_backup(upto, now_ms).await;
+                }
+                Response::Process(served.process.status()).into()
+            }
+            Request::Results(above, from) => Box::pin(served.results(caller, above, from))
+                .await
+                .map_or(Response::Stopped, Response::Results)
+                .into(),
+            Request::Directory(theirs) => {
+                // Clients get the directory, but what they say is not believed.
+                if let Caller::Node(_) = caller {
+                    // New addresses are written to the disk.
+                    let learning = Arc::clone(neighbours);
+                    let _ = spawn_blocking(move || learning.learn(theirs)).await;
+                }
+                Response::Directory(neighbours.directory().clone()).into()
+            }
+        }
+    }
+}
+
+fn not_taken(why: NotTaken) -> Response {
+    why.refusal()
+        .map_or(Response::Stopped, |refusal| Response::Reply(Reply::Refused(refusal)))
+}
+
+/// Waits for the answer to a call, if the replica has taken it.
+async fn answered(sent: Result<oneshot::Receiver<Answer>, NotTaken>) -> Answered {
+    match sent {
+        Ok(answer) => answer.await.map_or_else(|_| Response::Lost.into(), Answered::from),
+        Err(why) => not_taken(why).into(),
+    }
+}

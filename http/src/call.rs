@@ -113,7 +113,7 @@ pub async fn call(database: &Plimsoll, id: TransactionId, thunk: &str, arguments
 }
 
 /// Refuses a request that asks for a safeguard which its path does not have, since it would commit.
-fn check_unconditional(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
+pub(crate) fn check_unconditional(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
     let mut parameters = uri.query().unwrap_or_default().split('&');
     if parameters.any(|parameter| parameter.starts_with("dry")) {
         let reason = "for a dry run, use /v1/dry-run/txn or /v1/dry-run/call/THUNK";
@@ -158,7 +158,7 @@ pub(crate) async fn new_id(Allowed(database): Allowed) -> axum::Json<Json> {
 /// One of the operations of `POST /v1/txn`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
-enum Step {
+pub(crate) enum Step {
     Get {
         key: Key,
     },
@@ -209,8 +209,12 @@ impl From<Step> for Operation {
 /// The transaction that a body of `POST /v1/txn` describes.
 pub(crate) fn operations_of(body: &str) -> Result<Operations, Problem> {
     let steps: Steps = serde_json::from_str(body).map_err(Problem::bad)?;
-    let operations = steps.operations.into_iter().map(Operation::from).collect();
-    Ok(Operations { operations })
+    Ok(transaction_of(steps.operations))
+}
+
+pub(crate) fn transaction_of(steps: Vec<Step>) -> Operations {
+    let operations = steps.into_iter().map(Operation::from).collect();
+    Operations { operations }
 }
 
 /// The result of each operation.
@@ -235,10 +239,18 @@ pub(crate) async fn operations(
     let operations = operations_of(&body)?;
     drop(body);
     let id = identity(&headers, &database)?;
-    let committed = database.submit_as(id, &operations).await?;
+    Ok(axum::Json(run_operations(&database, id, &operations).await?))
+}
+
+pub(crate) async fn run_operations(
+    database: &Plimsoll,
+    id: TransactionId,
+    operations: &Operations,
+) -> Result<Json, Problem> {
+    let committed = database.submit_as(id, operations).await?;
     let mut json = shown::committed(committed.id, committed.timestamp);
     json["output"] = results(&committed.output);
-    Ok(axum::Json(json))
+    Ok(json)
 }
 
 /// `GET /v1/transactions/ID`: what is known of it.

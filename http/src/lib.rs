@@ -20,6 +20,7 @@
 //! ```
 
 mod access;
+mod batch;
 mod bodies;
 mod call;
 mod conditions;
@@ -177,6 +178,7 @@ fn routes(api: Api, access: Access) -> Router {
         .route("/v1/watch", get(watch::watch))
         .route_layer(needs(Role::Reader));
     let writing = Router::new()
+        .route("/v1/batch", post(batch::answer))
         .route("/v1/call/{thunk}", post(call::answer))
         .route("/v1/ids", post(call::new_id))
         .route("/v1/kv/", put(data::put).delete(data::delete))

@@ -8,6 +8,9 @@ use plimsoll::limits::VALUE_BYTES_MAX;
 /// characters.
 pub(crate) const BODY_BYTES_MAX: usize = 6 * VALUE_BYTES_MAX + (64 << 10);
 
+/// The most transactions in a batch: a quarter of those that may wait at a node.
+pub(crate) const BATCH_TRANSACTIONS_MAX: usize = 1_000;
+
 /// Bytes of a request's URL and headers at most, and of each buffer of a connection. A scan's URL
 /// with three of the longest keys takes half of this.
 pub(crate) const HEADERS_BYTES_MAX: usize = 64 << 10;

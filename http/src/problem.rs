@@ -39,6 +39,10 @@ impl Problem {
         &self.json["reason"]
     }
 
+    pub(crate) fn into_parts(self) -> (StatusCode, Json) {
+        (self.status, self.json)
+    }
+
     pub(crate) fn with_status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }

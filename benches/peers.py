@@ -1,145 +1,159 @@
 #!/usr/bin/env python3
-"""Transfers on three local processes of Plimsoll, PostgreSQL, Redis and etcd, by turns.
+"""Transfers on three local processes each of Plimsoll, Redis, PostgreSQL and etcd, by turns.
 
-Each system answers when two of its three processes have synced. Only Redis does not wait for the
-second sync. The programs must be on the PATH, and PostgreSQL does not run as root.
-docs/reference/performance.md says what can be compared. Linux only.
+It builds Plimsoll and the load generator, and leaves out the peers that are not installed. Each
+system answers when two of its three processes have synced, except that Redis does not wait for the
+second sync. docs/reference/performance.md says what can be compared. Linux only.
 """
 
 import argparse
-import asyncio
-import base64
 import json
 import os
-import random
-import re
+import resource
+import shutil
+import signal
+import socket
 import statistics
 import subprocess
 import sys
-import tempfile
-import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
+from postgres import NODES, BenchError, Plimsoll, Postgres, Programs, free_ports, postgres_binaries
+
 ACCOUNTS = 100_000
-NODES = (1, 2, 3)
+# How long each load runs before it is measured, as in the load generator.
+WARM_UP_S = 0.5
+# How many transfers share a request where they are pipelined or batched.
+DEPTH = 16
 
 
-def run(command, *more):
-    done = subprocess.run([*command.split(), *more], capture_output=True, text=True, timeout=600)
-    if done.returncode:
-        raise RuntimeError(f"{command}: {done.stderr}")
-    return done.stdout
+@dataclass
+class Result:
+    """What one turn has measured."""
+
+    rate: float
+    p50_ms: float
+    p99_ms: float
 
 
-def until(expected, *command):
-    """Repeats a command until it prints this text."""
-    for _ in range(150):
-        try:
-            if expected in (said := run(*command)):
-                return
-        except RuntimeError as error:
-            said = error
-        time.sleep(0.2)
-    raise RuntimeError(f"the servers have not started: {said}")
+@dataclass
+class Contender:
+    """One way to load one system. `load` takes the number of clients and the seconds."""
+
+    name: str
+    programs: Programs
+    load: Callable[[int, int], Result]
+    depth: int = 1
 
 
-def closed_loop(port, call, clients, seconds):
-    """Each client makes one call after the other. Returns the count, and the median in ms."""
-    latencies = []
-
-    async def client(end):
-        reader, writer = await asyncio.open_connection("127.0.0.1", port)
-        while (began := time.monotonic()) < end:
-            await call(reader, writer, *random.sample(range(ACCOUNTS), 2))
-            latencies.append(time.monotonic() - began)
-        writer.close()
-
-    async def everybody():
-        await asyncio.gather(*(client(time.monotonic() + seconds) for _ in range(clients)))
-
-    asyncio.run(everybody())
-    return len(latencies), 1e3 * statistics.median(latencies)
+def reported(printed: str) -> Result:
+    """Reads the JSON of `plimsoll bench` or of the load generator."""
+    report = json.loads(printed)
+    if report.get("unknown") or report.get("refused"):
+        raise BenchError(f"calls have failed: {printed}")
+    return Result(report["throughput"], report["latency_ms"]["p50"], report["latency_ms"]["p99"])
 
 
-def plimsoll(start):
-    run("plimsoll certs all --nodes 3 --out credentials")
-    run("plimsoll init --nodes 3 --out data")
-    peers = " ".join(f"--peer {n}=127.0.0.1:741{n}" for n in NODES)
+def generated(name: str, programs: Programs, command: list[str], depth: int = 1) -> Contender:
+    """A contender under the load generator. `command` ends with the server's address."""
+
+    def load(clients: int, seconds: int) -> Result:
+        return reported(programs.run(*command, str(clients), str(depth), str(seconds)))
+
+    return Contender(name, programs, load, depth)
+
+
+def plimsoll(stack: ExitStack, program: str, generator: str) -> list[Contender]:
+    """Plimsoll over QUIC, over HTTP, and over HTTP in batches."""
+    cluster = Plimsoll(stack, program)
+    bench = [program, "bench", "--json", "--cluster=credentials/client", *cluster.nodes]
+
+    def load(clients: int, seconds: int) -> Result:
+        options = [f"--clients={clients}", f"--seconds={seconds}", f"--warm-up={WARM_UP_S}"]
+        # Another seed each time, so that no turn repeats the keys of the one before.
+        options += [f"--keys={ACCOUNTS}", f"--seed={int.from_bytes(os.urandom(4))}"]
+        return reported(cluster.programs.run(*bench, *options))
+
+    http = [generator, "http", cluster.http]
+    return [
+        Contender("Plimsoll, QUIC", cluster.programs, load),
+        generated("Plimsoll, HTTP", cluster.programs, http),
+        generated(f"Plimsoll, HTTP batches of {DEPTH}", cluster.programs, http, DEPTH),
+    ]
+
+
+def redis(stack: ExitStack, generator: str) -> list[Contender]:
+    """A primary and two replicas that sync every write, with and without pipelining."""
+    programs, ports = Programs(stack), free_ports(socket.SOCK_STREAM)
+
+    def says(port: int, text: str) -> bool:
+        return text in programs.run("redis-cli", "-h", "127.0.0.1", "-p", str(port), "info")
+
+    for n, port in ports.items():
+        (programs.directory / f"node-{n}").mkdir()
+        options = f"--bind 127.0.0.1 --port {port} --dir node-{n} --repl-diskless-sync-delay 0"
+        options += " --appendonly yes --appendfsync always"
+        options += f" --replicaof 127.0.0.1 {ports[1]}" if n > 1 else ""
+        programs.serve("redis-server", *options.split(), "--save", "", stop_with=signal.SIGKILL)
+        programs.wait_until(partial(says, port, "link_status:up" if n > 1 else "role:master"))
+    command = [generator, "redis", f"127.0.0.1:{ports[1]}"]
+    return [
+        generated("Redis", programs, command),
+        generated(f"Redis, pipelines of {DEPTH}", programs, command, DEPTH),
+    ]
+
+
+def etcd(stack: ExitStack, generator: str) -> list[Contender]:
+    """Three members, of which the leader gets the load."""
+    programs = Programs(stack)
+    peers = {n: f"http://127.0.0.1:{port}" for n, port in free_ports(socket.SOCK_STREAM).items()}
+    at = {n: f"127.0.0.1:{port}" for n, port in free_ports(socket.SOCK_STREAM).items()}
     for n in NODES:
-        start(f"plimsoll serve --folder data/node-{n} --credentials credentials/node-{n} --listen 127.0.0.1:741{n} {peers}")
+        options = [f"--name=n{n}", "--initial-cluster=" + ",".join(f"n{m}={peers[m]}" for m in NODES)]
+        options += [f"--{kind}-client-urls=http://{at[n]}" for kind in ("listen", "advertise")]
+        options += [f"--{kind}-peer-urls={peers[n]}" for kind in ("listen", "initial-advertise")]
+        programs.serve("etcd", *options, stop_with=signal.SIGKILL)
 
-    def load(clients, seconds):
-        nodes = peers.replace("--peer", "--node")
-        said = run(f"plimsoll bench --cluster credentials/client {nodes} --keys {ACCOUNTS} --clients {clients} --seconds {seconds} --warm-up 0")
-        return int(re.search(r"committed +(\d+)", said)[1]), float(re.search(r"p50 (\S+)", said)[1])
+    def control(n: int, *words: str) -> str:
+        return programs.run("etcdctl", f"--endpoints={at[n]}", *words)
 
-    return load
+    programs.wait_until(lambda: all(control(n, "put", "ready", "yes") for n in NODES))
+    leader = next(n for n in NODES if ", true," in control(n, "endpoint", "status"))
+    return [generated("etcd", programs, [generator, "etcd", at[leader]])]
 
 
-def postgresql(start):
-    at = "-h 127.0.0.1 -p 7421"
-    run("initdb --no-sync pg-1")
-    for n in NODES:
-        if n > 1:
-            run(f"pg_basebackup {at} -R -c fast --no-sync -D pg-{n}")
-        start(f"postgres -D pg-{n} -p 742{n} -k . -N 1100 -c", "synchronous_standby_names=ANY 1 (*)")
-        until("accepting", f"pg_isready -h 127.0.0.1 -p 742{n}")
-    table = "create table a (id int primary key, n bigint) with (fillfactor = 70)"
-    run(f"psql {at} postgres -c", f"{table}; insert into a select generate_series(1, {ACCOUNTS}), 0; analyze a")
+def postgresql(stack: ExitStack, clients_max: int) -> list[Contender]:
+    """A primary and two standbys under pgbench, with one statement for a transfer."""
+    cluster = Postgres(stack, clients_max)
+    cluster.sql("create table a (id int primary key, n bigint) with (fillfactor = 70)")
+    cluster.sql(f"insert into a select generate_series(1, {ACCOUNTS}), 0; analyze a")
+    script = cluster.programs.directory / "transfer"
     draws = "".join(f"\\set {name} random(1, {ACCOUNTS})\n" for name in "xy")
-    Path("transfer").write_text(draws + "update a set n = n + (id = :y)::int - (id = :x)::int where id in (:x, :y);")
+    script.write_text(draws + "update a set n = n + (id = :y)::int - (id = :x)::int where id in (:x, :y);")
+    script.chmod(0o644)
 
-    def load(clients, seconds):
-        run(f"pgbench {at} -n -l -M prepared -f transfer -c {clients} -T {seconds} postgres")
-        (log,) = Path().glob("pgbench_log.*")
+    def load(clients: int, seconds: int) -> Result:
+        options = ["--no-vacuum", "--log", "--protocol=prepared", "--file=transfer"]
+        options += [f"--client={clients}", f"--time={seconds}"]
+        cluster.run("pgbench", *cluster.primary, *options, "postgres")
+        (log,) = cluster.programs.directory.glob("pgbench_log.*")
         ends = [line.split()[2] for line in log.read_text().splitlines()]
         log.unlink()
-        latencies = [int(end) / 1e3 for end in ends if end.isdigit()]
-        return len(latencies), statistics.median(latencies)
+        ms = sorted(int(end) / 1e3 for end in ends if end.isdigit())
+        if not ms:
+            raise BenchError("pgbench has committed nothing")
+        return Result(len(ms) / seconds, ms[len(ms) // 2], ms[len(ms) * 99 // 100])
 
-    return load
-
-
-def redis(start):
-    for n in NODES:
-        Path(f"redis-{n}").mkdir()
-        role = "--repl-diskless-sync-delay 0" if n == 1 else "--replicaof 127.0.0.1 7431"
-        start(f"redis-server --bind 127.0.0.1 --port 743{n} --dir redis-{n} --appendonly yes --appendfsync always {role}")
-        until("role:master" if n == 1 else "link_status:up", f"redis-cli -p 743{n} info replication")
-
-    async def call(reader, writer, x, y):
-        writer.write(b"MULTI\r\nDECR %d\r\nINCR %d\r\nEXEC\r\nWAIT 1 0\r\n" % (x, y))
-        said = b""
-        while said.count(b"\n") < 7:
-            said += await reader.read(256) or b"-ERR closed"
-            assert b"-ERR" not in said, said
-
-    return lambda clients, seconds: closed_loop(7431, call, clients, seconds)
+    return [Contender("PostgreSQL", cluster.programs, load)]
 
 
-def etcd(start):
-    cluster = ",".join(f"n{n}=http://127.0.0.1:745{n}" for n in NODES)
-    for n in NODES:
-        client, peer = f"http://127.0.0.1:744{n}", f"http://127.0.0.1:745{n}"
-        urls = f"--listen-client-urls {client} --advertise-client-urls {client} --listen-peer-urls {peer}"
-        start(f"etcd --name n{n} {urls} --initial-advertise-peer-urls {peer} --initial-cluster {cluster}")
-    until("OK", "etcdctl --endpoints 127.0.0.1:7441 put ready yes")
-    leader = next(n for n in NODES if ", true," in run(f"etcdctl --endpoints 127.0.0.1:744{n} endpoint status"))
-
-    async def call(reader, writer, *accounts):
-        keys = (base64.b64encode(b"%d" % account).decode() for account in accounts)
-        body = json.dumps({"success": [{"requestPut": {"key": key, "value": key}} for key in keys]})
-        writer.write(f"POST /v3/kv/txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
-        head = await reader.readuntil(b"\r\n\r\n")
-        assert head.startswith(b"HTTP/1.1 200"), head
-        await reader.readexactly(int(re.search(rb"Content-Length: (\d+)", head)[1]))
-
-    return lambda clients, seconds: closed_loop(7440 + leader, call, clients, seconds)
-
-
-def processor_seconds(servers):
-    """What these processes and their children have used."""
-    pids, ticks = {str(server.pid) for server in servers}, 0
+def processor_seconds(programs: Programs) -> float:
+    """What these servers with their children have used, and all clients that have ended."""
+    pids, ticks = {str(server.pid) for server, _ in programs.servers}, 0
     for stat in Path("/proc").glob("[0-9]*/stat"):
         try:
             fields = stat.read_text().rsplit(")", 1)[1].split()
@@ -147,51 +161,90 @@ def processor_seconds(servers):
             continue
         if stat.parent.name in pids or fields[1] in pids:
             ticks += sum(map(int, fields[11:15]))
-    return ticks / os.sysconf("SC_CLK_TCK")
+    clients = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return ticks / os.sysconf("SC_CLK_TCK") + clients.ru_utime + clients.ru_stime
 
 
-def compare(servers, arguments):
-    loads = {}
-    for system, own in servers.items():
-
-        def start(command, *more):
-            own.append(subprocess.Popen([*command.split(), *more], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-
-        loads[system] = system(start)
-        loads[system](16, 1)
-    print("| | clients | commits/s | p50 ms | servers' processor us |\n|---|---|---|---|---|")
-    for clients in arguments.clients:
-        rows = {system: [] for system in loads}
-        for system in list(loads) * arguments.rounds:
-            before = processor_seconds(servers[system])
-            count, middle = loads[system](clients, arguments.seconds)
-            used = processor_seconds(servers[system]) - before
-            rows[system].append((count / arguments.seconds, middle, 1e6 * used / count))
-        for system, measured in rows.items():
-            rate, middle, cost = map(statistics.median, zip(*measured))
-            print(f"| {system.__name__} | {clients} | {rate:,.0f} | {middle:.2f} | {cost:,.0f} |", flush=True)
+def compare(contenders: list[Contender], clients: int, seconds: int, rounds: int) -> None:
+    """Prints the rows for one number of clients: medians over rounds, also of the ratios."""
+    able = [one for one in contenders if clients % one.depth == 0]
+    turns: dict[str, list[tuple[float, float, float, float]]] = {one.name: [] for one in able}
+    for number in range(rounds):
+        for one in reversed(able) if number % 2 else able:
+            before = processor_seconds(one.programs)
+            result = one.load(clients, seconds)
+            used = processor_seconds(one.programs) - before
+            loaded_s = seconds + (0 if one.name == "PostgreSQL" else WARM_UP_S)
+            cost_us = 1e6 * used / (result.rate * loaded_s)
+            turns[one.name].append((result.rate, result.p50_ms, result.p99_ms, cost_us))
+    for name, rows in turns.items():
+        rate, p50, p99, cost = map(statistics.median, zip(*rows, strict=True))
+        ratios = [own[0] / of_redis[0] for own, of_redis in zip(rows, turns.get("Redis", []), strict=False)]
+        ratio = f"{statistics.median(ratios):.2f}" if ratios else ""
+        print(f"| {name} | {clients} | {rate:,.0f} | {ratio} | {p50:.2f} | {p99:.1f} | {cost:,.0f} |", flush=True)
 
 
-def main():
+def build(package: str, program: str) -> str:
+    """Makes a release build of a program of this repository, and returns its path."""
+    command = ["cargo", "build", "--release", "--message-format=json-render-diagnostics", "-p", package]
+    printed = subprocess.check_output(command, cwd=Path(__file__).parent, text=True)
+    built = (json.loads(line).get("executable") for line in printed.splitlines())
+    return str(next(path for path in built if path and Path(path).name == program))
+
+
+def has_postgres() -> bool:
+    """Whether PostgreSQL's server is installed."""
+    try:
+        return postgres_binaries().exists()
+    except BenchError:
+        return False
+
+
+def run(options: argparse.Namespace) -> None:
+    """Starts the systems, and compares them."""
+    program = options.plimsoll or build("plimsoll-cli", "plimsoll")
+    generator = build("plimsoll-load", "plimsoll-load")
+    with ExitStack() as stack:
+        contenders = plimsoll(stack, str(Path(program).resolve()), generator)
+        peers: list[tuple[str, object, Callable[[], list[Contender]]]] = [
+            ("redis", shutil.which("redis-server"), partial(redis, stack, generator)),
+            ("postgresql", has_postgres(), partial(postgresql, stack, max(options.clients))),
+            ("etcd", shutil.which("etcd"), partial(etcd, stack, generator)),
+        ]
+        for name, is_installed, start in peers:
+            if name in options.peers and is_installed:
+                contenders += start()
+            elif name in options.peers:
+                print(f"{name} is not installed, and is left out", file=sys.stderr)
+        for one in contenders:
+            # This writes most accounts.
+            one.load(max(one.depth, max(options.clients) // one.depth * one.depth), 2)
+        print("| | clients | commits/s | by Redis's | p50 ms | p99 ms | processor µs |")
+        print("|---|---|---|---|---|---|---|")
+        for clients in options.clients:
+            compare(contenders, clients, options.seconds, options.rounds)
+
+
+def main() -> None:
+    """Reads the options, and compares."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--clients", type=int, nargs="+", default=[1, 256])
-    parser.add_argument("--seconds", type=int, default=10)
-    parser.add_argument("--rounds", type=int, default=5)
-    arguments = parser.parse_args()
-    servers = {system: [] for system in (plimsoll, postgresql, redis, etcd)}
-    # Unlike /tmp, this folder is on a disk.
-    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
-        os.chdir(folder)
-        try:
-            compare(servers, arguments)
-        except (RuntimeError, OSError) as error:
-            sys.exit(f"error: {error}")
-        finally:
-            started = sum(servers.values(), [])
-            for server in started:
-                server.terminate()
-            for server in started:
-                server.wait()
+    peers = ["redis", "postgresql", "etcd"]
+    parser.add_argument("--plimsoll", metavar="PATH", help="a release build (default: build one)")
+    parser.add_argument("--peers", nargs="*", choices=peers, default=peers, help="(default: all)")
+    parser.add_argument("--clients", type=int, nargs="+", default=[1, 256], help="(default: 1 256)")
+    parser.add_argument("--seconds", type=int, default=3, help="of each turn (default: 3)")
+    parser.add_argument("--rounds", type=int, default=5, help="turns of each system (default: 5)")
+    options = parser.parse_args()
+    if min(options.seconds, options.rounds, *options.clients) < 1:
+        parser.error("--seconds, --rounds and --clients must be at least 1")
+    # An exception, unlike the default action, stops the servers and removes their data.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    try:
+        run(options)
+    except (BenchError, OSError, subprocess.CalledProcessError) as error:
+        sys.exit(f"error: {error}")
+    except KeyboardInterrupt:
+        sys.exit("interrupted")
 
 
 if __name__ == "__main__":

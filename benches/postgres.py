@@ -151,9 +151,11 @@ class Plimsoll:
         at = {n: f"127.0.0.1:{port}" for n, port in free_ports(socket.SOCK_DGRAM).items()}
         peers = [f"--peer={n}={at[n]}" for n in NODES]
         self.nodes = [f"--node={n}={at[n]}" for n in NODES]
+        http = free_ports(socket.SOCK_STREAM)
+        self.http = f"127.0.0.1:{http[1]}"
         for n in NODES:
             own = [f"--folder=data/node-{n}", f"--credentials=credentials/node-{n}"]
-            own.append(f"--listen={at[n]}")
+            own += [f"--listen={at[n]}", f"--http=127.0.0.1:{http[n]}"]
             self.programs.serve(program, "serve", *own, *peers, stop_with=signal.SIGTERM)
         put = [program, "put", "--cluster=credentials/client", *self.nodes, "ready", "yes"]
         self.programs.wait_until(lambda: self.programs.run(*put) is not None)

@@ -22,7 +22,15 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from postgres import NODES, BenchError, Plimsoll, Postgres, Programs, free_ports, postgres_binaries
+from postgres import (
+    NODES,
+    BenchError,
+    Plimsoll,
+    Postgres,
+    Programs,
+    free_ports,
+    postgres_binaries,
+)
 
 ACCOUNTS = 100_000
 # How long each load runs before it is measured, as in the load generator.

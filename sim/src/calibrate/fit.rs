@@ -42,7 +42,6 @@ pub fn fit(measurements: &Measurements, jobs: usize) -> Result<Calibration, Stri
         embedded: guesses.clone(),
         quic: guesses.clone(),
     };
-
     calibration.check()?;
     let trials = for_fitting();
     let mut targets: BTreeMap<_, Vec<_>> = BTreeMap::new();

@@ -30,7 +30,7 @@ pub(super) fn is_marker(message: &Message) -> bool {
 
 /// Divides a frame into its head, which every part of it must begin with, and the rest. The head
 /// names the sender, and explains its promises.
-pub(super) fn head_of(messages: &[Message]) -> (&[Message], &[Message]) {
+fn head_of(messages: &[Message]) -> (&[Message], &[Message]) {
     let is_head = |message: &&Message| matches!(message, Message::Hello(_) | Message::Host(HostMessage::Started(_)));
     messages.split_at(messages.iter().take_while(is_head).count())
 }

@@ -152,7 +152,8 @@ impl Echo {
             .map(|(group, append)| (*group, append))
             .chain(body_of(messages))
             .collect();
-        // The root group comes first, and within a group the records precede those that continue them.
+        // The root group comes first, and within a group the records precede those that continue
+        // them.
         body.sort_by_key(|(group, _)| *group);
         Some(with_body(messages, body))
     }

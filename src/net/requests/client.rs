@@ -110,7 +110,6 @@ struct Owner {
     node: NodeId,
     connection: Connection,
     calls: Arc<Calls>,
-
     request_bytes_max: usize,
     requests_max: usize,
 }
@@ -328,7 +327,8 @@ async fn write_requests(connection: Connection, mut stream: SendStream, calls: A
             None => calls.changed.notified().await,
             Some(out) => {
                 if let Err(error) = stream.write_all(&out).await {
-                    // The reader tells the waiting callers, also if the node gave up only this stream.
+                    // The reader tells the waiting callers, also if the node gave up only this
+                    // stream.
                     tracing::debug!(%error, "cannot send requests");
                     return Close::Done.apply(&connection);
                 }

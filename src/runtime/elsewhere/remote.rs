@@ -67,7 +67,6 @@ pub(crate) struct Remote {
     common: Arc<Common>,
     /// How many calls are under way at this node.
     calls: AtomicUsize,
-
     connection: Mutex<Connecting>,
     /// The last connection on which the node has shown that it belongs to the cluster.
     checked: watch::Sender<Option<ClientConnection>>,
@@ -128,7 +127,6 @@ impl Remote {
         Arc::new(Self {
             common,
             calls: AtomicUsize::new(0),
-
             node,
             endpoint,
             address: watch::Sender::new(address),
@@ -301,8 +299,8 @@ impl Remote {
         let carrying = async move {
             let (mut waiting, mut were_many) = (Vec::new(), false);
             while calls.recv_many(&mut waiting, CALLS_AT_ONCE).await > 0 {
-                // Answers come in groups, and each caller that gets one makes its next call. So this
-                // waits for them, unless the handle is nearly idle.
+                // Answers come in groups, and each caller that gets one makes its next call. So
+                // this waits for them, unless the handle is nearly idle.
                 if were_many || remote.calls.load(Ordering::Relaxed) > 0 {
                     yield_now().await;
                     let more = std::iter::from_fn(|| calls.try_recv().ok());

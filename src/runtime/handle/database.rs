@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::future::Future;
-
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -15,7 +14,6 @@ use super::race::Running;
 use super::shared::{Shared, check_runtime};
 use crate::client;
 use crate::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
-
 use crate::driver::{Answer, Call};
 use crate::executor::{self, Known, SnapshotError, Status};
 use crate::id::{Epoch, TransactionId};

@@ -128,8 +128,8 @@ async fn news(words: &mut Option<watch::Receiver<()>>) {
 }
 
 impl Shared {
-    /// Ends when the replica at `place` becomes suspected. If it is suspected already, it ends after
-    /// a short time.
+    /// Ends when the replica at `place` becomes suspected. If it is suspected already, it ends
+    /// after a short time.
     pub(super) async fn falls_silent(&self, place: usize) {
         let (mut words, is_suspect) = (Some(self.words.subscribe()), || self.router().is_suspect(place));
         if is_suspect() {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
-
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::thread::JoinHandle;
@@ -13,7 +12,6 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
 use super::error::{ReadError, Unavailable};
-
 use super::together::StrictReads;
 use crate::client::failover::{Reach, Router};
 use crate::driver::{Budget, Page};
@@ -144,10 +142,8 @@ impl Shared {
             budget: OnceLock::new(),
             process: OnceLock::new(),
             probed: Mutex::default(),
-
             wrap_at_ms: AtomicU64::new(0),
             began: Instant::now(),
-
             strict_reads: StrictReads::default(),
             newest_ms: AtomicU64::new(0),
             ahead_ms: AtomicI64::new(0),

@@ -19,7 +19,6 @@ use crate::runtime::elsewhere::directory::Directory;
 use crate::runtime::elsewhere::remote::{Common, Remote, anywhere};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Network, Shared, check_runtime};
-
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::thunk::{Registry, Thunk, ThunkList};

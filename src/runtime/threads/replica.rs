@@ -162,7 +162,9 @@ where
         let threads = [Some(log_thread), works, Some(flush_thread)].into_iter().chain(others);
         for thread in threads.flatten() {
             // A thread that has panicked has reported that itself.
-            let _ = thread.join(); } })?;
+            let _ = thread.join();
+        }
+    })?;
     let running = async move { tell_end.send(replica.run(Inlets { events, calls, inputs }).await) };
     // A turn has a limit of its own.
     parts.event_loop.handle().spawn(unconstrained(running));

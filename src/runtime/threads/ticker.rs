@@ -1,5 +1,5 @@
-//! A timer for a task that is precise to microseconds. Those of tokio count whole milliseconds, which
-//! is as long as a tick. It may ring once too often, so the task checks what is due.
+//! A timer for a task that is precise to microseconds. Those of tokio count whole milliseconds,
+//! which is as long as a tick. It may ring once too often, so the task checks what is due.
 
 #[cfg(target_os = "linux")]
 pub(super) use linux::Ticker;

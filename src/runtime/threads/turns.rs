@@ -2,8 +2,8 @@
 //!
 //! Inputs come through two kinds of channels. Those from outside (frames, calls) are bounded, so
 //! that a sender notices when it sends too much. The one from the replica's own threads is
-//! unbounded, because these must never wait for the loop. A turn takes in all inputs that are there,
-//! and only then hands the resulting writes to the log.
+//! unbounded, because these must never wait for the loop. A turn takes in all inputs that are
+//! there, and only then hands the resulting writes to the log.
 
 use std::future::poll_fn;
 use std::sync::{Arc, mpsc};

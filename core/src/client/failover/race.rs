@@ -1,7 +1,7 @@
 //! One call of a client, from its first replica to its result.
 //!
-//! A *round* asks each replica once, in the router's order. After a round without a result, the race
-//! either ends with the reason, or pauses and begins another one.
+//! A *round* asks each replica once, in the router's order. After a round without a result, the
+//! race either ends with the reason, or pauses and begins another one.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::executor::SnapshotError;
 use crate::protocol::{Doubt, ReadMode, Refusal};
 use crate::time::Monotonic;
 
-/// The longest pause between rounds. It applies to reads for whose answer the replicas have no room.
+/// The longest pause between rounds. It applies to reads for whose answer the replicas have no
+/// room.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// How long to wait for the replicas that owe an answer, before the others are asked again.
@@ -119,8 +120,8 @@ enum Stage {
     /// The next round begins then.
     Pausing(Monotonic),
     Asking,
-    /// The replica at `place` was asked last. The next one is asked as well at `until`, or when this
-    /// one becomes a suspect.
+    /// The replica at `place` was asked last. The next one is asked as well at `until`, or when
+    /// this one becomes a suspect.
     Awaiting {
         place: usize,
         until: Monotonic,

@@ -172,7 +172,8 @@ impl Router {
         order
     }
 
-    /// The place that should get the next call instead of the one whose turn it is, if that is busy.
+    /// The place that should get the next call instead of the one whose turn it is, if that is
+    /// busy.
     fn relief(&self, turn: usize) -> Option<usize> {
         let rounds = |place: &usize| self.routes[*place].calls / ROUND;
         // Those before the turn were passed over.

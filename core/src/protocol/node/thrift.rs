@@ -1,7 +1,7 @@
 //! Sends only what a commit needs, among three members within a data centre.
 //!
-//! At light load, waking a process for a frame costs far more than the records in it. A commit needs
-//! this node and one other member. So a record goes at once only to the quicker peer, and the
+//! At light load, waking a process for a frame costs far more than the records in it. A commit
+//! needs this node and one other member. So a record goes at once only to the quicker peer, and the
 //! *spare* one gets it with its next quiet tick, together with others. If the record is not on a
 //! majority after a few ticks, the spare gets it then. Only the time of frames depends on any of
 //! this, and no invariant does. See `docs/internals/protocol.md#cadence`.

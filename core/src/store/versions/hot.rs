@@ -1,11 +1,12 @@
 //! The newest versions of recently written keys, kept in memory across flushes.
 //!
-//! A row that was just written is likely to be read by the next transactions. Finding it here misses
-//! the processor's caches once, which is a fraction of a search in the layers and the sorted runs.
+//! A row that was just written is likely to be read by the next transactions. Finding it here
+//! misses the processor's caches once, which is a fraction of a search in the layers and the sorted
+//! runs.
 //!
 //! Every write passes through, so a row that is here is the newest version of its key. A key has
-//! two places, and replaces the older of the rows in them. The hash is fixed: it decides which reads
-//! go to the disk, and a simulated disk may fail them.
+//! two places, and replaces the older of the rows in them. The hash is fixed: it decides which
+//! reads go to the disk, and a simulated disk may fail them.
 
 use xxhash_rust::xxh3::xxh3_64;
 

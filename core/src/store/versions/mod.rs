@@ -58,7 +58,8 @@ use store::Store;
 /// caches.
 const FETCHED_MAX: usize = 256;
 
-/// The most memory of the hot rows. Doubling their table holds up evaluation, for longer the larger it is.
+/// The most memory of the hot rows. Doubling their table holds up evaluation, for longer the larger
+/// it is.
 const HOT_BYTES_MAX: u64 = 64 << 20;
 
 /// A range is deleted key by key if its rows on disk take less than a thousandth of all, within

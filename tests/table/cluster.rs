@@ -1,5 +1,8 @@
 //! A table's definition is deployed to nodes one at a time, while they write.
 
+use std::sync::RwLock;
+use std::time::Duration;
+
 use plimsoll::prelude::*;
 use plimsoll::table::catalog::TABLES;
 use plimsoll::table::{Definition, IndexedTable};
@@ -40,6 +43,15 @@ impl<const BUILD: u8> Thunk for Join<BUILD> {
     }
 }
 
+/// Evaluation waits in [`Wait`] while this is locked.
+static HELD: RwLock<()> = RwLock::new(());
+
+#[thunk(name = "members.wait", version = 1)]
+fn wait(_tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    drop(HELD.read());
+    Ok(())
+}
+
 async fn open(cluster: &Cluster, node: u32, build: u8) -> Plimsoll {
     let mut opened = None;
     // The address of a node that has just shut down may not be free yet.
@@ -50,7 +62,7 @@ async fn open(cluster: &Cluster, node: u32, build: u8) -> Plimsoll {
             1 => (builder.thunk::<Join<1>>(), INDEXED.into()),
             _ => (builder.thunk::<Join<2>>(), RETIRED.into()),
         };
-        opened = builder.table(table).open().await.ok();
+        opened = builder.thunk::<Wait>().table(table).open().await.ok();
         opened.is_some()
     })
     .await;
@@ -93,6 +105,31 @@ async fn an_index_comes_and_goes_once_every_node_has_the_definition() {
     }
     client.shutdown().await;
     for node in nodes {
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[allow(clippy::await_holding_lock, reason = "only the replicas' own threads wait for it")]
+async fn a_node_passes_a_record_of_its_former_definition_that_the_others_evaluate_only_after_its_restart() {
+    let cluster = Cluster::new("table-former", 3);
+    let (first, second, third) = tokio::join!(open(&cluster, 1, 0), open(&cluster, 2, 0), open(&cluster, 3, 0));
+    first.table_ready("members").await.unwrap();
+    first.shutdown().await;
+    second.submit(&Join::<0>(0)).await.unwrap();
+    let (held, waiting, former) = (HELD.write().unwrap(), wait(), Definition::from(PLAIN).thunk());
+    let restart = async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        let first = open(&cluster, 1, 1).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        drop(held);
+        first
+    };
+    let entering = second.submit_encoded(second.next_id(), former, Default::default());
+    let (waited, entered, first) = tokio::join!(biased; second.submit(&waiting), entering, restart);
+    assert!(waited.unwrap().timestamp < entered.unwrap().effective);
+    assert_eq!(all(&first, PLAIN).await.len(), 1);
+    for node in [first, second, third] {
         node.shutdown().await;
     }
 }

@@ -100,7 +100,7 @@ impl Journal {
     }
 
     /// Takes over results for records that have none here, and writes them. Call it before the
-    /// replica evaluates anything.
+    /// replica evaluates these records.
     pub fn adopt(&self, results: impl IntoIterator<Item = (Timestamp, Value)>) {
         let Some(shared) = &self.0 else { return };
         let (mut files, mut inherited) = (lock(&shared.files), lock(&shared.inherited));

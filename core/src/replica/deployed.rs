@@ -14,13 +14,14 @@ use crate::key::Value;
 use crate::protocol::Recovered;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
+use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::thunk::{Effects, RESERVED_PREFIX, Registry};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, ThunkId, Transaction};
 
 const FILE: (&str, [u8; 8]) = ("code", *b"thunks01");
 
-/// The thunks of a program, without the built-in ones.
+/// The thunks of a program, with those of its tables and without the built-in ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Deployed {
     /// Tells builds of the program apart. A hash of a thunk does not cover the functions it calls.
@@ -31,7 +32,9 @@ pub struct Deployed {
 impl Deployed {
     /// The code of the program with this registry and this build.
     pub fn of(registry: &Registry, build: u64) -> Self {
-        let own = registry.ids().filter(|thunk| !thunk.name.starts_with(RESERVED_PREFIX));
+        let is_own =
+            |thunk: &&ThunkId| !thunk.name.starts_with(RESERVED_PREFIX) || thunk.name.starts_with(MAINTENANCE_PREFIX);
+        let own = registry.ids().filter(is_own);
         let thunks: BTreeMap<_, _> = own.map(|thunk| (thunk.clone(), registry.body_hash(thunk))).collect();
         let build = if thunks.is_empty() { 0 } else { build };
         Self { build, thunks }
@@ -61,6 +64,13 @@ impl Deployed {
     /// Whether the program has thunks of its own.
     pub fn has_thunks(&self) -> bool {
         !self.thunks.is_empty()
+    }
+
+    /// The thunks of the table definitions that `before` had, and that this program has not.
+    pub fn tables_replaced_since(&self, before: &Self) -> BTreeSet<ThunkId> {
+        let is_replaced =
+            |thunk: &&ThunkId| thunk.name.starts_with(MAINTENANCE_PREFIX) && !self.thunks.contains_key(thunk);
+        before.thunks.keys().filter(is_replaced).cloned().collect()
     }
 
     /// The thunks that have another body here than `before`, under the same name and version.

@@ -14,7 +14,8 @@ use super::failure::OpenError;
 use super::machine;
 use super::neighbours::Neighbours;
 use super::storage::{Opened, unless_full};
-use crate::executor::{Journal, JournalCursor};
+use crate::driver::{Answer, Call};
+use crate::executor::{Journal, JournalCursor, WeakJournal};
 use crate::id::{GroupId, NodeId};
 use crate::quorum::majority;
 use crate::replica::{Deployed, skipping, unjournalled};
@@ -30,6 +31,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The pause before a member is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
+
+/// The longest pause between two looks at whether a former table definition has stopped evaluation.
+const LOOK_AGAIN_MAX: Duration = Duration::from_secs(2);
 
 /// Prepares all replicas of a database for the code of this program.
 ///
@@ -102,6 +106,8 @@ pub(super) struct Heir {
     disk: Arc<dyn Disk>,
     flushed: Hlc,
     members: Vec<NodeId>,
+    /// The thunks of the table definitions that the node had before.
+    replaced: BTreeSet<ThunkId>,
 }
 
 /// Prepares one of these members for the code of this program. If there is an heir, the replica
@@ -126,6 +132,7 @@ pub(super) fn to_one(store: &Opened, members: &[NodeId], registry: &Registry) ->
         tracing::warn!(%thunk, "this thunk was edited, and the machine went down before all its results were on disk; results that no other member has are computed by the new code");
     }
     Ok(Some(Heir {
+        replaced: code.tables_replaced_since(&before),
         code,
         journal: store.notes.journal().clone(),
         disk: Arc::clone(&store.disk),
@@ -141,16 +148,31 @@ impl Heir {
             () = self.fetch_all(&neighbours) => {}
             () = replica.inbox.closed() => return,
         }
-        let Self { code, disk, .. } = self;
+        let Self {
+            code,
+            disk,
+            journal,
+            replaced,
+            ..
+        } = self;
+        // From here on, this must not keep the data directory open.
+        let weak = journal.downgrade();
+        drop(journal);
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || code.save(&*disk)).await {
             tracing::warn!(%error, "cannot note this program's thunks in the data directory");
         }
         let _ = replica.inbox.send(Event::Release).await;
+        if !replaced.is_empty() {
+            follow_replaced(&replaced, &weak, &neighbours, &replica).await;
+        }
     }
 
     async fn fetch_all(&self, neighbours: &Neighbours) {
+        let journal = self.journal.downgrade();
         let others = self.members.iter().filter(|member| **member != neighbours.own());
-        let mut fetching: FuturesUnordered<_> = others.map(|member| self.fetch(*member, neighbours)).collect();
+        let mut fetching: FuturesUnordered<_> = others
+            .map(|member| fetch(*member, self.flushed, &journal, neighbours))
+            .collect();
         // Without a majority nothing new can be evaluated anyway.
         while self.members.len() - fetching.len() < majority(self.members.len()) {
             fetching.next().await;
@@ -161,19 +183,50 @@ impl Heir {
             );
         }
     }
+}
 
-    async fn fetch(&self, member: NodeId, neighbours: &Neighbours) {
-        let mut from = Some(JournalCursor::default());
-        while let Some(cursor) = from {
-            match neighbours.ask(member, &Request::Results(self.flushed, cursor)).await {
-                Some(Response::Results(page)) => {
-                    self.journal.adopt(page.results);
-                    from = page.next;
-                }
-                // The release before has no journal.
-                Some(Response::Malformed(_)) => return,
-                _ => sleep(ASK_AGAIN).await,
+/// Takes over the results that `member` has above a bound.
+async fn fetch(member: NodeId, above: Hlc, journal: &WeakJournal, neighbours: &Neighbours) {
+    let mut from = Some(JournalCursor::default());
+    while let Some(cursor) = from {
+        match neighbours.ask(member, &Request::Results(above, cursor)).await {
+            Some(Response::Results(page)) => {
+                journal.upgrade().adopt(page.results);
+                from = page.next;
             }
+            // The release before has no journal.
+            Some(Response::Malformed(_)) => return,
+            _ => sleep(ASK_AGAIN).await,
+        }
+    }
+}
+
+/// Fetches results whenever one of the `replaced` thunks stops evaluation, until the replica ends.
+///
+/// The other members maintain a table under its former definition until they hear of the new one,
+/// and may evaluate such a record only later. Unlike a thunk's old version, that definition cannot
+/// stay registered.
+async fn follow_replaced(
+    replaced: &BTreeSet<ThunkId>,
+    journal: &WeakJournal,
+    neighbours: &Neighbours,
+    replica: &ReplicaHandle,
+) {
+    let mut pause = ASK_AGAIN;
+    while !replica.inbox.is_closed() {
+        sleep(pause).await;
+        pause = LOOK_AGAIN_MAX.min(pause + ASK_AGAIN);
+        if let Ok(answer) = replica.calls.send(Call::Inspect)
+            && let Ok(Answer::Inspected(status)) = answer.await
+            && status.blocked.as_ref().is_some_and(|thunk| replaced.contains(thunk))
+        {
+            let others = status.members.iter().filter(|member| **member != status.node);
+            let fetching: FuturesUnordered<_> = others
+                .map(|member| fetch(*member, status.evaluated, journal, neighbours))
+                .collect();
+            // One member's results are enough, and another one may be down.
+            let _ = timeout(LOOK_AGAIN_MAX, fetching.count()).await;
+            pause = ASK_AGAIN;
         }
     }
 }

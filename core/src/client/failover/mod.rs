@@ -31,6 +31,7 @@ pub use router::{Reach, Router};
 
 use crate::protocol::Refusal;
 use crate::thunk::Wrapped;
+use crate::thunk::job::MAINTENANCE_PREFIX;
 
 /// How long to wait before the replicas are asked again, when none of them takes a call at present.
 pub const PAUSE: Duration = Duration::from_millis(5);
@@ -40,8 +41,12 @@ pub const PAUSE: Duration = Duration::from_millis(5);
 pub const SUSPECT_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Whether a refusal passes by itself very soon: an epoch ends, a ceiling becomes durable, an
-/// answer is taken, or a client has paid off what it has spent.
+/// answer is taken, a client has paid off what it has spent, or a node fetches what the former
+/// definition of a table has done.
 pub fn is_passing(refusal: &Refusal) -> bool {
+    if let Refusal::Blocked { thunk, .. } = refusal {
+        return thunk.name.starts_with(MAINTENANCE_PREFIX);
+    }
     matches!(
         refusal,
         Refusal::ClockExhausted

@@ -267,6 +267,42 @@ impl KeyRange {
         }
     }
 
+    /// The part that a scan has passed once it has found `last`.
+    pub(crate) fn through(&self, last: &Key, direction: Direction) -> Self {
+        match direction {
+            Direction::Forward => Self::new(self.start.clone(), last.next()),
+            Direction::Backward => Self {
+                start: last.clone(),
+                end: self.end.clone(),
+            },
+        }
+    }
+
+    /// Divides the keys of users in the range into the longest part with which a scan begins and
+    /// that lies within one of `others`, and the rest. Returns `None` if that part is empty.
+    pub(crate) fn split_by(&self, others: &[Self], direction: Direction) -> Option<(Self, Self)> {
+        let Self { start, end } = self.of_users();
+        let end = end?;
+        let common = others.iter().map(|other| {
+            (
+                other.start().max(&start),
+                other.end().map_or(&end, |other| other.min(&end)),
+            )
+        });
+        let common = common.filter(|(from, until)| from < until);
+        let middle = match direction {
+            Direction::Forward => common.filter(|(from, _)| **from == start).map(|(_, until)| until).max(),
+            Direction::Backward => common.filter(|(_, until)| **until == end).map(|(from, _)| from).min(),
+        };
+        let middle = middle?.clone();
+        let (low, high) = (Self::new(start, middle.clone()), Self::new(middle, end));
+        Some(if direction == Direction::Forward {
+            (low, high)
+        } else {
+            (high, low)
+        })
+    }
+
     /// The range without the keys that belong to Plimsoll.
     #[must_use]
     pub fn of_users(&self) -> Self {

@@ -199,6 +199,8 @@ fn each_bug_between_groups_breaks_its_invariant() {
             GroupBug::VoidLedger => (("groups-swarm", 6.0), "I-27"),
             GroupBug::ForgottenEarly => (brief, "I-29"),
             GroupBug::OwnBounds => (swarm, "I-30"),
+            // These show only where nodes have different code, as in the walks of the model.
+            GroupBug::CrossZone | GroupBug::NoPairDigest => continue,
         };
         assert_caught(&bug.to_string(), scenario, invariant);
     }

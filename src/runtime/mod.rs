@@ -43,6 +43,7 @@ pub use handle::staged::StagedCommitted;
 pub use handle::standing::Members;
 pub use handle::watch::{Batch, Watch};
 pub use open::builder::Builder;
+pub use open::cluster::ClusterBuilder;
 pub use open::connect::RemoteBuilder;
 pub use open::failure::OpenError;
 pub use open::node::NodeBuilder;
@@ -54,7 +55,7 @@ pub use process::ProcessStatus;
 #[allow(deprecated, reason = "programs of the first release name them")]
 pub use renamed::{ChangeFailed, DryRunFailed, ReadFailed, ResolveFailed};
 
-#[doc(hidden)]
-pub use crate::driver::Health;
 pub use crate::driver::{CodeStatus, Distant, GroupStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages};
+#[doc(hidden)]
+pub use crate::driver::{GroupLoad, Health};
 pub use crate::protocol::Trace;

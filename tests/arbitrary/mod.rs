@@ -315,6 +315,16 @@ fn of_hosts() -> impl Strategy<Value = HostMessage> {
         proptest::sample::select(vec![
             HostMessage::Group(giver),
             HostMessage::Started(hlc),
+            HostMessage::Inquire {
+                group: giver,
+                id,
+                question: Box::new("question".into()),
+            },
+            HostMessage::Inform {
+                group: giver,
+                id,
+                answer: Box::new("answer".into()),
+            },
             HostMessage::Stranded {
                 group: giver,
                 epoch: Epoch::FIRST,

@@ -1,12 +1,14 @@
-//! Groups: the map, evaluation over groups, and databases in this process. The simulator and the
-//! model have the tests under faults.
+//! Groups: the map, evaluation over groups, and databases in this process and over QUIC. The
+//! simulator and the model have the tests under faults.
 
 #![allow(
     clippy::unwrap_used,
     reason = "these are tests, and helpers of tests: a failed expectation is to stop them"
 )]
 
+mod cluster;
 mod database;
+mod discovery;
 mod evaluation;
 mod map;
 

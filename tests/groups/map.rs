@@ -1,6 +1,7 @@
 //! Which group owns a key.
 
-use plimsoll::groups::{GroupId, GroupMap, GroupsError, Rule};
+use plimsoll::groups::{GroupId, GroupMap, GroupsError, Layout, Rule};
+use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
 use proptest::prelude::*;
 
@@ -58,5 +59,64 @@ proptest! {
         let owner = |byte| GroupId::new(rules.iter().rfind(|rule| (rule.0..rule.0 + rule.1).contains(&byte)).map_or(4, |rule| rule.2));
         prop_assert_eq!(map.owner(&Key::new([from])), owner(from));
         prop_assert_eq!(map.owners(&range(from, to)), (from..to).map(owner).collect());
+    }
+}
+
+const ORDERS: Table<(Vec<u8>, u64), ()> = Table::new("orders");
+const STOCK: Table<(Vec<u8>, String), ()> = Table::new("stock.by-name");
+
+fn by_tenant() -> GroupMap {
+    GroupMap::new(4, [ORDERS.hashed_by::<Vec<u8>>(), STOCK.hashed_by::<Vec<u8>>()]).unwrap()
+}
+
+#[test]
+fn a_tenant_lies_in_one_group_in_all_tables_and_a_scan_touches_the_owners_of_its_keys() {
+    let (map, tenant) = (by_tenant(), || {
+        proptest::collection::vec(proptest::sample::select(&[0_u8, 1, 255][..]), 0..4)
+    });
+    proptest!(|(one in tenant(), other in tenant(), number in any::<u64>())| {
+        let owner = map.owner(&ORDERS.key((&one, number)));
+        prop_assert_eq!(map.owner(&STOCK.key((&one, "anchor"))), owner);
+        prop_assert_eq!(Vec::from_iter(map.owners(&ORDERS.prefix((&one[..],))).iter()), [owner]);
+        let (first, last) = (ORDERS.key((&other, 0)), ORDERS.key((&one, number)));
+        prop_assert!(first > last || map.owners(&KeyRange::new(first, last.next())).contains(owner));
+    });
+    let owners: plimsoll::groups::GroupSet = (0..40).map(|tenant| map.owner(&ORDERS.key((&[tenant], 0)))).collect();
+    assert_eq!((owners, map.owners(&ORDERS.all())), (map.all(), map.all()));
+}
+
+#[test]
+fn a_table_is_hashed_only_by_a_type_with_which_its_keys_begin() {
+    for rule in [
+        ORDERS.hashed_by::<u64>(),
+        ORDERS.hashed_by::<()>(),
+        Rule::hashed_by_name("orders", "int"),
+    ] {
+        assert!(matches!(GroupMap::new(2, [rule]), Err(GroupsError::Component { .. })));
+    }
+    assert_eq!(Rule::hashed_by_name("accounts", "u64"), ACCOUNTS.hashed_by::<u64>());
+    assert_ne!(by_tenant().fingerprint(), GroupMap::new(4, []).unwrap().fingerprint());
+}
+
+#[test]
+fn contributions_stay_within_a_zone_and_a_layout_is_read_back() {
+    let nodes = Vec::from_iter((1..=9).map(NodeId::new));
+    let layout = Layout::zoned(by_tenant(), &nodes, 3).unwrap();
+    for receiver in layout.map().all().iter() {
+        for (member, zone) in layout.members(receiver).iter().zip([1, 2, 0]) {
+            let mut givers = layout
+                .map()
+                .all()
+                .iter()
+                .map(|giver| layout.neighbour((*member, receiver), giver));
+            assert!(givers.all(|giver| giver.number() % 3 == zone));
+        }
+    }
+    assert_eq!(Layout::decode(&layout.encode()), Some(layout));
+    for replicas in [0, 2, 12] {
+        assert_eq!(
+            Layout::zoned(by_tenant(), &nodes, replicas),
+            Err(GroupsError::Zones { nodes: 9, replicas })
+        );
     }
 }

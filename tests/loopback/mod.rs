@@ -16,6 +16,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// A cluster that is to be: its authority, a folder, and an address for each node.
 pub(crate) struct Cluster {
     authority: Authority,
+    members: u32,
     pub(crate) folder: PathBuf,
     pub(crate) addresses: Vec<SocketAddr>,
 }
@@ -30,17 +31,23 @@ impl Drop for Cluster {
 impl Cluster {
     /// Of a test with this name, so many nodes.
     pub(crate) fn new(name: &str, nodes: usize) -> Self {
+        Self::begun(name, nodes, 3, Plimsoll::cluster())
+    }
+
+    /// The same with so many first members, and with these groups.
+    pub(crate) fn begun(name: &str, nodes: usize, members: u32, groups: plimsoll::runtime::ClusterBuilder) -> Self {
         let folder = std::env::temp_dir().join(format!("plimsoll-nodes-{name}-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&folder);
         let sockets: Vec<_> = (0..nodes)
             .map(|_| UdpSocket::bind("127.0.0.1:0").expect("loopback has a free port"))
             .collect();
         // Further ones join.
-        let first = (1..=3).map(|node| (node, folder.join(format!("node-{node}"))));
-        Plimsoll::begin(first).expect("the folders are new");
+        let first = (1..=members).map(|node| (node, folder.join(format!("node-{node}"))));
+        groups.begin(first).expect("the folders are new");
         Self {
             authority: Authority::new(ClusterId::new(7), None).expect("certificates are made and read"),
             folder,
+            members,
             addresses: sockets
                 .iter()
                 .map(|socket| socket.local_addr().expect("it is bound"))
@@ -82,7 +89,7 @@ impl Cluster {
             .expect("certificates are made and read")
     }
 
-    /// Opens a node of a cluster whose first members are 1 to 3; it is told where these are.
+    /// Opens a node, which is told where the first members are.
     pub(crate) async fn open(&self, node: u32) -> Plimsoll {
         self.open_as(node, self.credentials(Some(node))).await
     }
@@ -96,7 +103,7 @@ impl Cluster {
         let builder = Plimsoll::node(credentials)
             .folder(self.folder.join(format!("node-{node}")))
             .listen(self.addresses[node as usize - 1]);
-        let peers = (1..=3).filter(|peer| *peer != node);
+        let peers = (1..=self.members).filter(|peer| *peer != node);
         peers.fold(builder, |builder, peer| builder.peer(peer, self.address(peer)))
     }
 

@@ -7,10 +7,10 @@ use super::gate::Ticket;
 use super::health::Health;
 use super::ledger::HeldBytes;
 use super::share::ClientShare;
-use super::status::ReplicaStatus;
+use super::status::{GroupLoad, ReplicaStatus};
 use crate::encoding::{Decode, Encode};
 use crate::executor::{self, Changes, ChangesQuery, DryRun, SnapshotError, Status};
-use crate::id::{NodeId, TransactionId};
+use crate::id::{GroupId, NodeId, TransactionId};
 use crate::protocol::{Change, Query, ReadMode, Reply, Trace};
 use crate::query::PageEnd;
 use crate::time::Hlc;
@@ -78,6 +78,11 @@ pub enum Call {
     Code,
     /// Report the resources of the replica. Answered by [`Answer::Health`].
     Health,
+    /// Report the load of each group. Answered by [`Answer::Groups`].
+    Groups,
+    /// Take transactions over two groups again, although their results have differed. Answered by
+    /// [`Answer::Groups`], with the state before.
+    Resume([GroupId; 2]),
 }
 
 impl Call {
@@ -88,7 +93,9 @@ impl Call {
             Self::Read { mode, .. } | Self::DryRun { mode, .. } => {
                 !matches!(mode, ReadMode::Snapshot | ReadMode::At(_))
             }
-            Self::Changes(_) | Self::Change(_) | Self::Status(_) | Self::End(_) => false,
+            Self::Changes(_) | Self::Change(_) | Self::Status(_) | Self::End(_) | Self::Groups | Self::Resume(_) => {
+                false
+            }
             Self::Silent(_) | Self::Trace(_) | Self::Inspect | Self::Resign | Self::Code | Self::Health => false,
         }
     }
@@ -140,4 +147,6 @@ pub enum Answer {
     Code(Box<CodeStatus>),
     /// The resources of the replica.
     Health(Box<Health>),
+    /// The groups that own keys, ascending.
+    Groups(Vec<GroupLoad>),
 }

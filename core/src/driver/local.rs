@@ -57,6 +57,11 @@ impl LocalReader {
         Self { published, state }
     }
 
+    /// The same, unless the process must ask others for the keys of some groups.
+    pub fn of_all_keys<S: ReplicaState + 'static>(worker: &Worker<S>) -> Option<Self> {
+        (!worker.shared().is_partial()).then(|| Self::beside(worker))
+    }
+
     /// How far the replica has evaluated; `None` while the node does not serve.
     pub fn evaluated(&self) -> Option<Hlc> {
         self.published.bound()

@@ -9,10 +9,12 @@ use super::ledger::{AnswerLedger, HeldBytes};
 use super::shared::Shared;
 use super::snapshot::{Room, Snapshot};
 use crate::executor;
-use crate::limits::PAGE_BYTES_MAX;
+use crate::groups::Values;
+use crate::limits::{ENTRY_BYTES, PAGE_BYTES_MAX};
 use crate::protocol::{Refusal, Reply};
 use crate::query::{PageEnd, Query};
 use crate::replica::ReplicaState;
+use crate::thunk::{Portion, View};
 use crate::time::Hlc;
 
 /// A page that is partly read.
@@ -122,4 +124,38 @@ impl<C> Reading<C> {
 pub(super) fn refused(answers: &AnswerLedger) -> Answer {
     let limit = answers.bytes_max();
     Answer::Reply(Reply::Refused(Refusal::AnswersWait { limit }))
+}
+
+/// The first page of a query and its size, from [the pages](Values::PAGE_BYTES) of its groups.
+pub(super) fn gathered(at: Hlc, query: &Query, values: &Values) -> (Page, usize) {
+    let (mut found, mut bytes, mut within) = (executor::Answer::default(), 0, None);
+    for key in &query.keys {
+        if bytes >= Values::PAGE_BYTES {
+            break;
+        }
+        let entry = values.get(key).map(|value| (key.clone(), value));
+        bytes += entry.as_ref().map_or(ENTRY_BYTES, Values::weight_of);
+        found.keys.push(entry.map(|(_, value)| value));
+    }
+    for scan in &query.ranges {
+        if bytes >= Values::PAGE_BYTES {
+            break;
+        }
+        let (range, mut entries, mut taken) = (scan.range.of_users(), Vec::new(), bytes);
+        for entry in values.scan(&range, Portion::of_entries(scan.limit), scan.direction) {
+            taken += Values::weight_of(&entry);
+            within = (taken >= Values::PAGE_BYTES && entries.len() + 1 < scan.limit)
+                .then(|| (entry.0.clone(), entries.len() + 1));
+            entries.push(entry);
+            if within.is_some() {
+                break;
+            }
+        }
+        // Each group has counted up to the limit by itself.
+        bytes += values.within(&range).iter().map(Values::weight_of).sum::<usize>();
+        found.ranges.push(entries);
+    }
+    let (keys, ranges) = (found.keys.len(), found.ranges.len() - usize::from(within.is_some()));
+    let end = (keys + ranges < query.parts()).then_some(PageEnd { keys, ranges, within });
+    (Page { at, found, end }, bytes)
 }

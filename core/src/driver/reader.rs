@@ -8,8 +8,9 @@
 
 use std::sync::Arc;
 
-use super::call::{Answer, Caller};
-use super::ledger::HeldBytes;
+use super::call::{Answer, Caller, Tried};
+use super::inquiry::Inquiries;
+use super::ledger::{AnswerLedger, HeldBytes};
 use super::pages::{Pages, refused};
 use super::share::ClientShare;
 use super::shared::Shared;
@@ -17,13 +18,13 @@ use super::snapshot::Snapshot;
 use super::watches::{Course, Watches};
 use super::work::{Done, Question, Report};
 use super::worker::Worker;
-use crate::executor::{Changes, DryRun};
+use crate::executor::{Changes, DryRun, Place, SnapshotError};
 use crate::limits::ENTRY_BYTES;
 use crate::replica::ReplicaState;
 use crate::store::StoreError;
 use crate::thunk::Registry;
 use crate::time::Hlc;
-use crate::transaction::{Outcome, Transaction};
+use crate::transaction::Outcome;
 
 /// Reads the evaluated state of a replica.
 #[derive(Debug)]
@@ -32,6 +33,7 @@ pub struct Reader<S, C> {
     registry: Arc<Registry>,
     watches: Watches<C>,
     pages: Pages<C>,
+    inquiries: Inquiries,
 }
 
 impl<S: ReplicaState, C: Caller> Reader<S, C> {
@@ -43,6 +45,7 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
             registry: Arc::default(),
             watches: Watches::default(),
             pages: Pages::default(),
+            inquiries: Inquiries::default(),
         }
     }
 
@@ -52,21 +55,27 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
     ///
     /// The store has failed. Stop the replica.
     pub fn step(&mut self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
+        let will_go_on = self.has_begun() && !matches!(question, Question::GoOn);
         match question {
             Question::Read { at, query, caller } => {
-                let was_busy = self.pages.are_begun();
                 let read = self.pages.begin(&self.shared, at, query, caller);
                 done.extend(read.map(|(caller, answer)| Done::Answer(caller, answer)));
-                if !was_busy && self.pages.are_begun() {
-                    done.push(Done::Ask(Question::GoOn));
-                }
             }
             Question::GoOn => {
                 let read = self.pages.go_on(&self.shared);
                 done.extend(read.map(|(caller, answer)| Done::Answer(caller, answer)));
-                if self.pages.are_begun() {
-                    done.push(Done::Ask(Question::GoOn));
-                }
+                done.extend(self.inquiries.go_on(&self.shared).map(Done::Report));
+            }
+            Question::Inquired(group, id, question) => {
+                done.extend(
+                    self.inquiries
+                        .begin(&self.shared, (group, id), &question)?
+                        .map(Done::Report),
+                );
+            }
+            Question::Trial(request, mut trial) => {
+                trial.run(&self.registry);
+                done.push(Done::Report(Report::Trial(request, trial)));
             }
             // The caller's time is up, and it would not receive the answer.
             Question::DryRun { caller, .. } if caller.is_gone() => {}
@@ -75,7 +84,8 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
                 transaction,
                 caller,
             } => {
-                let answer = self.dry_run(at, &transaction, caller.share());
+                let tried = Snapshot::new(&self.shared, at).dry_run(&self.registry, &transaction);
+                let answer = dry_run_answer(self.shared.answers(), caller.share(), tried.map(|tried| (at, tried)));
                 done.push(Done::Answer(caller, answer));
             }
             Question::Changes { search, caller } => {
@@ -104,34 +114,22 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
             }
             Question::Load(registry) => self.registry = registry,
         }
+        if self.has_begun() && !will_go_on {
+            done.push(Done::Ask(Question::GoOn));
+        }
         Ok(())
     }
 
-    fn dry_run(&self, at: Hlc, transaction: &Transaction, share: Option<&Arc<ClientShare>>) -> Answer {
-        let tried = Snapshot::new(&self.shared, at).dry_run(&self.registry, transaction);
-        let bytes = match &tried {
-            Ok(Some(run)) => bytes_of(run),
-            _ => 0,
-        };
-        match bytes > self.shared.answers().room(share) {
-            true => refused(self.shared.answers()),
-            false => Answer::Tried(tried.map(|tried| (at, tried)), self.shared.answers().hold(share, bytes)),
-        }
+    fn has_begun(&self) -> bool {
+        self.pages.are_begun() || self.inquiries.are_begun()
     }
 
-    /// Converts the result of a watch. If there is no room for its changes, the caller gets none,
-    /// and asks again.
+    /// Converts the result of a watch.
     fn pass_on(&self, course: Course<C>) -> Done<C> {
         match course {
             Course::Later(caller, search) => Done::Ask(Question::Changes { search, caller }),
             Course::Answer(caller, after, changes) => {
-                let share = caller.share();
-                let found = changes.as_ref().map_or(&[][..], |found| &found.changes);
-                let bytes = found.iter().map(|change| ENTRY_BYTES + change.bytes()).sum();
-                let answer = match bytes > self.shared.answers().room(share) {
-                    true => Answer::Changes(Ok(Changes::none(after)), HeldBytes::default()),
-                    false => Answer::Changes(changes, self.shared.answers().hold(share, bytes)),
-                };
+                let answer = watch_answer(self.shared.answers(), caller.share(), after, changes);
                 Done::Answer(caller, answer)
             }
         }
@@ -141,6 +139,38 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
         if !self.watches.is_any_waiting() {
             self.shared.want_no_news();
         }
+    }
+}
+
+/// The answer to a watch that has seen everything up to `after`. If there is no room for its
+/// changes, the caller gets none, and asks again.
+pub(super) fn watch_answer(
+    answers: &Arc<AnswerLedger>,
+    share: Option<&Arc<ClientShare>>,
+    after: Place,
+    changes: Result<Changes, SnapshotError>,
+) -> Answer {
+    let found = changes.as_ref().map_or(&[][..], |found| &found.changes);
+    let bytes = found.iter().map(|change| ENTRY_BYTES + change.bytes()).sum();
+    match bytes > answers.room(share) {
+        true => Answer::Changes(Ok(Changes::none(after)), HeldBytes::default()),
+        false => Answer::Changes(changes, answers.hold(share, bytes)),
+    }
+}
+
+/// The answer to a dry run, or a refusal if there is no room for it.
+pub(super) fn dry_run_answer(
+    answers: &Arc<AnswerLedger>,
+    share: Option<&Arc<ClientShare>>,
+    tried: Result<(Hlc, Tried), SnapshotError>,
+) -> Answer {
+    let bytes = match &tried {
+        Ok((_, Some(run))) => bytes_of(run),
+        _ => 0,
+    };
+    match bytes > answers.room(share) {
+        true => refused(answers),
+        false => Answer::Tried(tried, answers.hold(share, bytes)),
     }
 }
 

@@ -8,8 +8,9 @@ use crate::encoding::{Decode, Encode};
 use crate::protocol::Refusal;
 
 /// The causes are the variants of [`Refusal`]. Their number is part of the format of a status, so
-/// the last two are not among them: nodes never send the first, and the second counts as overload.
-const CAUSES: usize = Refusal::VARIANTS.len() - 2;
+/// the last three are not among them: nodes never send the first, and the others count as overload
+/// and as a dispute.
+const CAUSES: usize = Refusal::VARIANTS.len() - 3;
 
 /// How often a replica has refused a call since it started, by cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -31,6 +32,7 @@ impl RefusalCounter {
     pub(super) fn count(&self, refusal: &Refusal) {
         let cause = match refusal {
             Refusal::Behind { .. } => "overloaded",
+            Refusal::GroupsDiffer(..) => "disputed",
             _ => <&str>::from(refusal),
         };
         if let Some(place) = Refusal::VARIANTS[..CAUSES].iter().position(|name| *name == cause) {

@@ -6,9 +6,11 @@
 
 mod calls;
 mod closing;
+mod gathering;
 mod groups;
 mod jobs;
 mod levels;
+mod relay;
 mod room;
 mod throttle;
 mod vitals;
@@ -27,6 +29,7 @@ use super::log::Write;
 use super::observer::Observer;
 use super::policy::Policy;
 use super::published::{Published, Publisher};
+use super::trial::Trial;
 
 use super::shape::Shape;
 use super::snapshot::read_by_dry_run;
@@ -128,7 +131,7 @@ pub enum Effect<C> {
 pub struct Driver<C> {
     /// With groups, this is the node of the root group.
     node: Node,
-    groups: Option<Box<groups::Groups>>,
+    groups: Option<Box<groups::Groups<C>>>,
     registry: Arc<Registry>,
     policy: Policy,
     gate: Arc<Gate>,
@@ -188,6 +191,8 @@ enum Waiting<C> {
     /// The time is that of the call, for strict reads.
     Read(C, Option<Monotonic>),
     DryRun(C, Transaction),
+    /// A dry run over groups elsewhere. While it runs, the reader has the trial.
+    Trial(C, Option<Box<Trial>>),
     /// The record that raises the level, which has no caller.
     Raise,
     /// The run of a job, or another transaction of the same round.
@@ -274,6 +279,9 @@ impl<C: Caller> Driver<C> {
         self.gate.count_answers(worker.answers());
         self.publisher = Publisher::new(Arc::clone(worker.shared().published()));
         self.table_sizes = Arc::clone(worker.shared().table_sizes());
+        if let Some(groups) = &mut self.groups {
+            groups.watch_over(&worker.shared());
+        }
         self.room = room::Room::new(worker.gauge());
         self.bound_records();
     }
@@ -286,8 +294,9 @@ impl<C: Caller> Driver<C> {
     /// The time at which the next [`Input::Wake`] is due; [`Monotonic::NEVER`] if none is.
     pub fn wake_at(&self) -> Monotonic {
         let of_core = self
-            .host()
-            .map_or_else(|| self.node.wake_at(), |host| host.wake_at(&self.node));
+            .groups
+            .as_ref()
+            .map_or_else(|| self.node.wake_at(), |groups| groups.wake_at(&self.node));
         of_core
             .min(self.watchdog.wake_at())
             .min(self.room.wake_at())
@@ -325,6 +334,7 @@ impl<C: Caller> Driver<C> {
     ) {
         self.step_core(observer, now, input, effects);
         self.tend_room(observer, now, effects);
+        self.tend_groups(observer, now, effects);
         self.tend_vitals(now, effects);
         self.raise_level(observer, now, effects);
         self.tend_jobs(observer, now, effects);
@@ -525,6 +535,10 @@ impl<C: Caller> Driver<C> {
             }
             Report::Groups(_) => unreachable!("the host has taken it"),
             Report::Closed => None,
+            Report::Trial(request, trial) => {
+                self.on_trial(request, trial, effects);
+                None
+            }
             Report::Agenda(agenda) => {
                 self.jobs.on_agenda(agenda, now.monotonic);
                 None
@@ -611,7 +625,7 @@ impl<C: Caller> Driver<C> {
                     caller,
                 }),
                 Some(Waiting::Abandoned) => return,
-_ => self.halt(format!("the node reads for {request:?}, which is no open read")),
+                _ => self.halt(format!("the node reads for {request:?}, which is no open read")),
             },
             protocol::Effect::Reply { request, reply } => match self.waiting.remove(&request) {
                 Some(Waiting::Submit(caller, ticket, since)) => {
@@ -621,12 +635,12 @@ _ => self.halt(format!("the node reads for {request:?}, which is no open read"))
                     let answer = self.end_of(ticket, reply, now);
                     Effect::Answer(caller, answer)
                 }
-                Some(Waiting::Change(caller) | Waiting::Read(caller, _) | Waiting::DryRun(caller, _)) => {
+                Some(Waiting::Change(caller) | Waiting::Read(caller, _) | Waiting::DryRun(caller, _) | Waiting::Trial(caller, _)) => {
                     Effect::Answer(caller, Answer::Reply(reply))
                 }
                 Some(Waiting::Job(run)) => return self.jobs.on_reply(run, reply, now.monotonic),
-Some(Waiting::Abandoned) => return,
-Some(Waiting::Raise) => {
+                Some(Waiting::Abandoned) => return,
+                Some(Waiting::Raise) => {
                     self.raise_at = now.monotonic.plus(levels::RAISE_AGAIN);
                     return;
                 }

@@ -87,6 +87,17 @@ impl<S> Shared<S> {
         self.groups.get().is_some()
     }
 
+    /// The states of the groups that the process holds.
+    pub(super) fn groups(&self) -> impl Iterator<Item = (GroupId, &Self)> {
+        let states = self.groups.get().into_iter().flat_map(|groups| &groups.states);
+        states.map(|(group, state)| (*group, &**state))
+    }
+
+    /// Whether some keys are in other processes.
+    pub(super) fn is_partial(&self) -> bool {
+        self.groups.get().is_some_and(|groups| !groups.layout.is_uniform())
+    }
+
     /// The state that has `key`. The process must hold all groups.
     pub(super) fn owner(&self, key: &Key) -> &Self {
         self.groups
@@ -221,7 +232,7 @@ impl<S: ReplicaState> Shared<S> {
 
     /// What a group knows of a transaction, as far as its notes reach. The rest may still be
     /// skipped if another group's thunk ends the process (I-31).
-    fn noted_status(&self, id: TransactionId) -> Result<Status, StoreError> {
+    pub(super) fn noted_status(&self, id: TransactionId) -> Result<Status, StoreError> {
         let evaluated = self.published.bound().unwrap_or_default();
         let known = match self.read().status(id)?.known {
             Known::Settled { effective, .. } if effective.hlc > evaluated => Known::NotYet,

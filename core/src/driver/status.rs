@@ -122,6 +122,22 @@ pub struct GroupStatus {
     pub is_available: bool,
 }
 
+/// What one node knows of the load of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[non_exhaustive]
+pub struct GroupLoad {
+    /// The group.
+    pub group: GroupId,
+    /// How many transactions the node has issued in it since it started.
+    pub issued: u64,
+    /// How many of them touch another group too.
+    pub issued_across: u64,
+    /// The size of its rows on this node's disk; `None` if the node is no member.
+    pub stored_bytes: Option<u64>,
+    /// The groups with which it may share no transactions, because their results have differed.
+    pub differs_from: Vec<GroupId>,
+}
+
 /// How `node` stands, in the process whose root group has `root`.
 fn standing_of(node: &Node, root: &Node, (is_full, long): (bool, Option<(Timestamp, Duration)>), now: Now) -> Standing {
     match node.standing_beside(root, now.monotonic) {

@@ -15,7 +15,7 @@ use crate::time::{Hlc, Timestamp};
 
 /// After this much timestamp time a watch is told how far it has come, even if nothing in its range
 /// has changed. So its place does not become older than the versions that are kept.
-const TELL_AFTER_MS: u64 = 1_000;
+pub(super) const TELL_AFTER_MS: u64 = 1_000;
 
 /// A state in which changes are searched.
 pub(super) trait Watched {
@@ -40,23 +40,29 @@ impl<S: ReplicaState> Watched for Shared<S> {
         let Some(owners) = self.owners(if range.is_empty() { &all } else { range }) else {
             return self.read().seek(search);
         };
-        let end = |bound| Place::after(Timestamp::last_at(bound));
         let bound = self.bound();
-        let seek = |owner: &Self, search| {
-            let state = owner.read();
-            let mut sought = state.seek(search)?;
-            // A state does not learn of a bound that its group has reached without records.
-            if let Sought::Found(found) = &mut sought
-                && (end(state.evaluated())..end(bound)).contains(&found.upto)
-            {
-                found.upto = end(bound);
-            }
-            Ok(sought)
-        };
+        let seek = |owner: &Self, search| seek_in_group(owner, bound, search);
         search.among(owners.into_iter(), seek, |owner, query, found| {
             owner.read().executor().keep_answer(query, found)
         })
     }
+}
+
+/// Takes a search one step further in a group that has evaluated up to `bound`.
+pub(super) fn seek_in_group<S: ReplicaState>(
+    group: &Shared<S>,
+    bound: Hlc,
+    search: Search,
+) -> Result<Sought, SnapshotError> {
+    let (end, state) = (|bound| Place::after(Timestamp::last_at(bound)), group.read());
+    let mut sought = state.seek(search)?;
+    // A state does not learn of a bound that its group has reached without records.
+    if let Sought::Found(found) = &mut sought
+        && (end(state.evaluated())..end(bound)).contains(&found.upto)
+    {
+        found.upto = end(bound);
+    }
+    Ok(sought)
 }
 
 /// The next step of a watch.

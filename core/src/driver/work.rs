@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use super::call::Answer;
+use super::trial::Trial;
 use crate::executor::Search;
 use crate::handoff::{Batch, ChunkTaken, Evaluated, SnapshotRequest};
-use crate::id::{Epoch, GroupId, NodeId, TransactionId};
+use crate::id::{Epoch, GroupId, NodeId, RequestId, TransactionId};
+use crate::key::Value;
 use crate::limits::COSTLY_FROM;
 use crate::protocol::host::{News, Task};
+use crate::protocol::message::ReadId;
 use crate::protocol::{Divergence, SyncMark};
 use crate::query::Query;
 use crate::store::Space;
@@ -107,10 +110,14 @@ pub enum Question<C> {
     },
     /// Evaluate all later dry runs with these thunks.
     Load(Arc<Registry>),
-    /// Read the next slice of a page that was begun.
+    /// Read the next slice of a page, and take the next step of an inquiry.
     GoOn,
     /// The state has changed: check the waiting watches.
     Changed,
+    /// Answer what a front asks of a group here, see [`Task::Inquired`].
+    Inquired(GroupId, ReadId, Value),
+    /// Run a thunk over what was fetched for it, and report [`Report::Trial`].
+    Trial(RequestId, Box<Trial>),
 }
 
 /// A result of a worker or a reader.
@@ -159,6 +166,8 @@ pub enum Report {
     Pressure(Pressure),
     /// Jobs that are due.
     Agenda(Agenda),
+    /// A dry run has its result, or has missed something.
+    Trial(RequestId, Box<Trial>),
 }
 
 /// How short of memory and of disk space the versions of a replica are.

@@ -133,6 +133,28 @@ impl Changes {
         let changes = Vec::new();
         Self { changes, upto }
     }
+
+    /// The answer to `query`, from those of all groups that it concerns.
+    pub(crate) fn merged(query: &ChangesQuery, parts: &[Self]) -> Self {
+        let upto = parts
+            .iter()
+            .map(|part| &part.upto)
+            .min()
+            .unwrap_or(&query.after)
+            .clone();
+        let mut changes: Vec<_> = parts
+            .iter()
+            .flat_map(|part| &part.changes)
+            .filter(|change| upto.has_passed(change))
+            .collect();
+        changes.sort_by_key(|change| (change.timestamp, &change.key));
+        let found = page(changes.into_iter(), query.limit, upto);
+        // An answer ends within a transaction only if no transaction ends in it.
+        match found.upto.key {
+            Some(_) if !found.changes.is_empty() => cut(found.changes, found.upto.timestamp),
+            _ => found,
+        }
+    }
 }
 
 /// Returns the first `limit` of these changes, but not more bytes than an answer may have. `end` is
@@ -205,28 +227,12 @@ impl Search {
                 Sought::Searching(search) => return Ok(Sought::Searching(Self { parts, ..search })),
             }
         }
-        let upto = parts
-            .iter()
-            .map(|part| &part.upto)
-            .min()
-            .unwrap_or(&query.after)
-            .clone();
-        let mut changes: Vec<_> = parts
-            .iter()
-            .flat_map(|part| &part.changes)
-            .filter(|change| upto.has_passed(change))
-            .collect();
-        changes.sort_by_key(|change| (change.timestamp, &change.key));
-        let found = page(changes.into_iter(), query.limit, upto);
+        let found = Changes::merged(&query, &parts);
         groups
             .zip(parts)
             .filter(|(_, part)| part.upto > found.upto)
             .for_each(|(group, part)| keep(group, &query, part));
-        // An answer ends within a transaction only if no transaction ends in it.
-        Ok(Sought::Found(match found.upto.key {
-            Some(_) if !found.changes.is_empty() => cut(found.changes, found.upto.timestamp),
-            _ => found,
-        }))
+        Ok(Sought::Found(found))
     }
 
     /// The question.

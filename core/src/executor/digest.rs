@@ -86,6 +86,13 @@ impl DigestFold {
     }
 }
 
+/// The digest of one record alone.
+pub(super) fn digest_of_record(settlement: &Settlement, writes: &BTreeMap<Key, Option<Value>>) -> u64 {
+    let mut fold = DigestFold::resume(Hlc::MAX, 0);
+    fold.fold(settlement, writes);
+    fold.value()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

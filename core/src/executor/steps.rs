@@ -170,6 +170,11 @@ impl Computed {
         Self { first_of: None, ..self }
     }
 
+    /// Drops the writes of keys that belong to other groups.
+    pub(super) fn retain_writes(&mut self, is_owned: impl Fn(&Key) -> bool) {
+        self.writes.retain(|key, _| is_owned(key));
+    }
+
     /// The result of a [`Resolve`] with this outcome, which may cancel an id.
     pub(super) fn resolved(
         at: Timestamp,

@@ -60,7 +60,7 @@ impl Given {
 pub enum Unread {
     /// The snapshot is older than this one, which is the oldest that is kept.
     Collected(Hlc),
-    /// The values are larger than a contribution may be.
+    /// The values are larger than a contribution may be. Nodes send a page in place of this.
     TooLarge,
 }
 
@@ -69,6 +69,10 @@ pub enum Unread {
 pub struct Values(Vec<(Key, Versioned)>);
 
 impl Values {
+    /// A group answers a front's query in its order, and stops once the entries weigh this much.
+    /// The front counts the entries of all groups alike, so it stops no later than any of them.
+    pub(crate) const PAGE_BYTES: usize = 256 << 10;
+
     /// These entries, which may come in any order and more than once.
     pub fn new(mut entries: Vec<(Key, Versioned)>) -> Self {
         entries.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -79,6 +83,12 @@ impl Values {
     /// The entries.
     pub(crate) fn entries(&self) -> &[(Key, Versioned)] {
         &self.0
+    }
+
+    /// The entries in a range.
+    pub(crate) fn within(&self, range: &KeyRange) -> &[(Key, Versioned)] {
+        let from = &self.0[self.0.partition_point(|(key, _)| key < range.start())..];
+        &from[..from.partition_point(|(key, _)| range.contains(key))]
     }
 
     /// The entries of both.
@@ -105,10 +115,7 @@ impl View for Values {
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
-        let from = &self.0[self.0.partition_point(|(key, _)| key < range.start())..];
-        let within = from[..from.partition_point(|(key, _)| range.contains(key))]
-            .iter()
-            .cloned();
+        let within = self.within(range).iter().cloned();
         match direction {
             Direction::Forward => portion.of(within),
             Direction::Backward => portion.of(within.rev()),

@@ -9,6 +9,7 @@ use super::planted::GroupBug;
 use super::set::GroupSet;
 use crate::codec;
 use crate::id::{GenesisId, GroupId, NodeId};
+use crate::key::Value;
 use crate::limits::MEMBERS_MAX;
 
 /// The groups of a cluster: their keys and their members. All nodes have the same layout.
@@ -55,6 +56,44 @@ impl Layout {
         })
     }
 
+    /// The layout of a cluster of processes. All `nodes` are fronts, and are dealt to `replicas`
+    /// zones in turn. Each group gets one member in each zone (I-32).
+    ///
+    /// # Errors
+    ///
+    /// The zones would differ in size, or the nodes are no possible members.
+    #[doc(hidden)]
+    pub fn zoned(map: GroupMap, nodes: &[NodeId], replicas: u32) -> Result<Self, GroupsError> {
+        // The root group must keep its majority when a zone fails.
+        if nodes.is_empty() || !nodes.len().is_multiple_of(replicas as usize) {
+            return Err(GroupsError::Zones {
+                nodes: nodes.len() as u32,
+                replicas,
+            });
+        }
+        let teams: Vec<_> = nodes.chunks(replicas as usize).collect();
+        Self::new(map, |group| match (group.number() as usize).checked_sub(1) {
+            None => nodes.to_vec(),
+            Some(index) => teams[index % teams.len()].to_vec(),
+        })
+    }
+
+    /// The form in which a data directory keeps it, and a node tells it.
+    #[doc(hidden)]
+    pub fn encode(&self) -> Value {
+        let mut bytes = Vec::new();
+        codec::encode_plain(&(Vec::from_iter(self.map.rows()), &self.members), &mut bytes);
+        Value::new(bytes)
+    }
+
+    /// Reads what [`Layout::encode`] has written.
+    #[doc(hidden)]
+    pub fn decode(encoded: &Value) -> Option<Self> {
+        let (rows, members): (Vec<Value>, Vec<Vec<NodeId>>) = codec::decode_plain(encoded.as_bytes()).ok()?;
+        let of_group = |group: GroupId| members.get(group.number() as usize).cloned().unwrap_or_default();
+        Self::new(GroupMap::from_rows(rows.iter())?, of_group).ok()
+    }
+
     /// The owner of every key.
     pub fn map(&self) -> &GroupMap {
         &self.map
@@ -84,6 +123,11 @@ impl Layout {
         self.is_uniform
     }
 
+    /// The members of all groups, ascending.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.iter().copied()
+    }
+
     /// Whether `node` is a member of any group.
     pub(crate) fn has(&self, node: NodeId) -> bool {
         self.nodes.contains(&node)
@@ -92,12 +136,24 @@ impl Layout {
     /// The member of `giver` that sends its contributions unasked to `node`, a member of
     /// `receiver`. This is the node itself if it is a member of both.
     pub fn neighbour(&self, (node, receiver): (NodeId, GroupId), giver: GroupId) -> NodeId {
-        let givers = self.members(giver);
-        let place = self.members(receiver).iter().position(|member| *member == node);
-        match place.filter(|_| !givers.contains(&node)) {
-            Some(place) => givers[place % givers.len()],
-            None => node,
-        }
+        let (givers, receivers) = (self.members(giver), self.members(receiver));
+        // A member of both feeds itself, so the others pair off. If it fed a second replica, its
+        // wrong values could spoil a majority (I-32).
+        let is_paired = |member: &&NodeId| {
+            self.is_planted(GroupBug::CrossZone) || !givers.contains(member) || !receivers.contains(member)
+        };
+        let place = receivers.iter().filter(is_paired).position(|member| *member == node);
+        let mut partners = givers.iter().filter(is_paired).chain(givers.iter().cycle());
+        place
+            .filter(|_| !givers.contains(&node))
+            .and_then(|place| partners.nth(place).copied())
+            .unwrap_or(node)
+    }
+
+    /// The member of `group` in the zone of a front.
+    pub(crate) fn beside(&self, front: NodeId, group: GroupId) -> NodeId {
+        let held = self.held_by(front).iter().next();
+        self.neighbour((front, held.unwrap_or(GroupId::ROOT)), group)
     }
 
     /// A founding that depends on the layout, so that nodes with different layouts refuse each

@@ -8,56 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
+use super::rule::{BUCKETS, Leading, Rule, Target};
 use super::set::GroupSet;
 use crate::codec;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
 use crate::query::Query;
-use crate::table::Table;
-
-/// The buckets of keys that no rule covers.
-const BUCKETS: u16 = 4_096;
-
-/// Where the keys of a range are kept.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rule {
-    range: KeyRange,
-    target: Target,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Target {
-    Group(u32),
-    Buckets(u16),
-}
-
-impl Rule {
-    /// Keeps the whole range in one group. Groups are counted from 1.
-    pub fn in_group(range: KeyRange, group: u32) -> Self {
-        let target = Target::Group(group);
-        Self { range, target }
-    }
-
-    /// Spreads the range over all groups, in so many buckets. With one more group, only the buckets
-    /// that this group takes would move. A scan within the range touches all its groups.
-    pub fn hashed(range: KeyRange, buckets: u16) -> Self {
-        let target = Target::Buckets(buckets);
-        Self { range, target }
-    }
-}
-
-impl<K, V, I> Table<K, V, I> {
-    /// The rule that keeps all rows in one group, see [`Rule::in_group`].
-    pub fn in_group(&self, group: u32) -> Rule {
-        Rule::in_group(self.all(), group)
-    }
-
-    /// The rule that spreads the rows over all groups, see [`Rule::hashed`].
-    pub fn hashed(&self, buckets: u16) -> Rule {
-        Rule::hashed(self.all(), buckets)
-    }
-}
+use crate::table::{name_in, range_of};
 
 /// Why groups cannot be made like this.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,6 +40,27 @@ pub enum GroupsError {
     /// The members of a group are missing, too many, or named twice.
     #[error("group {0} needs 1 to {MEMBERS_MAX} distinct members")]
     Members(u32),
+    /// A table is hashed by a type with which its keys do not begin, or whose end is not known.
+    #[error(
+        "the keys from {start} cannot be hashed by `{component}`; name the type of their first component, such as u64, String or Uuid"
+    )]
+    Component {
+        /// The start of the table.
+        start: Key,
+        /// The type that the rule names.
+        component: String,
+    },
+    /// The nodes cannot be divided into zones of one size.
+    #[error("{nodes} nodes cannot be divided into {replicas} equal zones, one for each replica of a group")]
+    Zones {
+        /// How many nodes there are.
+        nodes: u32,
+        /// How many replicas each group should have.
+        replicas: u32,
+    },
+    /// A single group should leave out some nodes.
+    #[error("without at least two groups, every node holds all data; add groups, or leave out the number of replicas")]
+    Undivided,
 }
 
 /// The owner of every key.
@@ -98,6 +77,8 @@ struct Span {
     /// The group of each bucket. A range of one group has one bucket.
     buckets: Vec<GroupId>,
     owners: GroupSet,
+    /// The part of a key that is hashed, unless that is all of it.
+    by: Option<Leading>,
 }
 
 impl GroupMap {
@@ -124,17 +105,21 @@ impl GroupMap {
             {
                 return Err(GroupsError::NoGroup { start, group, count });
             }
+            if let Target::Unhashable(component) = target {
+                return Err(GroupsError::Component { start, component });
+            }
             let end = range.end().expect("the keys of users have an end").clone();
-            let (_, &behind) = starts
+            let (_, behind) = starts
                 .range(..=end.clone())
                 .next_back()
                 .expect("the empty key starts a range");
+            let behind = behind.clone();
             starts.retain(|start, _| !range.contains(start));
             starts.extend([(start, target), (end, behind)]);
         }
         let all = (1..=count).map(GroupId::new).collect();
         let mut starts = Vec::from_iter(starts);
-        starts.dedup_by_key(|(_, target)| *target);
+        starts.dedup_by(|(_, one), (_, other)| one == other);
         let spans = starts
             .into_iter()
             .map(|(start, target)| Span::new(start, target, all))
@@ -149,10 +134,7 @@ impl GroupMap {
 
     /// The group that owns `key`.
     pub fn owner(&self, key: &Key) -> GroupId {
-        match &self.from(key)[0].buckets[..] {
-            [only] => *only,
-            buckets => buckets[(xxh3_64(key.as_bytes()) % buckets.len() as u64) as usize],
-        }
+        self.from(key)[0].owner(key)
     }
 
     /// The groups that may own a key that a scan of `range` finds.
@@ -160,7 +142,9 @@ impl GroupMap {
         let range = range.of_users();
         let is_within = |span: &&Span| range.contains(range.start().max(&span.start));
         let spans = self.from(range.start()).iter().take_while(is_within);
-        spans.map(|span| span.owners).fold(GroupSet::default(), GroupSet::and)
+        spans
+            .map(|span| span.owners_of(&range))
+            .fold(GroupSet::default(), GroupSet::and)
     }
 
     /// The groups that a query reads.
@@ -177,7 +161,7 @@ impl GroupMap {
     pub fn fingerprint(&self) -> u128 {
         let mut bytes = vec![self.all.len() as u8];
         for span in &self.spans {
-            codec::encode_plain(&(&span.start, &span.buckets), &mut bytes);
+            span.encode(&mut bytes);
         }
         xxh3_128(&bytes)
     }
@@ -193,15 +177,57 @@ impl GroupMap {
         starts.into_iter().find_map(|start| {
             let (own, others) = (&self.from(start)[0], &other.from(start)[0]);
             let (is, is_not) = (own.place(), others.place());
-            (own.buckets != others.buckets).then(|| format!("its keys from {start} on are {is}, and not {is_not}"))
+            (own.buckets != others.buckets || own.by != others.by)
+                .then(|| format!("its keys from {start} on are {is}, and not {is_not}"))
         })
+    }
+
+    /// Which keys of users `group` owns, in words: one entry for each range.
+    #[doc(hidden)]
+    pub fn keys_of(&self, group: GroupId) -> Vec<String> {
+        let ends = self
+            .spans
+            .iter()
+            .skip(1)
+            .map(|next| Some(&next.start).filter(|end| !end.is_system()))
+            .chain([None]);
+        let spans = self
+            .spans
+            .iter()
+            .zip(ends)
+            .filter(|(span, _)| span.owners.contains(group) && !span.start.is_system());
+        let words = |(span, end): (&Span, Option<&Key>)| {
+            let start = Some(&span.start).filter(|start| !start.as_bytes().is_empty());
+            let keys = match (start, end) {
+                (Some(start), _)
+                    if let Some(table) = name_in(start.as_bytes())
+                        && (start, end) == (range_of(table).start(), range_of(table).end()) =>
+                {
+                    format!("table {table}")
+                }
+                (Some(start), Some(end)) => format!("keys from {start} until {end}"),
+                (Some(start), None) => format!("keys from {start}"),
+                (None, Some(end)) => format!("keys until {end}"),
+                (None, None) => "all keys".to_owned(),
+            };
+            match span.buckets.len() {
+                1 => keys,
+                _ => format!(
+                    "{keys}: {}, of which it has {}",
+                    span.place(),
+                    span.buckets.iter().filter(|owner| **owner == group).count()
+                ),
+            }
+        };
+        spans.map(words).collect()
     }
 
     /// One value for each range, ascending.
     pub(crate) fn rows(&self) -> impl Iterator<Item = Value> {
         self.spans.iter().map(|span| {
             let mut bytes = Vec::new();
-            codec::encode_plain(&(self.all.len() as u32, &span.start, &span.buckets), &mut bytes);
+            codec::encode_plain(&(self.all.len() as u32), &mut bytes);
+            span.encode(&mut bytes);
             Value::new(bytes)
         })
     }
@@ -210,9 +236,12 @@ impl GroupMap {
     pub(crate) fn from_rows<'a>(rows: impl Iterator<Item = &'a Value>) -> Option<Self> {
         let (mut all, mut spans) = (None, Vec::new());
         for row in rows {
-            let (count, start, buckets): (u32, _, _) = codec::decode_verified(row.as_bytes()).ok()?;
+            let with_component = codec::decode_verified(row.as_bytes()).map(|(span, by)| (span, Some(by)));
+            let ((count, start, buckets), by): ((u32, _, _), _) = with_component
+                .or_else(|_| codec::decode_verified(row.as_bytes()).map(|span| (span, None)))
+                .ok()?;
             all = Some((1..=count).map(GroupId::new).collect());
-            spans.push(Span::of(start, buckets));
+            spans.push(Span::of(start, buckets, by));
         }
         Some(Self { all: all?, spans })
     }
@@ -230,22 +259,55 @@ impl Span {
                 |group: &GroupId| xxh3_64_with_seed(&group.number().to_le_bytes(), xxh3_64(&bucket.to_le_bytes()));
             all.iter().max_by_key(weight).expect("a map has a group")
         };
-        let buckets = match target {
-            Target::Group(group) => vec![GroupId::new(group)],
-            Target::Buckets(count) => (0..count).map(winner).collect(),
-        };
-        Self::of(start, buckets)
+        match target {
+            Target::Group(group) => Self::of(start, vec![GroupId::new(group)], None),
+            Target::Buckets(count) => Self::of(start, (0..count).map(winner).collect(), None),
+            Target::Leading(by) => Self::of(start, (0..BUCKETS).map(winner).collect(), Some(by)),
+            Target::Unhashable(_) => unreachable!("the rule was refused"),
+        }
     }
 
-    fn of(start: Key, buckets: Vec<GroupId>) -> Self {
+    fn of(start: Key, buckets: Vec<GroupId>, by: Option<Leading>) -> Self {
         let owners = buckets.iter().copied().collect();
-        Self { start, buckets, owners }
+        Self {
+            start,
+            buckets,
+            owners,
+            by,
+        }
+    }
+
+    fn owner(&self, key: &Key) -> GroupId {
+        let hashed = || self.by.as_ref().map_or(key.as_bytes(), |by| by.hashed(key));
+        match &self.buckets[..] {
+            [only] => *only,
+            buckets => buckets[(xxh3_64(hashed()) % buckets.len() as u64) as usize],
+        }
+    }
+
+    /// The groups that may own one of its keys in `range`.
+    fn owners_of(&self, range: &KeyRange) -> GroupSet {
+        match self.by.as_ref().and_then(|by| by.prefix_of(range.start())) {
+            Some(prefix) if KeyRange::prefix(Key::new(prefix)).covers(range) => {
+                GroupSet::default().with(self.owner(range.start()))
+            }
+            _ => self.owners,
+        }
+    }
+
+    /// Data directories hold these bytes, so a span that hashes whole keys ends with its buckets.
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        codec::encode_plain(&(&self.start, &self.buckets), bytes);
+        if let Some(by) = &self.by {
+            codec::encode_plain(by, bytes);
+        }
     }
 
     /// Where its keys are, in the words of a [`Rule`].
     fn place(&self) -> String {
         match &self.buckets[..] {
             [only] => format!("in group {}", only.number()),
+            buckets if self.by.is_some() => format!("hashed by their first component in {} buckets", buckets.len()),
             buckets => format!("hashed in {} buckets", buckets.len()),
         }
     }

@@ -8,8 +8,10 @@ mod contribution;
 mod forget;
 mod layout;
 mod map;
+mod pairs;
 mod planted;
 mod route;
+mod rule;
 mod set;
 
 pub use crate::id::GroupId;
@@ -18,8 +20,11 @@ pub use contribution::{Contribution, Given, Unread, Values};
 #[doc(hidden)]
 pub use forget::Forget;
 pub use layout::Layout;
-pub use map::{GroupMap, GroupsError, Rule};
+pub use map::{GroupMap, GroupsError};
+#[doc(hidden)]
+pub use pairs::{Mismatch, PairSum};
 #[doc(hidden)]
 pub use planted::GroupBug;
 pub use route::Route;
+pub use rule::Rule;
 pub use set::GroupSet;

@@ -30,6 +30,10 @@ pub enum GroupBug {
     OwnBounds,
     /// Contributions are deleted before their receivers have flushed.
     ForgottenEarly,
+    /// A member of two groups also sends its contributions to another replica.
+    CrossZone,
+    /// Groups do not compare their results for the records that they share.
+    NoPairDigest,
 }
 
 impl GroupBug {

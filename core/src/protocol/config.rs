@@ -183,7 +183,19 @@ pub struct Profile {
 #[error("invalid timing settings: {0}")]
 pub struct InvalidProfile(String);
 
+/// The least number of ticks after which a silent node is suspected.
+const SUSPECT_TICKS: u32 = 40;
+
 impl Profile {
+    /// The profile with a tick of at least this length, as far as its timeouts allow.
+    pub(crate) fn slowed_to(&self, tick: Duration) -> Self {
+        let tick = tick.min(self.suspect_after / SUSPECT_TICKS).min(self.idle_tick);
+        Self {
+            active_tick: tick.max(self.active_tick),
+            ..self.clone()
+        }
+    }
+
     /// How long to wait before the next attempt, after `failed` attempts in a row: `first`, doubled
     /// each time, up to `retransmit_max`.
     pub(crate) fn wait_after(&self, first: Duration, failed: u32) -> Duration {
@@ -220,7 +232,6 @@ impl Profile {
         const HOUR: Duration = Duration::from_secs(3_600);
         /// While requests wait for a coordinator, it may be silent for a tenth of `suspect_after`.
         /// That must be at least four ticks.
-        const TICKS: u32 = 40;
         const IDLE_TICKS: u32 = 3;
         let (tick, idle, suspect) = (self.active_tick, self.idle_tick, self.suspect_after);
         let rules = [
@@ -233,8 +244,11 @@ impl Profile {
                 format!("the idle tick ({idle:?}) must not be shorter than the tick ({tick:?})"),
             ),
             (
-                suspect >= tick.saturating_mul(TICKS),
-                format!("the failure detection timeout is {suspect:?}, but must be at least {TICKS} ticks of {tick:?}"),
+                suspect >= tick.saturating_mul(SUSPECT_TICKS),
+                format!(
+                    "the failure detection timeout is {suspect:?}, but must be at least {SUSPECT_TICKS} ticks of \
+                     {tick:?}"
+                ),
             ),
             (
                 suspect >= idle.saturating_mul(IDLE_TICKS),

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::encoding::{Decode, Encode};
+use crate::groups::{Mismatch, PairSum};
+use crate::key::Value;
 
 use super::decree::{Answer, Ballot, Decree};
 use super::hello::{Acquaintance, Chain, Hello};
@@ -354,7 +356,8 @@ pub enum HostMessage {
         group: GroupId,
         /// As in the question.
         id: ReadId,
-        /// A key of the group that is not among them has no value, unless a scan ended before it.
+        /// A key of the group that is not among them has no value, unless a scan or the page ended
+        /// before it.
         values: Result<Values, Unread>,
     },
     /// "I have restarted, and will not continue my stream: end the epoch." The sender coordinates
@@ -365,6 +368,28 @@ pub enum HostMessage {
         /// The epoch that must end.
         epoch: Epoch,
     },
+    /// "Answer this from what your replica of the group has evaluated."
+    Inquire {
+        /// The group that is asked.
+        group: GroupId,
+        /// Identifies the answer. Its snapshot has no meaning.
+        id: ReadId,
+        /// What the sender's driver wants to know.
+        question: Box<Value>,
+    },
+    /// The answer to an inquiry.
+    Inform {
+        /// The sender's group.
+        group: GroupId,
+        /// As in the question.
+        id: ReadId,
+        /// What the sender's reader has found.
+        answer: Box<Value>,
+    },
+    /// "My replica of this group has evaluated these intervals whole, with these results."
+    Sums(GroupId, Vec<PairSum>),
+    /// "The majorities of these groups have had different results."
+    Mismatches(Vec<Mismatch>),
 }
 
 /// One read of one front.

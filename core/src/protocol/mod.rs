@@ -78,6 +78,7 @@ mod watermark;
 use std::sync::Arc;
 
 use crate::encoding::{Decode, Encode};
+use crate::groups::Mismatch;
 
 use crate::id::{Epoch, GroupId, NodeId, RequestId};
 use crate::lattice::Digest;
@@ -319,6 +320,8 @@ pub enum LogEntry {
         /// What it knows.
         why: Unwelcome,
     },
+    /// Two groups have had different results, or an administrator has accepted that.
+    Mismatch(Mismatch),
 }
 
 impl LogEntry {
@@ -651,6 +654,12 @@ pub enum Refusal {
         /// This node.
         node: NodeId,
     },
+    /// The transaction writes in two groups that have computed different results for earlier ones.
+    #[error(
+        "groups {0} and {1} computed different results for a transaction, so nothing may write in both; give all \
+         nodes the same code, correct the rows in their divergence files, and run `plimsoll group resume {0} {1}`"
+    )]
+    GroupsDiffer(u32, u32),
 }
 
 fn suspected(thunks: &[ThunkId]) -> String {

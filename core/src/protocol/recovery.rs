@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::decree::Decree;
 use super::hello::{Acquaintance, Unwelcome};
 use super::{Acceptor, LogEntry, Reach, SyncMark};
+use crate::groups::Mismatch;
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Record;
@@ -37,6 +38,7 @@ pub struct Recovered {
     journalled: Arc<BTreeSet<Timestamp>>,
     met: BTreeMap<NodeId, Acquaintance>,
     outdated: Option<(NodeId, Unwelcome)>,
+    mismatches: Vec<Mismatch>,
     /// The entries of the groups that own keys.
     groups: BTreeMap<GroupId, Self>,
 }
@@ -76,6 +78,7 @@ impl Recovered {
                 self.covered.insert(bound);
             }
             LogEntry::Outdated { by, why } => self.outdated = Some((by, why)),
+            LogEntry::Mismatch(mismatch) => self.mismatches.push(mismatch),
             LogEntry::Run(number) => self.run = number.max(self.run),
             LogEntry::Written(mark) => self.written = mark.max(self.written),
             LogEntry::Met(met) => {
@@ -199,6 +202,11 @@ impl Recovered {
     /// The member that has shown the storage to be an older copy, and how.
     pub(crate) fn outdated(&self) -> Option<(NodeId, Unwelcome)> {
         self.outdated
+    }
+
+    /// What was logged about groups with different results, in order.
+    pub(crate) fn mismatches(&self) -> &[Mismatch] {
+        &self.mismatches
     }
 
     /// The peers that the node had met, with its last notes on them.

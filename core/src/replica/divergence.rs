@@ -18,6 +18,7 @@ use crate::limits::DIGEST_INTERVAL;
 use crate::protocol::{Batch, Divergence};
 use crate::thunk::RESERVED_PREFIX;
 use crate::time::{Hlc, Timestamp};
+use crate::transaction::Transaction;
 use crate::transaction::{Record, ThunkId};
 
 /// Bytes of records that are kept for a dump.
@@ -90,11 +91,26 @@ impl Recent {
         let _ = writeln!(text, "At {} its digest is {:016x}.", own.boundary, own.value);
         let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
         let _ = writeln!(text, "The digest of {} is {:016x}.", peers.join(", "), majority.value);
-        let within = |timestamp: &Timestamp| timestamp.hlc > *agreed && timestamp.hlc <= own.boundary;
-        let suspects = self.records.iter().filter(|(timestamp, ..)| within(timestamp));
+        self.list(&mut text, (*agreed, own.boundary), |_| true, status);
+        text
+    }
+
+    /// Adds the suspect transactions above the first bound and up to the second to a dump. Returns
+    /// how many there are.
+    pub(crate) fn list(
+        &self,
+        text: &mut String,
+        (above, upto): (Hlc, Hlc),
+        is_suspect: impl Fn(&Transaction) -> bool,
+        status: impl Fn(TransactionId) -> Option<Status>,
+    ) -> usize {
+        let suspects = self
+            .records
+            .iter()
+            .filter(|(at, record, _)| at.hlc > above && at.hlc <= upto && is_suspect(&record.transaction));
         let count = suspects.clone().count();
         let _ = writeln!(text, "{count} suspect transactions lie between the two:");
-        if self.records.front().is_none_or(|(first, ..)| first.hlc > *agreed) {
+        if self.records.front().is_none_or(|(first, ..)| first.hlc > above) {
             let _ = writeln!(text, "(There may be earlier ones, which are no longer in memory.)");
         }
         for (shown, (timestamp, record, _)) in suspects.enumerate() {
@@ -118,7 +134,7 @@ impl Recent {
             };
             let _ = writeln!(text, "  outcome here {}", cut(outcome));
         }
-        text
+        count
     }
 
     /// The users' thunks that were evaluated above the first bound, and up to the second.

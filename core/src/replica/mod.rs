@@ -21,7 +21,7 @@ pub use genesis::Genesis;
 pub use identity::Identity;
 pub use log::ReplicaLog;
 pub use notes::Notes;
-pub use partition::Partition;
+pub use partition::{Partition, load_layout, save_layout};
 pub use repair::{Repair, repair};
 pub use seed::Seed;
 pub use state::{DiskState, MemoryState, PieceReader, ReplicaState, StateOptions};

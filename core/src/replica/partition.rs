@@ -4,11 +4,13 @@
 
 use super::identity::{load_sealed, save_sealed};
 use crate::encoding::{Decode, Encode};
-use crate::groups::GroupMap;
+use crate::groups::{GroupMap, Layout};
+use crate::key::Value;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 
 const FILE: (&str, [u8; 8]) = ("groups", *b"groups01");
+const LAYOUT: (&str, [u8; 8]) = ("layout", *b"layout01");
 
 /// What identifies the map of a replica with groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -43,5 +45,34 @@ impl Partition {
     /// The medium fails.
     pub fn save(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         save_sealed(disk, FILE, self)
+    }
+}
+
+/// Reads the layout of the cluster from the folder of a node. Returns `None` without groups, and
+/// for an embedded database, whose program has the layout.
+///
+/// # Errors
+///
+/// The file is damaged, or the medium fails.
+pub fn load_layout(disk: &dyn Disk) -> Result<Option<Layout>, StoreError> {
+    load_sealed(disk, LAYOUT, "it is not a valid layout of groups", |encoded: Value| {
+        Layout::decode(&encoded)
+    })
+}
+
+/// Writes the layout to `disk`, or removes one that an interrupted attempt has left. The genesis
+/// must follow it.
+///
+/// # Errors
+///
+/// The medium fails.
+pub fn save_layout(disk: &dyn Disk, layout: Option<&Layout>) -> Result<(), StoreError> {
+    match layout {
+        Some(layout) => save_sealed(disk, LAYOUT, &layout.encode()),
+        None if load_layout(disk)?.is_none() => Ok(()),
+        None => disk
+            .remove(LAYOUT.0)
+            .and_then(|()| disk.sync())
+            .map_err(|error| StoreError::of_medium(disk, LAYOUT.0, "remove", error)),
     }
 }

@@ -36,6 +36,11 @@ impl TableSizes {
         }
     }
 
+    /// The bytes of all tables.
+    pub(crate) fn total(&self) -> u64 {
+        self.0.values().sum()
+    }
+
     /// The largest of them, as many as `count`, with their bytes. The largest is first. Rows that
     /// are of no table have no name.
     pub fn largest<'a>(&'a self, count: usize) -> Vec<(Option<&'a str>, u64)> {

@@ -81,6 +81,30 @@ impl<'a> KeyType<'a> {
         Some(parts)
     }
 
+    /// The description of the plain type with this name, such as `u32`.
+    pub(crate) fn letter_of(name: &str) -> Option<u8> {
+        NAMES
+            .iter()
+            .find(|(_, known)| *known == name)
+            .map(|(letter, _)| *letter)
+    }
+
+    /// The bytes of each component, or `None` for a string. Returns `None` if a component is
+    /// optional or not described.
+    pub(crate) fn widths(self) -> Option<Vec<Option<usize>>> {
+        let width = |part| match part {
+            Part::Array(length) => Some(Some(length)),
+            Part::Plain(b's' | b'y') => Some(None),
+            Part::Plain(b'!') => Some(Some(1)),
+            Part::Plain(b'f') => Some(Some(4)),
+            Part::Plain(b'd' | b't') => Some(Some(8)),
+            Part::Plain(b'u') => Some(Some(16)),
+            Part::Plain(letter) => integer(letter).map(|(width, _)| Some(width)),
+            Part::Optional(_) => None,
+        };
+        self.parts()?.into_iter().map(width).collect()
+    }
+
     /// The table and the typed key of a row: a list, unless it has one component. Returns `None` if
     /// the key is not of this type.
     pub fn decode(self, key: &Key) -> Option<(&str, Datum)> {

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::cost::Metered;
 use super::invocation::{Invocation, Rules};
 use super::unwind::catch;
+use super::view::Portion;
 use super::writes::Writes;
 use super::{Operator, OperatorError, Thunk, View};
 use crate::codec::{self, DecodeError, EncodeError};
@@ -60,6 +61,8 @@ pub struct Evaluation<'a> {
 pub(super) enum Access<'a> {
     /// What this footprint declares.
     Declared(&'a Footprint),
+    /// The same, but a scan that reaches its limit needs only the part of its range that it passes.
+    Discovered(&'a Footprint),
     /// Any key of users in these ranges.
     Within(&'a [KeyRange]),
     /// Any key of users. What is touched is added to this footprint.
@@ -183,9 +186,55 @@ impl<'a> Evaluation<'a> {
     /// No single declared range covers `range`. Several declared ranges that cover it together are
     /// not enough.
     pub fn scan(&mut self, range: &KeyRange, limit: usize, direction: Direction) -> Result<Vec<(Key, Value)>, Abort> {
+        match &self.access {
+            // Groups send each other all that a footprint covers, so it names no more than is
+            // needed.
+            Access::Noted(_) if self.has_groups() && self.rules != Rules::Bare && !range.start().is_system() => {
+                let found = self.entries(range, limit, direction);
+                let last = found
+                    .as_ref()
+                    .ok()
+                    .filter(|found| found.len() == limit)
+                    .and_then(|found| found.last());
+                let needed = last.and_then(|(last, _)| self.part_with_margin(range, last, direction));
+                self.check(Touch::Scans(needed.as_ref().unwrap_or(range)))?;
+                return found;
+            }
+            Access::Discovered(footprint) if !footprint.may_scan(range) => {
+                if let Some((part, _)) = range.split_by(&footprint.ranges, direction) {
+                    let found = self.entries(&part, limit, direction)?;
+                    if found.len() == limit {
+                        return Ok(found);
+                    }
+                }
+            }
+            _ => {}
+        }
         self.check(Touch::Scans(range))?;
+        self.entries(range, limit, direction)
+    }
+
+    fn entries(&mut self, range: &KeyRange, limit: usize, direction: Direction) -> Result<Vec<(Key, Value)>, Abort> {
         let found = self.writes.scan(&mut self.view, self.rules, (range, limit, direction));
         found.map_err(|abort| self.fail(abort))
+    }
+
+    /// The part of `range` to note for a scan that has ended at `last`; `None` for all of it. It
+    /// has some further rows, because others may remove the first ones before the transaction runs.
+    fn part_with_margin(&self, range: &KeyRange, last: &Key, direction: Direction) -> Option<KeyRange> {
+        const MARGIN: Portion = Portion {
+            entries: 128,
+            bytes: 64 << 10,
+        };
+        let passed = range.through(last, direction);
+        if matches!(&self.access, Access::Noted(found) if found.may_scan(&passed)) {
+            return Some(passed);
+        }
+        let rest = Some(range.beyond(last, direction).of_users()).filter(|rest| !rest.is_empty())?;
+        let further = self.view.view.scan(&rest, MARGIN, direction);
+        let (last, _) = further.last().filter(|_| MARGIN.is_filled_by(&further))?;
+        // A bound of a footprint may be no longer than a key.
+        (last.as_bytes().len() < KEY_BYTES_MAX).then(|| range.through(last, direction))
     }
 
     /// Writes `value` to `key`.
@@ -322,7 +371,7 @@ impl<'a> Evaluation<'a> {
     /// Whether the thunk may write `key`. Unlike an access, asking does not abort the transaction.
     pub(crate) fn may_write(&self, key: &Key) -> bool {
         match &self.access {
-            Access::Declared(footprint) => footprint.may_write(key),
+            Access::Declared(footprint) | Access::Discovered(footprint) => footprint.may_write(key),
             Access::Within(ranges) => ranges.iter().any(|allowed| allowed.contains(key)),
             Access::Noted(_) => true,
         }
@@ -418,7 +467,7 @@ impl<'a> Evaluation<'a> {
     fn check(&mut self, touch: Touch<'_>) -> Result<(), Abort> {
         let key = touch.key();
         let is_allowed = match &mut self.access {
-            Access::Declared(footprint) => touch.is_declared_by(footprint),
+            Access::Declared(footprint) | Access::Discovered(footprint) => touch.is_declared_by(footprint),
             _ if key.is_system() => return Err(self.fail(system_key(&self.thunk, key))),
             Access::Within(ranges) => match touch {
                 Touch::Scans(range) => range.is_empty() || ranges.iter().any(|allowed| allowed.covers(range)),

@@ -91,6 +91,7 @@ impl History {
             | LogEntry::Ceiling(_)
             | LogEntry::Covered { .. }
             | LogEntry::Outdated { .. }
+            | LogEntry::Mismatch(_)
             | LogEntry::Run(_)
             | LogEntry::Written(_)
             | LogEntry::Met(_)

@@ -12,6 +12,11 @@ fn walks_through_groups_break_nothing_and_see_void_records_and_snapshots() {
         "records outside their tenure",
         "resignations",
         "snapshots installed",
+        "dry runs",
+        "outcomes looked up",
+        "watches with changes",
+        "wrong nodes contained",
+        "wrong groups noticed",
     ] {
         assert!(swept.counts.contains_key(what), "no {what}:\n{swept}");
     }

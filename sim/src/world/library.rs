@@ -86,8 +86,8 @@ impl Library {
         })
     }
 
-    /// A client makes a request with the handle of a node.
-    pub(super) fn on_request(&mut self, now_us: u64, node: usize, request: ClientRequest) {
+    /// A client makes a request with the handle of a node. `home` are the nodes with its data.
+    pub(super) fn on_request(&mut self, now_us: u64, node: usize, request: ClientRequest, home: &[NodeId]) {
         let (kind, bytes) = match &request.body {
             RequestBody::Submit { arguments, .. } => (Kind::Transaction, arguments.as_bytes().len()),
             RequestBody::Resolve { .. } => (Kind::Transaction, 0),
@@ -101,10 +101,12 @@ impl Library {
             deadline: self.deadline,
             is_impatient: false,
         };
+        let mut race = Race::new(question, Monotonic(now_us));
+        race.prefer(home);
         let call = Call {
             request,
             handle: node % self.handles.len(),
-            race: Race::new(question, Monotonic(now_us)),
+            race,
             attempts: Vec::new(),
         };
         self.advance(Monotonic(now_us), call);

@@ -31,7 +31,10 @@ impl<C: Clients> World<C> {
     /// A client makes a request of a node.
     pub(super) fn ask(&mut self, now_us: u64, node: usize, request: ClientRequest) {
         match &mut self.outside.library {
-            Some(library) => library.on_request(now_us, node, request),
+            Some(library) => {
+                let home = self.hosts[node].home_of(&request.body);
+                library.on_request(now_us, node, request, home.unwrap_or_default());
+            }
             None => self.hand_over(now_us, node, request),
         }
     }

@@ -27,10 +27,10 @@ fn needed(request: &Request) -> Role {
         Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
         Request::Read { .. } | Request::DryRun { .. } | Request::Changes(_) | Request::Status(_) => Role::Reader,
         Request::Trace(_) | Request::Code | Request::Health => Role::Reader,
-        Request::Process | Request::BackedUp(_) => Role::Reader,
+        Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups => Role::Reader,
         Request::Results(..) => Role::Node,
         Request::Submit { .. } => Role::Writer,
-        Request::Change(_) => Role::Admin,
+        Request::Change(_) | Request::Resume(_) => Role::Admin,
     }
 }
 
@@ -61,6 +61,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::Submit { .. } | Request::DryRun { .. } | Request::Status(_) | Request::Change(_) => Ok(()),
             Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
             Request::Trace(_) | Request::Code | Request::Health | Request::Process | Request::Results(..) => Ok(()),
+            Request::Layout | Request::Groups | Request::Resume(_) => Ok(()),
         };
     }
     let needed = needed(request);

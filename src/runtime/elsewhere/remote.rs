@@ -17,10 +17,12 @@ use tokio::time::{Instant, sleep, timeout};
 use super::directory::Directory;
 use super::wire::{Request, Response, decode, encode};
 use crate::driver::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
+use crate::groups::Layout;
 use crate::id::{GenesisId, NodeId};
 use crate::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
 use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError};
 use crate::protocol::{Refusal, Reply};
+use crate::runtime::mail::code::Code;
 
 use crate::runtime::mail::calls::Caller;
 
@@ -53,10 +55,34 @@ pub(crate) struct Common {
     /// The cluster that answered this handle first. A node of another cluster has other data, even
     /// if one authority has signed the certificates of both.
     cluster: OnceLock<GenesisId>,
+    /// The groups of that cluster, if it has any. They are known before any call reaches it.
+    layout: OnceLock<Option<Layout>>,
+    /// The thunks of a client's handle. Nodes that ask each other have none here.
+    code: Option<Arc<Code>>,
     /// How many calls are under way, at all nodes together.
     calls: AtomicUsize,
     /// Tells that there are calls after a time without any, or that the cluster is known.
     changed: Notify,
+}
+
+impl Common {
+    pub(crate) fn of_client(code: Arc<Code>) -> Self {
+        Self {
+            code: Some(code),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn layout(&self) -> Option<&Layout> {
+        self.layout.get()?.as_ref()
+    }
+
+    fn on_layout(&self, layout: Option<Layout>) {
+        if let (Some(code), Some(_)) = (&self.code, &layout) {
+            code.on_groups();
+        }
+        self.layout.get_or_init(|| layout);
+    }
 }
 
 /// How calls reach one node.
@@ -229,7 +255,15 @@ impl Remote {
         }
         let node = self.node;
         let unreachable = |reason: String| NoResponse::Refused(Refusal::Unreachable { node, reason });
-        let answer = match connection.request(encode(&Request::Genesis)).await {
+        let lacks_layout = self.common.code.is_some() && self.common.layout.get().is_none();
+        let layout = async {
+            let answer = lacks_layout
+                .then(|| connection.request(encode(&Request::Layout)))?
+                .await;
+            decode::<Response>(&answer.ok()?).ok()?.into_layout()
+        };
+        let (answer, layout) = tokio::join!(connection.request(encode(&Request::Genesis)), layout);
+        let answer = match answer {
             Ok(answer) => answer,
             Err(error @ (RequestError::Refused { .. } | RequestError::TooManyClients { .. })) => {
                 return Err(self.turned_away(&error).await);
@@ -246,6 +280,10 @@ impl Remote {
                 "it belongs to another cluster (genesis {found}) than the first node that answered (genesis {own}); \
                  list only nodes of one cluster"
             )));
+        }
+        if lacks_layout {
+            self.common
+                .on_layout(layout.ok_or_else(|| unreachable("it did not report its groups".to_owned()))?);
         }
         self.connection.lock().await.was_there = true;
         self.checked.send_replace(Some(connection.clone()));
@@ -358,13 +396,14 @@ impl Remote {
             Ok(Response::Traced(trace)) => Some(Answer::Traced(trace)),
             Ok(Response::Code(code)) => Some(Answer::Code(code)),
             Ok(Response::Health(health)) => Some(Answer::Health(health)),
+            Ok(Response::Groups(loads)) => Some(Answer::Groups(loads)),
             Ok(Response::Stopped) => refused(self.stopped()),
             Ok(Response::Malformed(reason)) => refused(self.takes_none(reason)),
             Err(NoResponse::Refused(refusal)) => refused(refusal),
             // A call that changes nothing may be asked again at any replica.
             _ if is_snapshot_read => refused(self.stopped()),
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
-            | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_))
+            | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_) | Response::Layout(_))
             | Err(NoResponse::Unknown) => None,
         }
     }
@@ -397,6 +436,7 @@ impl Remote {
             cluster,
             calls,
             changed,
+            ..
         } = &*self.common;
         loop {
             let changed = changed.notified();

@@ -4,13 +4,14 @@
 //! itself, and trusts no footprint from outside.
 
 use crate::encoding::{Decode, Encode};
+use crate::groups::Layout;
 
 use super::directory::Directory;
 use crate::client;
 use crate::codec::{decode_plain, decode_value, encode_plain, without_annex};
-use crate::driver::{Answer, Call, CodeStatus, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
+use crate::driver::{Answer, Call, CodeStatus, GroupLoad, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
 use crate::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
-use crate::id::{GenesisId, NodeId, TransactionId};
+use crate::id::{GenesisId, GroupId, NodeId, TransactionId};
 use crate::key::Value;
 use crate::protocol::{Change, Query, ReadMode, Reply, Trace};
 use crate::runtime::process::ProcessStatus;
@@ -59,6 +60,11 @@ pub(crate) enum Request {
     Process,
     /// Says that a backup can restore the database up to this moment. Answered like `Process`.
     BackedUp(Hlc),
+    /// Asks which nodes hold which keys.
+    Layout,
+    /// Asks for the load of each group.
+    Groups,
+    Resume([GroupId; 2]),
 }
 
 impl Request {
@@ -74,6 +80,7 @@ impl Request {
                 | Self::Code
                 | Self::Health
                 | Self::Process
+                | Self::Layout
         )
     }
 
@@ -105,6 +112,8 @@ impl Request {
             Call::Inspect => Self::Inspect,
             Call::Code => Self::Code,
             Call::Health => Self::Health,
+            Call::Groups => Self::Groups,
+            Call::Resume(groups) => Self::Resume(groups),
             Call::Resign => return None,
         };
         Some((request, None))
@@ -144,6 +153,9 @@ pub(crate) enum Response {
     Unfounded(Vec<NodeId>),
     Health(Box<Health>),
     Process(ProcessStatus),
+    /// The encoded layout; `None` without groups.
+    Layout(Option<Value>),
+    Groups(Vec<GroupLoad>),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.
@@ -153,6 +165,16 @@ pub(crate) struct Answered {
 }
 
 impl Response {
+    /// The layout of the cluster, or that it has no groups. Returns `None` if this says neither.
+    pub(crate) fn into_layout(self) -> Option<Option<Layout>> {
+        match self {
+            Self::Layout(Some(encoded)) => Layout::decode(&encoded).map(Some),
+            // The release before has no groups in a cluster.
+            Self::Layout(None) | Self::Malformed(_) => Some(None),
+            _ => None,
+        }
+    }
+
     /// Leaves only the plain encoding of the rows in it, for a client of the release before.
     pub(crate) fn remove_annexes(&mut self) {
         let remove = |value: &mut Value| *value = Value::new(without_annex(value.as_bytes()));
@@ -196,6 +218,7 @@ impl From<Answer> for Answered {
             Answer::Inspected(status) => return Response::Inspected(status).into(),
             Answer::Code(code) => return Response::Code(code).into(),
             Answer::Health(health) => return Response::Health(health).into(),
+            Answer::Groups(loads) => return Response::Groups(loads).into(),
             // No caller elsewhere can ask for this.
             Answer::Resigned => return Response::Lost.into(),
         };

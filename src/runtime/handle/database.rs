@@ -16,10 +16,11 @@ use crate::client;
 use crate::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
 use crate::driver::{Answer, Call};
 use crate::executor::{self, Known, SnapshotError, Status};
+use crate::groups::Route;
 use crate::id::{Epoch, TransactionId};
 use crate::key::Value;
 use crate::net;
-use crate::protocol::{Change, Reply};
+use crate::protocol::{Change, Refusal, Reply};
 use crate::runtime::mail::calls::{Calls, NotTaken};
 
 use crate::runtime::time::wall;
@@ -208,6 +209,9 @@ impl Plimsoll {
         {
             match self.race_for(transaction).await {
                 Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => {}
+                // The handle had not connected yet. Now it knows that keys must be discovered.
+                Err(SubmitError::Refused(Refusal::NotWithGroups { .. }))
+                    if registry.finds_keys(thunk) && self.layout().is_some() => {}
                 Ok(Settled { settlement, .. }) if settlement.ends_attempt() && registry.finds_keys(thunk) => {
                     first = Some(settlement)
                 }
@@ -244,6 +248,9 @@ impl Plimsoll {
         check_runtime()?;
         let is_confined = self.confine(&mut transaction)?;
         self.check_transaction(&transaction).map_err(SubmitError::Refused)?;
+        let home = self
+            .layout()
+            .map(|layout| layout.members(Route::of(&transaction, layout.map()).home));
         if self.shared.own.is_empty() {
             // A node elsewhere computes the footprint itself.
             transaction.footprint = Footprint::default();
@@ -257,6 +264,7 @@ impl Plimsoll {
         // The span lies within that of the caller. While it is switched off, it costs nothing.
         let span = tracing::debug_span!(target: LOG_TARGET, "submit", %id);
         let mut running = Running::new(&self.shared, self.question(Kind::Transaction, bytes));
+        running.prefer(home.unwrap_or_default());
         let failure = match running.run(submit, settled).instrument(span).await {
             Ok(settlement) => {
                 self.shared.on_settled(settlement.record.hlc);

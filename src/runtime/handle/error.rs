@@ -213,8 +213,8 @@ pub enum ReadError {
     /// A snapshot was to be [leased](crate::runtime::Snapshot::leased), and this process has no
     /// replica. Trying again does not help.
     #[error(
-        "a snapshot can be leased only from a replica in this process, and this handle has none; lease it in a \
-         node's process, or finish reading within {VERSION_RETENTION:?}"
+        "a snapshot can be leased only from a replica in this process that holds all groups, and this handle has \
+         none; lease it in such a process, or finish reading within {VERSION_RETENTION:?}"
     )]
     NoReplicaHere,
 }

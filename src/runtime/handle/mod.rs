@@ -4,6 +4,7 @@ pub(crate) mod catalog;
 pub(crate) mod database;
 pub(crate) mod dry_run;
 pub(crate) mod error;
+mod groups;
 pub(super) mod key_types;
 mod limited;
 mod race;

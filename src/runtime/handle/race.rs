@@ -12,6 +12,7 @@ use tokio::time::sleep_until;
 use super::shared::Shared;
 use crate::client::failover::{Failure, Miss, Next, Question, Race, SUSPECT_PATIENCE};
 use crate::driver::Answer;
+use crate::id::NodeId;
 use crate::protocol::Reply;
 use crate::runtime::mail::calls::{Calls, NotTaken};
 
@@ -43,6 +44,11 @@ impl<'a> Running<'a> {
             race: Some(Race::new(question, shared.now())),
             open: Vec::new(),
         }
+    }
+
+    /// See [`Race::prefer`].
+    pub(super) fn prefer(&mut self, home: &[NodeId]) {
+        self.race.as_mut().expect("it is not being dropped").prefer(home);
     }
 
     pub(super) fn race(&self) -> &Race {

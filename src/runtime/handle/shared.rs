@@ -15,6 +15,7 @@ use super::error::{ReadError, Unavailable};
 use super::together::StrictReads;
 use crate::client::failover::{Reach, Router};
 use crate::driver::{Budget, Page};
+use crate::groups::Layout;
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
 use crate::protocol::{Query, ReadMode, Refusal};
@@ -64,6 +65,11 @@ pub(crate) trait Network: Send + Sync {
 
     /// How requests reach another node. `None` if its address is unknown.
     fn remote(&self, node: NodeId) -> Option<Arc<Remote>>;
+
+    /// Which nodes hold which keys, if the handle chooses among the nodes of a cluster with groups.
+    fn layout(&self) -> Option<&Layout> {
+        None
+    }
 }
 
 pub(crate) struct Shared {

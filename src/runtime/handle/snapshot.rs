@@ -100,7 +100,8 @@ impl Snapshot {
     ///
     /// Nothing is leased.
     ///
-    /// - [`ReadError::NoReplicaHere`]: the handle is one on a database elsewhere.
+    /// - [`ReadError::NoReplicaHere`]: the handle is one on a database elsewhere, or its groups lie
+    ///   on different nodes.
     /// - [`ReadError::Snapshot`]: no replica of this process serves and still has the snapshot.
     /// - [`ReadError::Deadline`]: a replica was busy for so long. Trying again is safe.
     pub async fn leased(&self) -> Result<Self, ReadError> {

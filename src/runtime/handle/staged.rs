@@ -14,6 +14,7 @@ use crate::codec::decode_value;
 use crate::executor::{Known, SnapshotError, content_of};
 use crate::id::TransactionId;
 use crate::key::Value;
+use crate::protocol::Refusal;
 use crate::thunk::{Reserve, Thunk, Wrapped};
 use crate::transaction::{Abort, Content, Footprint, Outcome, Settlement, ThunkId, Transaction};
 
@@ -272,6 +273,11 @@ async fn submit(database: &Plimsoll, transaction: Transaction, wrapped: Option<C
     }
     let mut settlement = match database.settle(transaction).await {
         Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => return Ok(Told::NoWrapper),
+        // The stages began before the handle knew of the groups. Without the wrapper they discover
+        // keys.
+        Err(SubmitError::Refused(Refusal::NotWithGroups { .. })) if is_wrapped && database.layout().is_some() => {
+            return Ok(Told::NoWrapper);
+        }
         settled => settled?,
     };
     // An earlier start may have used the id for the same transaction while the wrapper was taken.

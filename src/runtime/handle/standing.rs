@@ -172,7 +172,7 @@ impl Plimsoll {
 
     /// Asks every replica the same. Returns the answers as they come, at the deadline at the
     /// latest. If a replica has no answer, the error says in words why.
-    fn ask_each<T>(
+    pub(super) fn ask_each<T>(
         &self,
         call: impl Fn() -> Call,
         read: fn(Answer) -> Option<T>,

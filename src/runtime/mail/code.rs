@@ -17,6 +17,11 @@ impl Code {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// Notes that the database has groups, which must know the keys of a transaction beforehand.
+    pub(crate) fn on_groups(&self) {
+        Arc::make_mut(&mut self.0.write().unwrap_or_else(PoisonError::into_inner)).discover_keys(true);
+    }
+
     pub(crate) fn register<T: Thunk>(&self) -> Result<(), RegistryError> {
         let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let mut registry = Registry::clone(&current);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,22 +61,6 @@ pub struct Builder {
 }
 
 impl Plimsoll {
-    /// Begins a new cluster: writes into the folder of each of its first nodes which node it is and
-    /// who the others are. `folders` holds the number and the folder of each node. Call this once
-    /// for a cluster. The folders may then be moved to other machines.
-    ///
-    /// # Errors
-    ///
-    /// A folder belongs to a cluster already, or cannot be written. The folders before it are
-    /// written.
-    pub fn begin<P: AsRef<Path>>(folders: impl IntoIterator<Item = (u32, P)>) -> Result<(), OpenError> {
-        let folders: Vec<(u32, P)> = folders.into_iter().collect();
-        let genesis = storage::new_genesis(folders.iter().map(|(node, _)| NodeId::new(*node)))?;
-        folders
-            .iter()
-            .try_for_each(|(_, folder)| storage::begin(folder.as_ref(), &genesis))
-    }
-
     /// Begins to build a database in this process: set how many replicas and which thunks it has,
     /// then call [`Builder::open`].
     pub fn builder() -> Builder {
@@ -260,16 +244,11 @@ impl Builder {
             1 => Shape::Whole(membership),
             _ => Shape::Groups(Arc::new(layout)),
         };
-        let mut registry = self.thunks.into_registry()?;
-        registry.discover_keys(self.groups > 1);
-        if let Some(table) = registry.tables().next().filter(|_| self.groups > 1) {
-            let why = "a database with groups has no catalog; use its tables without registering them".to_owned();
-            return Err(OpenError::Table {
-                table: table.name(),
-                why,
-            });
+        let code = Code::new(self.thunks.into_registry()?);
+        if self.groups > 1 {
+            tables::refuse_with_groups(&code.current())?;
+            code.on_groups();
         }
-        let code = Code::new(registry);
         let registry = code.current();
         let clocks = Clocks::start();
         let mut stores = Vec::new();
@@ -432,7 +411,7 @@ async fn read_after_replay(database: &Plimsoll) -> Result<(), ReadError> {
 }
 
 /// Gives a worker the states of its groups, if the database has several.
-fn shaped<S: ReplicaState>(
+pub(super) fn shaped<S: ReplicaState>(
     worker: Worker<S>,
     shape: &Shape,
     groups: impl IntoIterator<Item = (GroupId, S)>,

@@ -12,6 +12,7 @@ use super::Opening;
 use super::failure::OpenError;
 use super::thunks::Thunks;
 use crate::driver::Gate;
+use crate::groups::Layout;
 use crate::id::NodeId;
 use crate::net::{self, Address, Bounds, Credentials, Endpoint};
 use crate::protocol::{Query, ReadMode};
@@ -140,7 +141,7 @@ impl RemoteBuilder {
         };
         let remotes = Arc::new(Remotes {
             endpoint: Arc::new(endpoint),
-            common: Arc::default(),
+            common: Arc::new(Common::of_client(Arc::clone(&code))),
             known: Mutex::default(),
         });
         let mut configured = Directory::default();
@@ -186,6 +187,10 @@ impl Drop for Known {
 }
 
 impl Network for Arc<Remotes> {
+    fn layout(&self) -> Option<&Layout> {
+        self.common.layout()
+    }
+
     fn addresses(&self) -> BTreeMap<NodeId, Address> {
         self.known().directory.addresses()
     }

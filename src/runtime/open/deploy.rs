@@ -136,7 +136,7 @@ pub(super) fn to_one(store: &Opened, members: &[NodeId], registry: &Registry) ->
         code,
         journal: store.notes.journal().clone(),
         disk: Arc::clone(&store.disk),
-        flushed: store.state.flushed(),
+        flushed: store.flushed().into_values().min().unwrap_or_default(),
         members: members.to_vec(),
     }))
 }

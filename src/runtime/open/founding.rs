@@ -13,12 +13,16 @@ use tokio::time::sleep;
 use super::failure::OpenError;
 use super::neighbours::Neighbours;
 use super::storage;
+use crate::groups::Layout;
 use crate::id::NodeId;
 use crate::replica::Genesis;
 use crate::runtime::elsewhere::wire::{Request, Response};
 
 /// The pause before the other nodes are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
+
+/// How a cluster began, and its groups if it has any.
+pub(super) type Founded = (Genesis, Option<Layout>);
 
 /// What a node with an empty folder knows of its cluster.
 pub(super) struct Founders {
@@ -66,21 +70,29 @@ impl Founders {
     }
 
     /// Returns the genesis of the cluster as soon as there is one; `None` if there never will be.
-    pub(super) async fn find(&self, neighbours: &Neighbours) -> Option<Genesis> {
+    pub(super) async fn find(&self, neighbours: &Neighbours) -> Option<Founded> {
         let (proposed, mut reported) = (self.proposed(), None);
         loop {
             let ask = async |node: &NodeId| (*node, neighbours.ask(*node, &Request::Genesis).await);
             let mut missing: Vec<NodeId> = proposed.iter().copied().filter(|member| *member != self.own).collect();
             for (node, answer) in join_all(self.others.iter().map(ask)).await {
                 match answer {
-                    Some(Response::Genesis(id, members)) => return Genesis::new(id, members).ok(),
+                    Some(Response::Genesis(id, members)) => {
+                        if let Some(layout) = neighbours
+                            .ask(node, &Request::Layout)
+                            .await
+                            .and_then(Response::into_layout)
+                        {
+                            return Some((Genesis::new(id, members).ok()?, layout));
+                        }
+                    }
                     Some(Response::Unfounded(theirs)) if theirs == proposed => missing.retain(|member| *member != node),
                     _ => {}
                 }
             }
             if missing.is_empty() && proposed.first() == Some(&self.own) {
                 tracing::info!(members = ?proposed, "every first member has an empty data directory; founding the cluster");
-                return self.proposal.clone();
+                return Some((self.proposal.clone()?, None));
             }
             if self.others.is_empty() {
                 return None;

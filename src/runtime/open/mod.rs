@@ -2,6 +2,7 @@
 //! Repairs and rebuilds folders that cannot be opened.
 
 pub(crate) mod builder;
+pub(crate) mod cluster;
 pub(crate) mod connect;
 mod deploy;
 mod distance;

@@ -11,19 +11,21 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
+use super::builder::shaped;
 use super::failure::OpenError;
-use super::founding::Founders;
+use super::founding::{Founded, Founders};
 use super::neighbours::{Connected, Neighbours, Tasks};
 use super::serving::Served;
 use super::tables;
 use super::thunks::Thunks;
 use super::{Opening, deploy, machine, migration, recovery, storage};
 use crate::driver::{Budget, Driver, LogWriter, Policy, Shape, Worker};
+use crate::groups::Layout;
 use crate::id::{ClusterId, NodeId};
 use crate::net::{self, Address, Bounds, Caller, Credentials, Endpoint};
 use crate::protocol::config::{NodeConfig, Profile, Start};
 use crate::protocol::host::Restart;
-use crate::replica::{Genesis, StateOptions};
+use crate::replica::{StateOptions, load_layout, save_layout};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
@@ -262,7 +264,9 @@ impl NodeBuilder {
             move || {
                 recovery::finish(&folder)?;
                 migration::migrate_node(&folder, own, is_alone, &registry)?;
-                storage::genesis_of(&folder)
+                let genesis = storage::genesis_of(&folder)?;
+                let layout = load_layout(&storage::folder_when_free(&folder)?)?;
+                Ok::<_, OpenError>(genesis.map(|genesis| (genesis, layout)))
             }
         });
         let kept = kept.await?;
@@ -305,7 +309,7 @@ impl NodeBuilder {
             tasks: Arc::downgrade(&tasks),
         };
         match kept {
-            Some(genesis) => starting.start(genesis, inbox).await?,
+            Some(founded) => starting.start(founded, inbox).await?,
             None => {
                 served.serve_unfounded(&endpoint, founders.proposed());
                 if founders.are_awaited() {
@@ -357,20 +361,44 @@ impl Starting {
             found = founders.find(&self.served.neighbours) => found,
             () = is_ended => None,
         };
-        if let Some(genesis) = found
-            && let Err(error) = self.start_new(genesis, inbox).await
+        if let Some(founded) = found
+            && let Err(error) = self.start_new(founded, inbox).await
         {
             tracing::error!(%error, "the node has found its cluster, but cannot start");
         }
     }
 
-    async fn start_new(self, genesis: Genesis, inbox: Inbox) -> Result<(), OpenError> {
-        let (folder, kept) = (self.folder.clone(), genesis.clone());
-        blocking(move || storage::keep_genesis(&folder, &kept)).await?;
-        self.start(genesis, inbox).await
+    /// Checks that this node can run in a cluster with these groups.
+    fn check(&self, layout: Option<&Layout>) -> Result<(), OpenError> {
+        let own = self.served.neighbours.own();
+        match layout {
+            Some(layout) if !layout.fronts().contains(&own) => Err(OpenError::NotInLayout(own)),
+            Some(_) => tables::refuse_with_groups(&self.served.code.current()),
+            None => Ok(()),
+        }
     }
 
-    async fn start(self, genesis: Genesis, inbox: Inbox) -> Result<(), OpenError> {
+    async fn start_new(self, founded: Founded, inbox: Inbox) -> Result<(), OpenError> {
+        let (folder, (genesis, layout)) = (self.folder.clone(), founded.clone());
+        self.check(layout.as_ref())?;
+        let keep = move || {
+            save_layout(&storage::folder_when_free(&folder)?, layout.as_ref())?;
+            storage::keep_genesis(&folder, &genesis)
+        };
+        blocking(keep).await?;
+        self.start(founded, inbox).await
+    }
+
+    async fn start(self, (genesis, layout): Founded, inbox: Inbox) -> Result<(), OpenError> {
+        self.check(layout.as_ref())?;
+        let shape = match layout.clone().map(Arc::new) {
+            Some(layout) => {
+                self.served.code.on_groups();
+                self.served.layout.get_or_init(|| layout.encode());
+                Shape::Groups(layout)
+            }
+            None => Shape::Whole(genesis.first.clone()),
+        };
         let Self {
             served,
             cluster,
@@ -381,7 +409,7 @@ impl Starting {
         let (mut opened, heir) = blocking({
             let (folder, registry, genesis) = (self.folder.clone(), served.code.current(), genesis.clone());
             move || {
-                let opened = storage::open_one(&folder, own, cluster, &registry, options)?;
+                let opened = storage::open_one(&folder, (own, layout.as_ref()), cluster, &registry, options)?;
                 if Level::at_genesis(genesis.id) == Level::CURRENT {
                     opened.raise_format()?;
                 }
@@ -408,15 +436,20 @@ impl Starting {
             flushed: &opened.flushed(),
             now: served.clocks.now().monotonic,
         };
-        let (gate, shape) = (Arc::clone(&inbox.gate), Shape::Whole(genesis.first.clone()));
-        let mut driver = Driver::new(config, shape, Some(restart), Policy::default(), gate);
+        let gate = Arc::clone(&inbox.gate);
+        let mut driver = Driver::new(config, shape.clone(), Some(restart), Policy::default(), gate);
         driver.set_commit(self.commit);
         served.on_started(genesis, opened.notes.journal());
         shared.add_thread(replica::start(Parts {
             event_loop: self.event_loop,
             driver,
             log: LogWriter::new(opened.log),
-            worker: Worker::noting(own, opened.state, Policy::default(), opened.notes).within(self.budget),
+            worker: shaped(
+                Worker::noting(own, opened.state, Policy::default(), opened.notes),
+                &shape,
+                opened.groups,
+            )?
+            .within(self.budget),
             evaluation_threads: self.evaluation_threads,
             transport: served.neighbours.peers(),
             clocks: served.clocks,

@@ -52,7 +52,12 @@ impl Plimsoll {
             Err(error) => return Err(error.into()),
         };
         let repair = match group_disks(folder.as_ref(), &*disk) {
-            Ok(groups) => repair(&disk, &groups, LOG_OPTIONS, StateOptions::default().cache_bytes)?,
+            Ok(groups) => repair(
+                &disk,
+                &Vec::from_iter(groups.into_values()),
+                LOG_OPTIONS,
+                StateOptions::default().cache_bytes,
+            )?,
             Err(lost @ StoreError::Damaged { .. }) => Repair::Replace(lost),
             Err(error) => return Err(error.into()),
         };
@@ -75,7 +80,7 @@ impl Plimsoll {
             bytes_before: 0,
             bytes: 0,
         };
-        for disk in group_disks(folder.as_ref(), &*disk)?.iter().chain([&disk]) {
+        for disk in group_disks(folder.as_ref(), &*disk)?.values().chain([&disk]) {
             compacted.bytes_before += bytes(&**disk)?;
             DiskState::compact(disk, StateOptions::default())?;
             if let Some(identity) = Identity::load(&**disk)? {

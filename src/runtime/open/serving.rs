@@ -6,6 +6,7 @@ use super::neighbours::Neighbours;
 use crate::driver::{Answer, Budget, Call};
 use crate::executor::{Journal, JournalCursor, JournalPage, WeakJournal};
 use crate::id::NodeId;
+use crate::key::Value;
 use crate::net::Caller;
 use crate::replica::Genesis;
 use crate::runtime::mail::code::Code;
@@ -31,6 +32,8 @@ pub(super) struct Served {
     pub(super) frames_bytes: u32,
     /// Set once the replica has started.
     pub(super) started: OnceLock<(Genesis, WeakJournal)>,
+    /// The encoded layout, which is set before that if there are groups.
+    pub(super) layout: OnceLock<Value>,
     /// The first members that the node proposes until then.
     pub(super) proposed: OnceLock<Vec<NodeId>>,
     pub(super) serving: Once,
@@ -53,6 +56,7 @@ impl Served {
             clocks,
             frames_bytes: (2 * budget.in_flight_bytes()).min(FRAMES_BYTES_MAX) as u32,
             started: OnceLock::new(),
+            layout: OnceLock::new(),
             proposed: OnceLock::new(),
             serving: Once::new(),
         })

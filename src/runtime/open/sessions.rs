@@ -159,6 +159,7 @@ impl Session {
             Ok(Request::Trace(id)) => Call::Trace(id),
             Ok(Request::Code) => Call::Code,
             Ok(Request::Health) => Call::Health,
+            Ok(Request::Groups) => Call::Groups,
             Ok(other) => return Some(Box::pin(Arc::clone(self).answer_later(other, duty))),
             Err(response) => {
                 self.respond(duty, response);
@@ -270,6 +271,7 @@ impl Session {
             | Request::Status(_)
             | Request::Trace(_)
             | Request::Code
+            | Request::Groups
             | Request::Health => {
                 unreachable!("it was passed on at once")
             }
@@ -319,6 +321,12 @@ impl Session {
                 answer.unwrap_or_else(|_| Response::Silent(known).into())
             }
             Request::Genesis => Response::Genesis(genesis.id, genesis.first.members.clone()).into(),
+            Request::Layout => Response::Layout(served.layout.get().cloned()).into(),
+            Request::Resume(groups) => {
+                let (role, name) = (caller.role(), caller.name());
+                tracing::info!(target: ADMINISTRATION, %role, name, ?groups, "resuming groups");
+                answered(calls.send(Call::Resume(groups))).await
+            }
             Request::Process => Response::Process(served.process.status()).into(),
             Request::BackedUp(upto) => {
                 if let Some(now_ms) = served.replica.clock.unix_millis() {

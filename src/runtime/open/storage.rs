@@ -10,11 +10,14 @@ use std::time::Duration;
 
 use super::failure::OpenError;
 use super::machine;
-use crate::groups::GroupMap;
+use crate::groups::{GroupMap, GroupSet, Layout};
 use crate::id::{ClusterId, GroupId, NodeId, StorageId};
 use crate::protocol::config::MembershipError;
 use crate::protocol::{LogEntry, Recovered};
-use crate::replica::{DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed, StateOptions};
+use crate::replica::{
+    DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed, StateOptions, load_layout,
+    save_layout,
+};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, FolderDisk};
 use crate::store::segments::{SegmentLog, SegmentOptions};
@@ -37,6 +40,9 @@ pub(super) const LOG_OPTIONS: SegmentOptions = SegmentOptions {
 
 /// The log shows progress after each this many entries.
 const PROGRESS_ENTRIES: u64 = 100_000;
+
+/// The folders in which a replica has the versions of its groups.
+type GroupDisks = BTreeMap<GroupId, Arc<dyn Disk>>;
 
 /// A replica's store, and what was found in it. The notes have not completed `recovered` yet.
 pub(crate) struct Opened {
@@ -199,13 +205,14 @@ fn check_replicas(folder: &Path, nodes: &[NodeId]) -> Result<(), OpenError> {
 
 /// Writes how a cluster begins into the folder of one of its first nodes. The folder must not
 /// belong to a cluster yet.
-pub(crate) fn begin(folder: &Path, genesis: &Genesis) -> Result<(), OpenError> {
+pub(crate) fn begin(folder: &Path, genesis: &Genesis, layout: Option<&Layout>) -> Result<(), OpenError> {
     let disk = folder_when_free(folder)?;
     if Genesis::load(&disk)?.is_some() || Identity::load(&disk)?.is_some() {
         return Err(OpenError::HasBegun {
             folder: folder.to_owned(),
         });
     }
+    save_layout(&disk, layout)?;
     Ok(genesis.save(&disk)?)
 }
 
@@ -256,13 +263,20 @@ pub(crate) fn folder_of(folder: &Path, node: NodeId) -> PathBuf {
 /// Opens the store of `node` in `folder`; creates it if there is none.
 pub(crate) fn open_one(
     folder: &Path,
-    node: NodeId,
+    (node, layout): (NodeId, Option<&Layout>),
     cluster: ClusterId,
     registry: &Arc<Registry>,
     options: StateOptions,
 ) -> Result<Opened, OpenError> {
     let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder)?);
-    let groups = open_groups(folder, &disk, &GroupMap::new(1, [])?, registry)?;
+    let groups = match layout {
+        Some(layout) => {
+            // The folder of another node lacks this one's groups, which is no damage.
+            let owner = Identity::load(&*disk)?.map_or(node, |identity| identity.node);
+            open_group_disks(folder, layout.held_by(owner))?
+        }
+        None => open_groups(folder, &disk, &GroupMap::new(1, [])?, registry)?,
+    };
     let opened = open((disk, groups), node, cluster, registry, options)?;
     let found = opened.identity.cluster;
     if found != cluster {
@@ -283,7 +297,7 @@ fn open_groups(
     disk: &Arc<dyn Disk>,
     map: &GroupMap,
     registry: &Arc<Registry>,
-) -> Result<Vec<Arc<dyn Disk>>, OpenError> {
+) -> Result<GroupDisks, OpenError> {
     let asked = (map.all().len() > 1).then(|| Partition::of(map));
     match (Partition::load(&**disk)?, asked) {
         (None, Some(asked)) if !has_replica(folder) => asked.save(&**disk)?,
@@ -308,10 +322,17 @@ pub(super) fn group_folder(folder: &Path, group: u32) -> PathBuf {
 }
 
 /// Opens the folders in which the replica in `folder` has the versions of its groups, ascending.
-pub(super) fn group_disks(folder: &Path, disk: &dyn Disk) -> Result<Vec<Arc<dyn Disk>>, StoreError> {
-    let count = Partition::load(disk)?.map_or(0, |partition| partition.groups);
-    let open = |group| {
-        let own = group_folder(folder, group);
+pub(super) fn group_disks(folder: &Path, disk: &dyn Disk) -> Result<GroupDisks, StoreError> {
+    let held = match load_layout(disk)? {
+        Some(layout) => Identity::load(disk)?.map(|identity| layout.held_by(identity.node)),
+        None => Partition::load(disk)?.map(|partition| (1..=partition.groups).map(GroupId::new).collect()),
+    };
+    open_group_disks(folder, held.unwrap_or_default())
+}
+
+fn open_group_disks(folder: &Path, groups: GroupSet) -> Result<GroupDisks, StoreError> {
+    let open = |group: GroupId| {
+        let own = group_folder(folder, group.number());
         if has_replica(folder) && !own.exists() {
             return Err(StoreError::Damaged {
                 file: own.display().to_string(),
@@ -319,15 +340,15 @@ pub(super) fn group_disks(folder: &Path, disk: &dyn Disk) -> Result<Vec<Arc<dyn 
                 reason: "it is missing, with the rows of its group".to_owned(),
             });
         }
-        Ok(Arc::new(folder_when_free(own)?) as Arc<dyn Disk>)
+        Ok((group, Arc::new(folder_when_free(own)?) as Arc<dyn Disk>))
     };
-    (1..=count).map(open).collect()
+    groups.iter().map(open).collect()
 }
 
 /// Opens the store of `node` on `disk`, with the versions of its groups; a new store gets this
 /// cluster.
 fn open(
-    (disk, group_disks): (Arc<dyn Disk>, Vec<Arc<dyn Disk>>),
+    (disk, group_disks): (Arc<dyn Disk>, GroupDisks),
     node: NodeId,
     cluster: ClusterId,
     registry: &Arc<Registry>,
@@ -368,7 +389,7 @@ fn open(
     Seed::sow(&*disk, &mut log, &mut recovered)?;
     state.check_reach(log.needs_versions(GroupId::ROOT))?;
     let mut groups = BTreeMap::new();
-    for (group, disk) in (1..).map(GroupId::new).zip(group_disks) {
+    for (group, disk) in group_disks {
         let state = DiskState::open(disk, Arc::clone(registry), options)?;
         state.check_reach(log.needs_versions(group))?;
         groups.insert(group, state);

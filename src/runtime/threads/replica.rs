@@ -104,7 +104,9 @@ where
         clock,
     } = parts.inbox;
     // Setting it cannot fail: an inbox has only one replica.
-    let _ = reader.set(LocalReader::beside(&worker));
+    if let Some(local) = LocalReader::of_all_keys(&worker) {
+        let _ = reader.set(local);
+    }
     let read_thread = start_reader(name("reader"), Reader::beside(&worker), asked, outlets.clone())?;
     let try_thread = start_reader(name("dry-run"), Reader::beside(&worker), tried, outlets.clone())?;
     let mut helpers = Vec::new();

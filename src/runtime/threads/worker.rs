@@ -87,14 +87,14 @@ impl Outlets {
         let (node, transactions) = (self.node, dump.transactions);
         let Some(folder) = &self.folder else {
             let first = &dump.text[..dump.text.floor_char_boundary(LOGGED_BYTES_MAX)];
-            tracing::error!(%node, transactions, "replica diverged from the majority; suspect transactions: {first}");
+            tracing::error!(%node, transactions, "results have diverged; suspect transactions: {first}");
             return;
         };
         let path = folder.join(format!("divergence-{}.txt", dump.boundary.unix_millis()));
         let file = path.display();
         match fs::write(&path, &dump.text) {
             Ok(()) => {
-                tracing::error!(%node, transactions, %file, "replica diverged from the majority; the suspect transactions are in this file");
+                tracing::error!(%node, transactions, %file, "results have diverged; the suspect transactions are in this file");
             }
             Err(error) => {
                 tracing::error!(%node, transactions, %file, %error, "cannot write the list of suspect transactions");

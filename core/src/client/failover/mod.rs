@@ -77,6 +77,7 @@ fn is_final(refusal: &Refusal) -> bool {
             | Refusal::OutOfScope { .. }
             | Refusal::TooLarge { .. }
             | Refusal::NotWithGroups { .. }
+            | Refusal::GroupsDiffer(..)
     ) || lacks_wrapper(refusal)
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::router::{HEDGES_MAX, Pace, Router};
 use super::{PAUSE, SUSPECT_PATIENCE, is_final, is_passing, keep};
 use crate::executor::SnapshotError;
+use crate::id::NodeId;
 use crate::protocol::{Doubt, ReadMode, Refusal};
 use crate::time::Monotonic;
 
@@ -103,6 +104,8 @@ pub struct Race {
     refusal: Option<Refusal>,
     /// The next pause of a read that finds no room.
     backoff: Duration,
+    /// The members of the transaction's home group, if that is known.
+    home: Vec<NodeId>,
 }
 
 #[derive(Debug, Default)]
@@ -146,7 +149,13 @@ impl Race {
             doubt: None,
             refusal: None,
             backoff: PAUSE,
+            home: Vec::new(),
         }
+    }
+
+    /// Prefers the nodes that hold the data of the call.
+    pub fn prefer(&mut self, home: &[NodeId]) {
+        self.home = home.to_vec();
     }
 
     /// Returns what to do now.
@@ -155,7 +164,7 @@ impl Race {
             self.stage = match self.stage {
                 Stage::Pausing(until) if until <= now => {
                     self.round = Round::default();
-                    self.round.unasked = router.order(now);
+                    self.round.unasked = router.order_for(&self.home, now);
                     self.round.unasked.reverse();
                     Stage::Asking
                 }

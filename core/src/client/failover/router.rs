@@ -78,6 +78,8 @@ struct Route {
     calls: usize,
     /// The shortest round trip, while there is a connection. The present one grows with the load.
     round_trip: Option<Duration>,
+    /// Until when it is not preferred for its data, because a call has passed it over.
+    avoided_until: Monotonic,
 }
 
 impl Router {
@@ -104,6 +106,7 @@ impl Router {
             node,
             calls,
             round_trip,
+            avoided_until: Monotonic(0),
         });
     }
 
@@ -172,6 +175,30 @@ impl Router {
         order
     }
 
+    /// The same for a transaction whose home group has these members. One of them comes first if it
+    /// is about as near, which saves a copy of the record and the message with the outcome.
+    pub(super) fn order_for(&mut self, members: &[NodeId], now: Monotonic) -> Vec<usize> {
+        let mut order = self.order(now);
+        let farthest = self.routes[order[0]].round_trip.map(|trip| trip + NEAR);
+        let is_fit = |place: &usize| {
+            let route = &self.routes[*place];
+            members.contains(&route.node)
+                && route.avoided_until <= now
+                && route.round_trip.is_some()
+                && route.round_trip <= farthest
+                && !self.is_suspect(*place)
+        };
+        if let Some(member) = order
+            .iter()
+            .copied()
+            .filter(is_fit)
+            .min_by_key(|place| self.routes[*place].calls / ROUND)
+        {
+            order.sort_by_key(|place| *place != member);
+        }
+        order
+    }
+
     /// The place that should get the next call instead of the one whose turn it is, if that is
     /// busy.
     fn relief(&self, turn: usize) -> Option<usize> {
@@ -225,6 +252,7 @@ impl Router {
 
     /// Notes that the replica at `place` cannot be asked: the next call asks another one first.
     pub(super) fn pass_over(&mut self, place: usize, now: Monotonic) {
+        self.routes[place].avoided_until = now.plus(PROBE_EVERY);
         // Only the first call that passes it over moves the turn.
         if self.reach == Reach::Network && self.first == place {
             self.first = (place + 1) % self.routes.len();

@@ -3,13 +3,13 @@
 use std::sync::PoisonError;
 
 use super::super::call::{Answer, Call, Caller};
+use super::super::inquiry::Inquiry;
 use super::super::observer::Observer;
 use super::super::queues::Queues;
 use super::super::status::ReplicaStatus;
-use super::super::work::Question;
 use super::{Driver, Effect, Waiting};
-use crate::executor::Search;
 use crate::id::RequestId;
+use crate::protocol::host::HostInput;
 use crate::protocol::node::Standing;
 use crate::protocol::{self, Query, ReadMode, Refusal, Reply};
 use crate::time::Now;
@@ -103,24 +103,29 @@ impl<C: Caller> Driver<C> {
             }
             Call::Changes(query) => {
                 // If the node serves at all, changes that are evaluated are reported without it.
-                effects.push(match self.node.check_tells(query.after.timestamp.hlc, now) {
-                    Ok(()) => {
-                        let search = Search::new(query);
-                        Effect::Ask(Question::Changes { search, caller })
-                    }
-                    Err(refusal) => Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))),
+                effects.extend(match self.node.check_tells(query.after.timestamp.hlc, now) {
+                    Ok(()) => self.inquire(caller, Inquiry::Changes(query), now),
+                    Err(refusal) => Some(Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal)))),
                 });
                 return None;
             }
             Call::Status(id) => {
-                effects.push(Effect::Ask(Question::Status { id, caller }));
+                effects.extend(self.inquire(caller, Inquiry::Status(id), now));
                 return None;
             }
             Call::End(id) => {
-                effects.push(match self.node.check_answers(now.monotonic) {
-                    Ok(()) => Effect::Ask(Question::Status { id, caller }),
-                    Err(refusal) => Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))),
+                effects.extend(match self.node.check_answers(now.monotonic) {
+                    Ok(()) => self.inquire(caller, Inquiry::Status(id), now),
+                    Err(refusal) => Some(Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal)))),
                 });
+                return None;
+            }
+            Call::Groups | Call::Resume(_) => {
+                if let (Call::Resume([one, other]), Some(groups)) = (call, &mut self.groups) {
+                    groups.inputs.push(HostInput::Resume([one.min(other), one.max(other)]));
+                }
+                let loads = self.groups.as_ref().map(|groups| groups.loads());
+                effects.push(Effect::Answer(caller, Answer::Groups(loads.unwrap_or_default())));
                 return None;
             }
             Call::Trace(id) => {

@@ -1,44 +1,91 @@
 //! The driver of a process with groups: its core is a [`Host`] beside the root group's node.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::super::call::{Answer, Call, Caller, Page};
-use super::super::ledger::HeldBytes;
+use super::super::call::{Call, Caller};
+use super::super::inquiry::Inquiry;
+use super::super::ledger::AnswerLedger;
 use super::super::observer::Observer;
+use super::super::shared::Shared;
+use super::super::status::GroupLoad;
 use super::super::work::{Question, Work};
-use super::{Driver, Effect, Waiting};
-use crate::executor::{self, SnapshotError};
-use crate::groups::Unread;
+use super::relay::Relay;
+use super::{Driver, Effect};
+use crate::executor::Search;
 use crate::id::GroupId;
-use crate::limits::CONTRIBUTION_BYTES_MAX;
-use crate::protocol::host::{Gathered, Host, HostEffects, HostInput, Task};
+use crate::limits::ANSWERS_BYTES_MAX;
+use crate::protocol::Refusal;
+use crate::protocol::host::{Host, HostEffects, HostInput, Task};
 use crate::protocol::node::Node;
-use crate::protocol::{Refusal, Reply, Scan};
-use crate::thunk::{Order, Portion, Resolve, View, Wrapped};
-use crate::time::{Hlc, Now};
+use crate::store::TableSizes;
+use crate::thunk::{Order, Resolve, Wrapped};
+use crate::time::{Hlc, Monotonic, Now};
 
 /// A watch is answered before the readable bound has risen by this much.
 const WATCHED_FOR: Duration = Duration::from_secs(5);
 
 /// What a driver has if there are groups.
 #[derive(Debug)]
-pub(super) struct Groups {
+pub(super) struct Groups<C> {
     pub(super) host: Host,
     /// The effects of the host, between its step and their routing.
     out: HostEffects,
     /// The bound up to which all groups may be read, and the same when a watch last asked.
     pub(super) readable: Option<Hlc>,
     watched: Option<Hlc>,
+    relay: Relay<C>,
+    /// What the host is told after the present input.
+    pub(super) inputs: Vec<HostInput>,
+    pub(super) answers: Arc<AnswerLedger>,
+    /// How much of the disk each group here takes.
+    sizes: BTreeMap<GroupId, Arc<Mutex<TableSizes>>>,
 }
 
-impl Groups {
+impl<C> Groups<C> {
     pub(super) fn new(host: Host) -> Self {
         Self {
             host,
             out: HostEffects::default(),
             readable: None,
             watched: None,
+            relay: Relay::default(),
+            inputs: Vec::new(),
+            answers: AnswerLedger::new(ANSWERS_BYTES_MAX),
+            sizes: BTreeMap::new(),
         }
+    }
+
+    /// See [`Driver::watch_over`].
+    pub(super) fn watch_over<S>(&mut self, shared: &Shared<S>) {
+        self.answers = Arc::clone(shared.answers());
+        self.sizes = shared
+            .groups()
+            .map(|(group, state)| (group, Arc::clone(state.table_sizes())))
+            .collect();
+    }
+
+    pub(super) fn wake_at(&self, root: &Node) -> Monotonic {
+        self.host.wake_at(root).min(self.relay.wake_at)
+    }
+
+    pub(super) fn loads(&self) -> Vec<GroupLoad> {
+        let load = |(group, _)| {
+            let (issued, issued_across) = self.host.issued_in(group);
+            let pairs = self.host.differing().filter(|pair| pair.contains(&group));
+            GroupLoad {
+                group,
+                issued,
+                issued_across,
+                stored_bytes: self
+                    .sizes
+                    .get(&group)
+                    .map(|sizes| sizes.lock().unwrap_or_else(PoisonError::into_inner).total()),
+                differs_from: pairs.flatten().filter(|other| *other != group).collect(),
+            }
+        };
+        self.host.nodes().map(load).collect()
     }
 
     /// Checks that a call can be answered from the replicas here, if it has to be.
@@ -47,10 +94,6 @@ impl Groups {
             self.watched = self.readable;
         }
         match call {
-            Call::Changes(_) | Call::DryRun { .. } if !self.host.layout().is_uniform() => {
-                let what = "a watch or a dry run over groups on different nodes".into();
-                Err(Refusal::NotWithGroups { what })
-            }
             Call::DryRun { transaction, .. } if Resolve::is(&transaction.thunk) => Err(Refusal::NotWithGroups {
                 what: "a dry run of a resolve".into(),
             }),
@@ -83,6 +126,46 @@ impl<C: Caller> Driver<C> {
         self.host().is_some_and(Host::is_in_step)
     }
 
+    pub(super) fn groups(&mut self) -> &mut Groups<C> {
+        self.groups.as_mut().expect("only a driver with groups comes here")
+    }
+
+    /// Has the reader answer a question, or the members of the groups if some are elsewhere.
+    pub(super) fn inquire(&mut self, caller: C, inquiry: Inquiry, now: Now) -> Option<Effect<C>> {
+        if let Some(groups) = self
+            .groups
+            .as_mut()
+            .filter(|groups| !groups.host.layout().is_uniform() && self.node.is_member())
+        {
+            groups.relay.add(caller, inquiry, &groups.host, now.monotonic);
+            return None;
+        }
+        Some(Effect::Ask(match inquiry {
+            Inquiry::Changes(query) => Question::Changes {
+                search: Search::new(query),
+                caller,
+            },
+            Inquiry::Status(id) => Question::Status { id, caller },
+        }))
+    }
+
+    /// Gives the host the inputs that have followed from the last one, and those that are due.
+    pub(super) fn tend_groups(&mut self, observer: &mut impl Observer, now: Now, effects: &mut Vec<Effect<C>>) {
+        let Some(groups) = &mut self.groups else { return };
+        if groups.relay.wake_at <= now.monotonic {
+            let (questions, answers) = groups.relay.look((&groups.host, &self.node), now.monotonic);
+            groups.inputs.extend(questions);
+            effects.extend(
+                answers
+                    .into_iter()
+                    .map(|(caller, answer)| Effect::Answer(caller, answer)),
+            );
+        }
+        for input in std::mem::take(&mut groups.inputs) {
+            self.step_host(observer, now, input, effects);
+        }
+    }
+
     pub(super) fn step_host(
         &mut self,
         observer: &mut impl Observer,
@@ -96,6 +179,9 @@ impl<C: Caller> Driver<C> {
             out,
             readable,
             watched,
+            relay,
+            answers,
+            ..
         } = &mut *groups;
         host.step(&mut self.node, now, input, out, &mut |seen| observer.on_groups(seen));
         if host.is_in_step() {
@@ -106,6 +192,17 @@ impl<C: Caller> Driver<C> {
         for effect in out.effects.drain(..) {
             self.route(now, effect, effects);
         }
+        out.tasks.retain(|(group, task)| {
+            effects.extend(match task {
+                Task::Inquired(id, question) => Some(Effect::Ask(Question::Inquired(*group, *id, question.clone()))),
+                Task::Informed(request, answer) => {
+                    let ended = relay.on_informed((*request, *group), answer, answers, now.monotonic);
+                    ended.map(|(caller, answer)| Effect::Answer(caller, answer))
+                }
+                _ => return true,
+            });
+            false
+        });
         for (_, task) in &out.tasks {
             if let Task::Evaluate { batch, .. } = task {
                 self.code.on_batch(batch, now.monotonic);
@@ -117,44 +214,15 @@ impl<C: Caller> Driver<C> {
                 behind: self.mark,
             }));
         }
-        for gathered in out.gathered.drain(..) {
-            let Some(Waiting::Read(caller, since)) = self.waiting.remove(&gathered.request) else {
-                unreachable!("only reads are gathered, and each once")
-            };
-            if let Some(since) = since {
-                self.strict_reads.note(now.monotonic.since(since));
-            }
-            effects.push(Effect::Answer(caller, answer_of(gathered)));
-        }
         // A watch waits for the slowest group, which may go on without a batch for the worker.
         let before = std::mem::replace(readable, host.readable(&self.node));
         if before < *readable && before <= watched.map(|watched| watched.plus(WATCHED_FOR)) {
             effects.push(Effect::Ask(Question::Changed));
         }
+        let gathered = std::mem::take(&mut out.gathered);
         self.groups = Some(groups);
+        for read in gathered {
+            self.on_gathered(read, now, effects);
+        }
     }
-}
-
-fn answer_of(Gathered { at, query, values, .. }: Gathered) -> Answer {
-    let page = match values {
-        Ok(values) => {
-            let scan =
-                |scan: &Scan| values.scan(&scan.range.of_users(), Portion::of_entries(scan.limit), scan.direction);
-            let keys = query.keys.iter().map(|key| values.get(key)).collect();
-            let found = executor::Answer {
-                keys,
-                ranges: query.ranges.iter().map(scan).collect(),
-            };
-            Ok(Page { at, found, end: None })
-        }
-        Err(Unread::Collected(oldest)) => Err(SnapshotError::Collected { at, oldest }),
-        Err(Unread::TooLarge) => {
-            let (what, limit) = (
-                "the query finds too many bytes in one group".into(),
-                CONTRIBUTION_BYTES_MAX,
-            );
-            return Answer::Reply(Reply::Refused(Refusal::TooLarge { what, limit }));
-        }
-    };
-    Answer::Rows(page, HeldBytes::default())
 }

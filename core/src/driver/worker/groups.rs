@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use super::super::pipeline::Pipeline;
 use super::super::published::Publisher;
-use super::super::work::{Done, Report};
+use super::super::work::{Done, Dump, Report};
 use super::Worker;
 use crate::executor::{Computed, Journal, Participant};
-use crate::groups::{Given, GroupSet, Layout};
+use crate::groups::{Given, GroupSet, Layout, Route};
 use crate::handoff::{Batch, Gift};
 use crate::id::GroupId;
 use crate::lattice::Digest;
-use crate::limits::{AHEAD_BYTES_MAX, READS_WAITING_MAX};
+use crate::limits::{AHEAD_BYTES_MAX, DIGEST_INTERVAL, READS_WAITING_MAX};
 use crate::protocol::host::{News, Task};
 use crate::protocol::message::ReadId;
 use crate::protocol::{Effect, Input, SyncMark};
@@ -27,7 +27,7 @@ use crate::replica::ReplicaState;
 use crate::store::versions::Flushed;
 use crate::store::{History, StoreError, Versions};
 use crate::time::Hlc;
-use crate::transaction::Settlement;
+use crate::transaction::{Settlement, Transaction};
 
 /// The replica of one group.
 #[derive(Debug)]
@@ -247,12 +247,31 @@ impl<S: ReplicaState> Part<S> {
                     self.reads.pop_first();
                 }
             }
+            Task::Dump { partner, boundary } => done.push(Done::Dump(self.dump(partner, boundary))),
+            Task::Inquired(..) | Task::Informed(..) => unreachable!("the driver has taken it"),
             Task::Node(effect) => {
                 let input = self.carry_out(effect, done)?;
                 self.news.extend(input.map(News::Node));
             }
         }
         Ok(())
+    }
+
+    /// The records that `partner` has evaluated too, in the interval that ends at `boundary`.
+    fn dump(&self, partner: GroupId, boundary: Hlc) -> Dump {
+        let (group, above) = (self.group, boundary.minus(DIGEST_INTERVAL));
+        let mut text = format!("{group} and {partner} computed different results between {above} and {boundary}.\n");
+        let is_shared = |transaction: &Transaction| {
+            let evaluators = Route::of(transaction, self.layout.map()).evaluators;
+            evaluators.contains(group) && evaluators.contains(partner)
+        };
+        let status = |id| self.worker.state().status(id).ok();
+        let transactions = self.worker.recent.list(&mut text, (above, boundary), is_shared, status);
+        Dump {
+            boundary,
+            transactions,
+            text,
+        }
     }
 
     fn carry_out<C>(&mut self, effect: Effect, done: &mut Vec<Done<C>>) -> Result<Option<Input>, StoreError> {
@@ -361,6 +380,8 @@ impl<S: ReplicaState> Part<S> {
         let (gifts, ended) = (std::mem::take(&mut self.gifts), self.participant.take_ended());
         self.news.extend((!gifts.is_empty()).then_some(News::Gave(gifts)));
         self.news.extend((!ended.is_empty()).then_some(News::Ended(ended)));
+        let sums = self.participant.take_sums();
+        self.news.extend((!sums.is_empty()).then_some(News::Summed(sums)));
         news.extend(self.news.drain(..).map(|one| (self.group, one)));
         Ok(())
     }

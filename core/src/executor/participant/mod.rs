@@ -19,7 +19,7 @@ use super::journal::Journal;
 use super::schedule::Schedule;
 use super::serial::SerialExecutor;
 use super::steps::{Computed, EXPECTED};
-use crate::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, Route, Unread, Values};
+use crate::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, PairSum, Route, Unread, Values};
 use crate::handoff::{Batch, Gift, Reach};
 use crate::id::GroupId;
 use crate::limits::{AHEAD_BYTES_MAX, BATCH_RECORDS_MAX, CONTRIBUTION_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX};
@@ -54,6 +54,7 @@ pub struct Participant {
     highest: Hlc,
     gifts: Vec<Gift>,
     ended: Vec<Settlement>,
+    sums: Vec<PairSum>,
     journal: Journal,
 }
 
@@ -94,6 +95,7 @@ impl Participant {
             highest: Hlc::ZERO,
             gifts: Vec::new(),
             ended: Vec::new(),
+            sums: Vec::new(),
             journal: Journal::default(),
         }
     }
@@ -176,6 +178,11 @@ impl Participant {
     /// applied yet. A [`Forget`] is among them if more may be left to delete.
     pub fn take_ended(&mut self) -> Vec<Settlement> {
         std::mem::take(&mut self.ended)
+    }
+
+    /// Removes and returns the digests of the results that other groups must have too.
+    pub(crate) fn take_sums(&mut self) -> Vec<PairSum> {
+        std::mem::take(&mut self.sums)
     }
 
     /// Returns the result of the first record, if that lies at or below `upto`. The caller must
@@ -331,7 +338,7 @@ impl Participant {
             });
         }
         case.view.given = given.as_deref();
-        match repeated.map_or_else(|| case.verdict(announce), Verdict::Ended) {
+        match repeated.map_or_else(|| case.verdict(announce, &mut self.sums), Verdict::Ended) {
             Verdict::Ended(computed) => {
                 self.ended.push(computed.settlement().clone());
                 Some(computed)
@@ -408,8 +415,8 @@ impl Participant {
         records.iter().filter_map(given).take_while(has_room).collect()
     }
 
-    /// What the group has of a query at the snapshot `at`; none while a record that waits may
-    /// change that. Every record up to `at` must have been added.
+    /// What the group has of a query's first page at the snapshot `at`; none while a record that
+    /// waits may change that. Every record up to `at` must have been added.
     pub fn read<V: Versions>(
         &self,
         executor: &SerialExecutor<V>,
@@ -436,9 +443,6 @@ impl Participant {
             schedule: &self.schedule,
             at: Timestamp::last_at(at),
         };
-        Some(
-            own.values(query.keys.iter(), query.ranges.iter().cloned())
-                .ok_or(Unread::TooLarge),
-        )
+        Some(Ok(own.page(query)))
     }
 }

@@ -1,13 +1,14 @@
 //! What becomes of one record in one group: what the group gives, and what it concludes from what
 //! the others gave. No result depends on the order in which contributions arrive (I-23).
 
+use super::super::digest::digest_of_record;
 use super::super::journal::Journal;
 use super::super::outcomes::Outcomes;
 use super::super::resolve::{resolution, target_of};
 use super::super::serial::SerialExecutor;
 use super::super::steps::Computed;
 use super::views::Whole;
-use crate::groups::{Contribution, Given, GroupBug, Layout, Route};
+use crate::groups::{Contribution, Given, GroupBug, Layout, PairSum, Route};
 use crate::limits::CONTRIBUTION_BYTES_MAX;
 use crate::query::Scan;
 use crate::store::Versions;
@@ -79,7 +80,8 @@ impl<V: Versions> Case<'_, V> {
     }
 
     /// The verdict on a record that is not repeated. `announce` is called before the thunk runs.
-    pub(super) fn verdict(&self, announce: impl FnOnce(Timestamp)) -> Verdict {
+    /// If other groups run it too, `sums` gets what is compared with them.
+    pub(super) fn verdict(&self, announce: impl FnOnce(Timestamp), sums: &mut Vec<PairSum>) -> Verdict {
         let (group, received) = (self.view.own.group, self.view.received);
         let is_planted = |bug| self.layout.is_planted(bug);
         let is_void = received.iter().any(|(_, given)| *given == Given::Absent) && !is_planted(GroupBug::HeldIsPresent);
@@ -103,7 +105,16 @@ impl<V: Versions> Case<'_, V> {
             return Verdict::Pending;
         }
         announce(self.at);
-        let computed = self.evaluate();
+        let mut computed = self.evaluate();
+        let partners = self.route.evaluators.without(group);
+        // Groups on the same nodes have the same code.
+        if !partners.is_empty() && !self.layout.is_uniform() {
+            let digest = digest_of_record(computed.settlement(), computed.writes());
+            sums.extend(partners.iter().map(|partner| PairSum::of(self.at.hlc, partner, digest)));
+        }
+        if self.route.is_across() {
+            computed.retain_writes(|key| self.layout.map().owner(key) == group);
+        }
         match self.is_home() {
             true => Verdict::Ended(computed),
             false => Verdict::Done(computed.without_outcome()),
@@ -111,7 +122,7 @@ impl<V: Versions> Case<'_, V> {
     }
 
     fn evaluate(&self) -> Computed {
-        let (at, transaction, own) = (self.at, self.transaction, &self.view.own);
+        let (at, transaction) = (self.at, self.transaction);
         let mut contributions = self.view.contributions();
         if Resolve::is(&transaction.thunk) {
             let targets = contributions.filter_map(|contribution| match contribution {
@@ -126,7 +137,7 @@ impl<V: Versions> Case<'_, V> {
                 limit: CONTRIBUTION_BYTES_MAX as u64,
             });
         }
-        let mut effects = self.journal.recall(at, transaction).unwrap_or_else(|| {
+        let effects = self.journal.recall(at, transaction).unwrap_or_else(|| {
             let evaluated = self.executor.registry().evaluate(transaction, at, &self.view);
             let effects = evaluated.expect("a group stops before a record whose code is not declared");
             if self.executor.versions().failure().is_none() {
@@ -134,9 +145,6 @@ impl<V: Versions> Case<'_, V> {
             }
             effects
         });
-        if self.route.is_across() {
-            effects.writes.retain(|key, _| own.map.owner(key) == own.group);
-        }
         Computed::evaluated(at, transaction, effects)
     }
 

@@ -7,7 +7,7 @@ use crate::groups::{Contribution, Given, GroupMap, Values};
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES};
-use crate::query::Scan;
+use crate::query::{Query, Scan};
 use crate::store::{Portion, Versions};
 use crate::thunk::{Reservations, View};
 use crate::time::Timestamp;
@@ -42,28 +42,43 @@ impl<V: Versions> Own<'_, V> {
         found
     }
 
+    /// The group's entries for these keys and ranges, in their order. Each range ends once its
+    /// entries weigh more than `bytes`.
+    fn entries<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k Key>,
+        scans: impl Iterator<Item = Scan>,
+        bytes: usize,
+    ) -> impl Iterator<Item = (Key, Versioned)> {
+        let owned = keys.filter(|key| self.map.owner(key) == self.group);
+        let of_keys = owned.filter_map(|key| Some((key.clone(), self.get(key)?)));
+        of_keys.chain(scans.flat_map(move |scan| {
+            let entries = scan.limit.min(bytes / ENTRY_BYTES + 1);
+            self.scan(&scan.range, Portion { entries, bytes }, scan.direction)
+        }))
+    }
+
+    /// What the group has of a query, up to the entry that fills [a page](Values::PAGE_BYTES).
+    pub(super) fn page(&self, query: &Query) -> Values {
+        let (mut taken, mut bytes) = (Vec::new(), 0);
+        for entry in self.entries(query.keys.iter(), query.ranges.iter().cloned(), Values::PAGE_BYTES) {
+            bytes += Values::weight_of(&entry);
+            taken.push(entry);
+            if bytes >= Values::PAGE_BYTES {
+                break;
+            }
+        }
+        Values::new(taken)
+    }
+
     /// What the group has of these keys and ranges; none if that is more than it may give.
     pub(super) fn values<'k>(
         &self,
         keys: impl Iterator<Item = &'k Key>,
         scans: impl Iterator<Item = Scan>,
     ) -> Option<Values> {
-        let owned = keys.filter(|key| self.map.owner(key) == self.group);
-        let of_keys = owned.filter_map(|key| Some((key.clone(), self.get(key)?)));
-        let of_scans = scans.flat_map(|scan| {
-            // A scan that ends at one of these bounds is too large.
-            let entries = scan.limit.min(CONTRIBUTION_BYTES_MAX / ENTRY_BYTES + 1);
-            self.scan(
-                &scan.range,
-                Portion {
-                    entries,
-                    bytes: CONTRIBUTION_BYTES_MAX,
-                },
-                scan.direction,
-            )
-        });
         let mut room = CONTRIBUTION_BYTES_MAX;
-        let fitting = of_keys.chain(of_scans).map(|entry| {
+        let fitting = self.entries(keys, scans, CONTRIBUTION_BYTES_MAX).map(|entry| {
             room = room.checked_sub(Values::weight_of(&entry))?;
             Some(entry)
         });

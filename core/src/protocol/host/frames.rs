@@ -1,11 +1,13 @@
 //! The frames of one step: what all groups have for a peer travels together.
 
+use std::collections::BTreeMap;
+
 use super::super::Effect;
 use super::super::message::{HostMessage, Message};
 use super::super::node::Node;
 use crate::id::{GroupId, NodeId};
 use crate::limits::APPEND_BYTES_MAX;
-use crate::time::Now;
+use crate::time::{Monotonic, Now};
 
 /// Messages that leave at the end of the step.
 #[derive(Clone, Debug, Default)]
@@ -13,6 +15,8 @@ pub(super) struct Frames {
     frames: Vec<Frame>,
     /// The emptied lists of earlier frames. A new one would be copied several times as it grows.
     spare: Vec<Vec<Message>>,
+    /// From when on each peer may get another frame beside those of the root group, under load.
+    extra_at: BTreeMap<NodeId, Monotonic>,
 }
 
 #[derive(Clone, Debug)]
@@ -21,6 +25,7 @@ struct Frame {
     messages: Vec<Message>,
     /// The size of its large messages.
     bytes: usize,
+    has_group: bool,
 }
 
 impl Frames {
@@ -32,13 +37,14 @@ impl Frames {
             _ => 0,
         });
         let frame = self.with_room(to, bytes.sum());
-        frame.push(Message::Host(HostMessage::Group(group)));
-        frame.extend(messages);
+        frame.has_group = true;
+        frame.messages.push(Message::Host(HostMessage::Group(group)));
+        frame.messages.extend(messages);
     }
 
     /// Adds a message of the host, of about so many bytes.
     pub(super) fn add(&mut self, to: NodeId, message: HostMessage, bytes: usize) {
-        self.with_room(to, bytes).push(Message::Host(message));
+        self.with_room(to, bytes).messages.push(Message::Host(message));
     }
 
     /// Adds a list, in as many messages as its size needs.
@@ -62,7 +68,7 @@ impl Frames {
         }
     }
 
-    fn with_room(&mut self, to: NodeId, bytes: usize) -> &mut Vec<Message> {
+    fn with_room(&mut self, to: NodeId, bytes: usize) -> &mut Frame {
         let place = self.frames.iter().rposition(|frame| frame.to == to);
         let place = place.filter(|place| self.frames[*place].bytes + bytes <= APPEND_BYTES_MAX);
         let place = place.unwrap_or_else(|| {
@@ -70,11 +76,20 @@ impl Frames {
                 to,
                 messages: self.spare.pop().unwrap_or_default(),
                 bytes: 0,
+                has_group: false,
             });
             self.frames.len() - 1
         });
         self.frames[place].bytes += bytes;
-        &mut self.frames[place].messages
+        &mut self.frames[place]
+    }
+
+    /// When the first of the messages that wait may leave.
+    pub(super) fn wake_at(&self) -> Option<Monotonic> {
+        self.frames
+            .iter()
+            .filter_map(|frame| self.extra_at.get(&frame.to).copied())
+            .min()
     }
 
     /// Removes and returns the messages of one frame to `to`.
@@ -84,7 +99,7 @@ impl Frames {
     }
 
     /// Appends the messages to the root group's frames in `effects`. The rest gets frames of its
-    /// own.
+    /// own. Under load a peer gets one such frame in a tick, and further messages wait.
     pub(super) fn send(&mut self, root: &Node, (raw, now): (Now, Now), effects: &mut Vec<Effect>) {
         if !root.is_introduced() {
             return self.frames.clear();
@@ -102,7 +117,11 @@ impl Frames {
                 }
             }
         }
-        for Frame { to, messages, .. } in self.frames.drain(..) {
+        let (is_busy, now) = (root.is_busy(now.monotonic), now.monotonic);
+        // The messages of a group left with a frame of the root group, unless they did not fit.
+        let is_due = |frame: &mut Frame| !is_busy || frame.has_group || self.extra_at.get(&frame.to) <= Some(&now);
+        for Frame { to, messages, .. } in Vec::from_iter(self.frames.extract_if(.., is_due)) {
+            self.extra_at.insert(to, now.plus(root.profile().active_tick));
             let messages = root
                 .introduction(to, raw)
                 .into_iter()

@@ -1,8 +1,13 @@
 //! One group at one host: its node, and what the host notes about it.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::super::message::Message;
 use super::super::node::{GroupState, Node, Process};
 use super::super::{Effect, LogEntry, Refusal, SyncMark};
-use crate::id::GroupId;
+use super::pairs::Sums;
+use crate::id::{GroupId, NodeId};
 use crate::lattice::Row;
 use crate::limits::CONTRIBUTIONS_KEPT_FOR;
 use crate::quorum::majority;
@@ -24,12 +29,21 @@ pub(super) struct Group {
     pub(super) reached: Hlc,
     /// A root watermark that the group's watermark has yet to reach, and since when.
     chased: (Hlc, Monotonic),
+    pub(super) sums: Sums,
+    /// How many transactions this front has issued in the group, and how many of them in others
+    /// too.
+    pub(super) issued: (u64, u64),
+    /// When each front that is no member next gets the whole row.
+    whole_row_at: BTreeMap<NodeId, Monotonic>,
 }
 
 impl Group {
     pub(super) fn new(id: GroupId, node: Node) -> Self {
         Self {
             id,
+            sums: Sums::above(node.evaluated()),
+            issued: (0, 0),
+            whole_row_at: BTreeMap::new(),
             node,
             is_stepping: false,
             effects: Vec::new(),
@@ -83,11 +97,44 @@ impl Group {
     /// Checks that the group has not stood still while the root group went on. Without this, every
     /// further transaction over a dead group would hold up keys of the living ones.
     pub(super) fn check_available(&self, root: &Node, now: Monotonic) -> Result<(), Refusal> {
-        let ((mark, since), patience) = (self.chased, root.profile().suspect_after);
-        match now.since(since) > patience && root.watermark() > mark.plus(patience) {
+        match self.lags_by(root.profile().suspect_after, root, now) {
             true => Err(Refusal::Unavailable { group: self.id }),
             false => Ok(()),
         }
+    }
+
+    /// Whether the group has stood still for so long, while the root group went on.
+    pub(super) fn lags_by(&self, time: Duration, root: &Node, now: Monotonic) -> bool {
+        let (mark, since) = self.chased;
+        now.since(since) > time && root.watermark() > mark.plus(time)
+    }
+
+    /// Leaves out of `messages` what a front that is no member can do without. It needs nothing of
+    /// another such front, and of a member mostly the acknowledgement of its own stream.
+    pub(super) fn thin_out(&mut self, to: NodeId, messages: &mut Vec<Message>, now: Monotonic) {
+        if self.node.membership().is_member(to) {
+            return;
+        }
+        if !self.node.is_member() {
+            return messages.retain(|message| !matches!(message, Message::Row(_)));
+        }
+        let whole_at = self.whole_row_at.entry(to).or_default();
+        if *whole_at <= now {
+            *whole_at = now.plus(self.node.profile().retransmit_min);
+            return;
+        }
+        for message in messages {
+            if let Message::Row(row) = message {
+                row.positions.retain(|(coordinator, _)| *coordinator == to);
+            }
+        }
+    }
+
+    /// Whether `member` is not known to have evaluated nearly up to `bound`.
+    pub(super) fn is_behind(&self, member: NodeId, bound: Hlc) -> bool {
+        self.node
+            .row_of(member)
+            .is_none_or(|row| row.evaluated.plus(self.node.profile().retransmit_min) < bound)
     }
 
     /// How far the replica here has evaluated. Without one, how far the furthest member has.

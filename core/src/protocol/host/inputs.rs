@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::super::message::{HostMessage, Message};
+use super::super::message::{HostMessage, Message, ReadId};
 use super::super::{Change, Input, Refusal, SyncMark};
+use super::pairs::Sums;
 use super::tasks::{News, Seen, Task};
 use super::{Leaving, Step};
 use crate::codec;
 use crate::groups::{GroupSet, Values};
 use crate::id::{GroupId, NodeId};
-use crate::transaction::Settlement;
+use crate::transaction::{Abort, Outcome, Settlement};
 
 impl Step<'_> {
     pub(super) fn on_input(&mut self, input: Input) {
@@ -141,6 +142,25 @@ impl Step<'_> {
                 let now = self.now.monotonic;
                 self.with(group, |state, _, _| state.on_stranded(epoch, now));
             }
+            HostMessage::Inquire { group, id, question }
+                if id.front == from && speaks_for(GroupId::ROOT) && holds(group) =>
+            {
+                let at = self.host.groups[&group].node.evaluated();
+                self.out
+                    .tasks
+                    .push((group, Task::Inquired(ReadId { at, ..id }, *question)));
+            }
+            HostMessage::Inform { group, id, answer } if speaks_for(group) => {
+                if self.is_own(id) {
+                    self.out.tasks.push((group, Task::Informed(id.request, *answer)));
+                }
+            }
+            HostMessage::Sums(group, sums) if speaks_for(group) => {
+                sums.into_iter().for_each(|sum| self.on_sum((from, group), sum))
+            }
+            HostMessage::Mismatches(all) if speaks_for(GroupId::ROOT) => {
+                all.into_iter().for_each(|mismatch| self.on_mismatch(mismatch))
+            }
             _ => self.root.count_stranger(),
         }
     }
@@ -150,7 +170,13 @@ impl Step<'_> {
         match news {
             // The snapshot that is being installed takes the place of these batches.
             News::Node(Input::Evaluated(_)) if node.handed().is_none() => {}
-            News::Node(input) => self.take_in(group, input),
+            News::Node(input) => {
+                if let Input::Restored { bound } = input {
+                    self.host.group_mut(group).sums = Sums::above(bound);
+                }
+                self.take_in(group, input);
+            }
+            News::Summed(sums) => self.host.group_mut(group).sums.add(sums),
             News::Forgotten(at) => self.with(group, |state, _, _| state.on_forgotten(at.hlc)),
             News::Missing(missing) => missing
                 .into_iter()
@@ -160,6 +186,12 @@ impl Step<'_> {
             News::Ended(settlements) => self.tell_fronts(group, settlements),
             News::Gave(gifts) => self.push(group, &gifts),
             News::Answered(to, given) => self.give(group, to, given),
+            News::Informed(id, answer) => {
+                let (bytes, answer) = (answer.as_bytes().len(), Box::new(answer));
+                self.host
+                    .frames
+                    .add(id.front, HostMessage::Inform { group, id, answer }, bytes);
+            }
             News::Found(id, values) => {
                 let bytes = values.as_ref().map_or(0, Values::weight);
                 self.host
@@ -169,7 +201,9 @@ impl Step<'_> {
         }
     }
 
-    /// Passes outcomes on to their coordinators. One that is a member sees them itself.
+    /// Passes outcomes on to their coordinators. One that is a member sees them itself, and any
+    /// other hears from the member in its zone. The rest speak up if that member is behind, or if
+    /// the front has issued the transaction again.
     fn tell_fronts(&mut self, home: GroupId, settlements: Vec<Settlement>) {
         let mut elsewhere = BTreeMap::<NodeId, Vec<_>>::new();
         for settlement in settlements {
@@ -178,7 +212,13 @@ impl Step<'_> {
                 false => elsewhere.entry(settlement.record.node).or_default().push(settlement),
             }
         }
-        for (front, settlements) in elsewhere {
+        for (front, mut settlements) in elsewhere {
+            let (teller, group) = (self.host.layout.beside(front, home), &self.host.groups[&home]);
+            if teller != self.root.id() {
+                settlements.retain(|ended| {
+                    ended.record != ended.effective || group.is_behind(teller, ended.record.hlc) || !is_kept(ended)
+                });
+            }
             self.host
                 .frames
                 .add_list(front, settlements, codec::encoded_len, |settlements| {
@@ -186,4 +226,12 @@ impl Step<'_> {
                 });
         }
     }
+}
+
+/// Whether another record of the same transaction would show as a repetition of this one.
+fn is_kept(ended: &Settlement) -> bool {
+    !matches!(
+        ended.outcome,
+        Outcome::Aborted(Abort::Expired { .. } | Abort::FromFuture { .. } | Abort::IdTaken { .. })
+    )
 }

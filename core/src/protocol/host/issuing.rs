@@ -13,6 +13,7 @@ use super::group::Group;
 use crate::groups::{Forget, GroupBug, Route};
 use crate::id::{GroupId, NodeId, RequestId};
 use crate::names::tracing;
+use crate::thunk::Resolve;
 use crate::time::{Hlc, Monotonic, Timestamp};
 use crate::transaction::{LOG_TARGET, Record, Settlement, Transaction};
 
@@ -118,10 +119,23 @@ impl Step<'_> {
     fn check_route(&mut self, route: Route, transaction: &Transaction) -> Result<bool, Refusal> {
         let now = self.now.monotonic;
         self.root.check_serves()?;
+        // It runs no code of users, and must be able to end a doubt.
+        if !Resolve::is(&transaction.thunk) {
+            self.host.pairs.check(route.evaluators)?;
+        }
         let mut is_open = self.root.is_seated();
         for group in route.participants.iter() {
             let group = &self.host.groups[&group];
             group.check_available(self.root, now)?;
+            // If the group has died, each further record would hold up keys of its partners.
+            if route.is_across()
+                && !self.host.layout.is_uniform()
+                && group.lags_by(2 * self.root.profile().fetch_after, self.root, now)
+            {
+                // An idle group lags too.
+                self.root.rouse(self.now);
+                is_open = false;
+            }
             is_open &= group.node.state.check_takes(&self.root.process, now)?;
             is_open &= !self
                 .root
@@ -162,6 +176,8 @@ impl Step<'_> {
         let (node, hlc, now, groups) = (self.root.id(), record.hlc, self.now, submission.route.participants);
         tracing::trace!(target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, ?groups, "transaction issued");
         for group in groups.iter() {
+            let (all, across) = &mut self.host.group_mut(group).issued;
+            (*all, *across) = (*all + 1, *across + u64::from(submission.route.is_across()));
             self.with(group, |state, process, _| state.place(process, &record, now));
         }
         let before = self.host.issuing.issued.insert(hlc, (submission, record));

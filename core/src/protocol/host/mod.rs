@@ -17,11 +17,13 @@ mod frames;
 mod group;
 mod inputs;
 mod issuing;
+mod pairs;
 mod reading;
 mod tasks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use tasks::{Gathered, HostEffects, HostInput, News, Seen, Task};
 
@@ -29,14 +31,18 @@ use super::config::{Membership, NodeConfig, Start};
 use super::message::{HostMessage, Message};
 use super::node::{GroupState, Node, Process};
 use super::{Effect, Input, LogEntry, Placement, Recovered, Refusal};
-use crate::groups::{GroupBug, Layout, Route};
+use crate::groups::{GroupBug, GroupSet, Layout, Route};
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use exchange::Exchange;
 use frames::Frames;
 use group::Group;
 use issuing::Issuing;
+use pairs::Pairs;
 use reading::Reading;
+
+/// Gossip grows with the square of the fronts, so each further one makes the tick this much longer.
+const TICK_PER_PEER: Duration = Duration::from_micros(400);
 
 /// The groups of one process. Its owner keeps the root group's node beside it.
 #[derive(Clone, Debug)]
@@ -47,6 +53,7 @@ pub struct Host {
     issuing: Issuing,
     reading: Reading,
     exchange: Exchange,
+    pairs: Pairs,
     /// Whether a majority of the root group has answered this run.
     is_settled_in: bool,
     leaving: Leaving,
@@ -109,11 +116,18 @@ impl Host {
     /// written and evaluated nothing.
     pub fn new(config: &NodeConfig, layout: Arc<Layout>, restart: Option<Restart<'_>>) -> (Self, Node) {
         let genesis = layout.genesis(config.genesis);
+        let profile = match layout.is_uniform() {
+            true => config.profile.clone(),
+            false => config
+                .profile
+                .slowed_to(TICK_PER_PEER * (layout.fronts().len() as u32 - 1)),
+        };
         let node = |group, start, peers: Vec<NodeId>| {
             let (config, first) = (
                 NodeConfig {
                     genesis,
                     start,
+                    profile: profile.clone(),
                     ..config.clone()
                 },
                 first_membership(&layout, group),
@@ -142,6 +156,7 @@ impl Host {
             issuing: Issuing::default(),
             reading: Reading::default(),
             exchange: Exchange::default(),
+            pairs: Pairs::recover(restart.map_or(&[], |restart| restart.recovered.mismatches())),
             is_settled_in: false,
             leaving: Leaving::No,
             look_at: Monotonic(0),
@@ -180,6 +195,13 @@ impl Host {
         step.keep_time();
         match input {
             HostInput::Node(input) => step.on_input(input),
+            HostInput::Inquire {
+                group,
+                request,
+                attempt,
+                question,
+            } => step.inquire((group, attempt), request, question),
+            HostInput::Resume(groups) => step.resume(groups),
             HostInput::News(news) => news.into_iter().for_each(|(group, news)| step.on_news(group, news)),
         }
         if ends {
@@ -215,6 +237,7 @@ impl Host {
         let own = [
             waits.then_some(self.look_at),
             self.issuing.holds_back().then_some(self.release_at),
+            self.frames.wake_at(),
         ];
         let of_groups = self.groups.values().map(|group| group.wake_at);
         of_groups
@@ -239,6 +262,21 @@ impl Host {
             .is_some_and(|group| group.check_available(root, now).is_ok())
     }
 
+    /// How far all of these groups have evaluated, as far as this front knows.
+    pub(crate) fn evaluated(&self, groups: GroupSet) -> Option<Hlc> {
+        groups.iter().map(|group| self.groups[&group].evaluated()).min()
+    }
+
+    /// How many transactions this front has issued in `group`, and how many of them in others too.
+    pub(crate) fn issued_in(&self, group: GroupId) -> (u64, u64) {
+        self.groups[&group].issued
+    }
+
+    /// The pairs of groups over which transactions are refused, because their results differ.
+    pub fn differing(&self) -> impl Iterator<Item = [GroupId; 2]> {
+        self.pairs.differing()
+    }
+
     /// Up to where any key may be read here without a message, see [`Node::readable`].
     pub(crate) fn readable(&self, root: &Node) -> Option<Hlc> {
         root.readable().filter(|_| self.layout.is_uniform())?;
@@ -261,6 +299,7 @@ impl Host {
             "what is restated must follow the entries of the step"
         );
         let mut entries = root.restate();
+        entries.extend(self.pairs.restate());
         for group in self.groups.values() {
             entries.extend(group.node.restate().into_iter().filter_map(|entry| group.logged(entry)));
         }
@@ -341,6 +380,7 @@ impl Step<'_> {
             self.look_at_litter();
             self.look_at_evaluation();
             self.look_at_reads();
+            self.look_at_pairs();
         }
         if now >= self.host.release_at {
             self.host.release_at = now.plus(self.root.profile().active_tick);
@@ -419,8 +459,11 @@ impl Step<'_> {
             (self.observe)(Seen::Step(group.id, &group.node, &effects));
             for effect in effects.drain(..) {
                 match effect {
-                    Effect::Send { to, messages } => {
-                        frames.add_group(to, group.id, messages);
+                    Effect::Send { to, mut messages } => {
+                        group.thin_out(to, &mut messages, now);
+                        if !messages.is_empty() {
+                            frames.add_group(to, group.id, messages);
+                        }
                         if let Some(epoch) = group.node.stranded_in()
                             && group.node.membership().is_member(to)
                         {

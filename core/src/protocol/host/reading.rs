@@ -12,10 +12,14 @@ use super::Step;
 use super::tasks::{Gathered, Task};
 use crate::codec;
 use crate::groups::{GroupSet, Unread, Values};
-use crate::id::{GroupId, RequestId};
+use crate::id::{GroupId, NodeId, RequestId};
+use crate::key::Value;
 use crate::limits::{CONTRIBUTION_BYTES_MAX, READS_WAITING_MAX, VERSION_RETENTION};
 use crate::protocol::node::check_size;
 use crate::time::{Hlc, Monotonic};
+
+/// Distances to members are compared in steps of so many milliseconds.
+const NEAR_MS: u128 = 4;
 
 /// The reads that wait at a host.
 #[derive(Clone, Debug, Default)]
@@ -71,14 +75,16 @@ impl Step<'_> {
                 limit: CONTRIBUTION_BYTES_MAX,
             });
         }
-        // A caller that asks only for the snapshot may then read any key at it.
-        let groups = if query.parts() == 0 {
-            layout.map().all()
-        } else {
-            layout.map().read_by(&query)
+        // A caller that asks only for the snapshot may then read any key at it. Groups elsewhere
+        // are not waited for, or a dead one would keep clients from connecting.
+        let is_up = |group: &GroupId| self.host.is_available(*group, self.root, now.monotonic);
+        let (all, read) = (layout.map().all(), layout.map().read_by(&query));
+        let (groups, bounding) = match query.parts() {
+            0 if layout.is_uniform() => (all, all),
+            0 => (read, all.iter().filter(is_up).collect()),
+            _ => (read, read),
         };
-        let evaluated = groups.iter().map(|group| self.host.groups[&group].evaluated()).min();
-        let evaluated = evaluated.unwrap_or(self.root.evaluated());
+        let evaluated = self.host.evaluated(bounding).unwrap_or(self.root.evaluated());
         let read = Read {
             query,
             groups,
@@ -152,19 +158,55 @@ impl Step<'_> {
         self.host.reading.has_news = true;
     }
 
-    fn ask_members(&mut self, (at, request): (Hlc, RequestId), read: &mut Read) {
-        let (own, profile) = (self.root.id(), self.root.profile());
-        let id = ReadId {
+    fn read_id(&self, at: Hlc, request: RequestId) -> ReadId {
+        ReadId {
             at,
-            front: own,
+            front: self.root.id(),
             run: self.root.run_number(),
             request,
-        };
+        }
+    }
+
+    /// Whether this run of this front has asked under the id.
+    pub(super) fn is_own(&self, id: ReadId) -> bool {
+        id == self.read_id(id.at, id.request)
+    }
+
+    /// The member of a group to ask after so many others. Among those that are about equally near,
+    /// a front keeps to the one in its zone, which then has the changes for its watches at hand.
+    fn member_to_ask(&self, group: GroupId, attempt: u32) -> NodeId {
+        let (own, layout, held) = (self.root.id(), &self.host.layout, &self.host.groups[&group]);
+        let (beside, current) = (
+            layout.beside(own, group),
+            self.root.watermark().minus(self.root.profile().suspect_after),
+        );
+        let mut members = layout.members(group).to_vec();
+        members.sort_by_key(|member| {
+            let distance = (*member != own).then(|| self.root.one_way(*member).as_millis() / NEAR_MS);
+            (
+                !self.root.hears(*member),
+                held.is_behind(*member, current),
+                distance,
+                *member != beside,
+            )
+        });
+        members[attempt as usize % members.len()]
+    }
+
+    /// Sends the driver's question to a member of a group.
+    pub(super) fn inquire(&mut self, (group, attempt): (GroupId, u32), request: RequestId, question: Value) {
+        let (member, id) = (self.member_to_ask(group, attempt), self.read_id(Hlc::ZERO, request));
+        let (bytes, question) = (question.as_bytes().len(), Box::new(question));
+        self.host
+            .frames
+            .add(member, HostMessage::Inquire { group, id, question }, bytes);
+    }
+
+    fn ask_members(&mut self, (at, request): (Hlc, RequestId), read: &mut Read) {
+        let (id, profile) = (self.read_id(at, request), self.root.profile());
         let mut patience = profile.retransmit_min;
         for group in read.groups.iter() {
-            let mut members = self.host.layout.members(group).to_vec();
-            members.sort_by_key(|member| (!self.root.hears(*member), *member != own, self.root.one_way(*member)));
-            let asked = members[read.attempts as usize % members.len()];
+            let asked = self.member_to_ask(group, read.attempts);
             patience = patience.max(profile.retransmit_min + self.root.one_way(asked) * 2);
             let query = Box::new(read.query.clone());
             self.host.frames.add(
@@ -207,8 +249,7 @@ impl Step<'_> {
     }
 
     pub(super) fn on_found(&mut self, group: GroupId, id: ReadId, found: Result<Values, Unread>) {
-        let (ReadId { at, request, .. }, placed) = (id, &mut self.host.reading.placed);
-        let is_own = (id.front, id.run) == (self.root.id(), self.root.run_number());
+        let (ReadId { at, request, .. }, is_own, placed) = (id, self.is_own(id), &mut self.host.reading.placed);
         let Some(mut read) = is_own.then(|| placed.remove(&(at, request))).flatten() else {
             return;
         };

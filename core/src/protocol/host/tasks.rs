@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use super::super::message::ReadId;
 use super::super::node::Node;
 use super::super::{Batch, Effect, Input, Query};
-use crate::groups::{Given, Unread, Values};
+use crate::groups::{Given, PairSum, Unread, Values};
 use crate::handoff::Gift;
 use crate::id::{GroupId, NodeId, RequestId};
+use crate::key::Value;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Settlement;
 
@@ -18,6 +19,20 @@ pub enum HostInput {
     Node(Input),
     /// What came of [tasks](Task), in order.
     News(Vec<(GroupId, News)>),
+    /// Ask a member of a group. The question or its [answer](Task::Informed) may be lost.
+    Inquire {
+        /// The group.
+        group: GroupId,
+        /// Identifies the answer.
+        request: RequestId,
+        /// How many members were asked before.
+        attempt: u32,
+        /// What the driver wants to know.
+        question: Value,
+    },
+    /// Take transactions over these groups again, although their results have differed. They are
+    /// ascending.
+    Resume([GroupId; 2]),
 }
 
 /// What a host wants its driver to do, in the order of the fields.
@@ -42,7 +57,7 @@ pub struct Gathered {
     pub at: Hlc,
     /// What to read.
     pub query: Query,
-    /// At least the entries that the query finds.
+    /// At least the entries of the query's first page.
     pub values: Result<Values, Unread>,
 }
 
@@ -69,6 +84,18 @@ pub enum Task {
     /// An effect of the group's node that concerns snapshots or a quarantine. [`Effect::Restore`]
     /// also drops the batches that are out.
     Node(Effect),
+    /// Write a dump of the records that the group shares with another one.
+    Dump {
+        /// The group with other results.
+        partner: GroupId,
+        /// The end of the digest interval in which they differ.
+        boundary: Hlc,
+    },
+    /// For the reader: return [`News::Informed`]. The snapshot in the id is the group's evaluated
+    /// bound here.
+    Inquired(ReadId, Value),
+    /// For the driver: a member has answered its [inquiry](HostInput::Inquire).
+    Informed(RequestId, Value),
 }
 
 /// What the executor of one group reports.
@@ -89,6 +116,10 @@ pub enum News {
     Found(ReadId, Result<Values, Unread>),
     /// This record needs a contribution that its giver has deleted.
     Forgotten(Timestamp),
+    /// The digests of results that other groups must have too.
+    Summed(Vec<PairSum>),
+    /// The answer to a front's inquiry.
+    Informed(ReadId, Value),
 }
 
 /// What a checker sees of a step of a host.

@@ -29,6 +29,7 @@ impl Watcher {
             | LogEntry::Written(_)
             | LogEntry::Outdated { .. }
             | LogEntry::Met(_)
+            | LogEntry::Mismatch(_)
             | LogEntry::Promised { .. }
             | LogEntry::Of(..) => {}
         }
@@ -54,6 +55,7 @@ impl Watcher {
             | LogEntry::Written(_)
             | LogEntry::Outdated { .. }
             | LogEntry::Met(_)
+            | LogEntry::Mismatch(_)
             | LogEntry::Promised { .. }
             | LogEntry::Of(..) => {}
         }

@@ -172,6 +172,17 @@ impl Node {
         }
     }
 
+    /// Whether many records share each frame.
+    pub(crate) fn is_busy(&self, now: Monotonic) -> bool {
+        self.process.pacing.is_busy(now, self.profile())
+    }
+
+    /// Makes all nodes tick fast, as a request would.
+    pub(crate) fn rouse(&mut self, now: Now) {
+        let promised = self.state.promised();
+        self.state.want(&mut self.process, promised, now);
+    }
+
     /// The latest start of an epoch in any group, as far as this node knows.
     pub(crate) fn started(&self) -> Hlc {
         self.process.started

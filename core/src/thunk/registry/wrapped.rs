@@ -61,7 +61,10 @@ impl Wrapped {
             _ => match wrapped.own_footprint(registry) {
                 Ok(footprint) => {
                     own = footprint;
-                    Access::Declared(&own)
+                    match wrapped.keys {
+                        Keys::Discovered(_) => Access::Discovered(&own),
+                        _ => Access::Declared(&own),
+                    }
                 }
                 Err(FootprintError::UnknownThunk(unknown)) => return Err(unknown),
                 Err(error) => return malformed(error.to_string()),

@@ -1,10 +1,14 @@
 //! What clients ask: transactions and reads over a handful of keys.
 
+use std::time::Duration;
+
 use plimsoll_core::client;
+use plimsoll_core::executor::{ChangesQuery, Place};
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::query::{Query, ReadMode, Scan};
 use plimsoll_core::thunk::{Evaluation, Registry, Thunk};
+use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Footprint, ThunkId, Transaction};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +22,9 @@ pub(super) const KEYS: u8 = 8;
 pub(super) enum Request {
     Submit(Transaction),
     Read(ReadMode, Query),
+    DryRun(Transaction),
+    Changes(ChangesQuery),
+    Status(TransactionId),
 }
 
 /// Mixes its id with all that it may read. The result is its output, and decides what it writes.
@@ -60,6 +67,27 @@ impl Thunk for Mix {
     }
 }
 
+/// [`Mix`] after an edit under the same name and version, which writes other values.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct Edited(Mix);
+
+impl Thunk for Edited {
+    const NAME: &'static str = Mix::NAME;
+    const VERSION: u32 = Mix::VERSION;
+    type Output = u32;
+
+    fn footprint(&self) -> Footprint {
+        self.0.footprint()
+    }
+
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<u32, Abort> {
+        keys(&self.0.writes)
+            .try_for_each(|key| evaluation.put(&key, "edited".into()))
+            .map(|()| 0)
+    }
+}
+
 impl Request {
     /// A read, a new transaction with this id, or something about one of the `recent` ones.
     pub(super) fn draw(dice: &mut Dice, registry: &Registry, id: TransactionId, recent: &[Transaction]) -> Self {
@@ -81,6 +109,23 @@ impl Request {
             8 if !recent.is_empty() => Self::Submit(client::resolve(id, dice.pick(recent).id)),
             _ => Self::of(&Mix { reads, scan, writes }, registry, id),
         }
+    }
+
+    /// A dry run, a watch from a little before `seen`, or a question about a recent transaction.
+    pub(super) fn draw_question(dice: &mut Dice, recent: &[Transaction], seen: Hlc) -> Option<Self> {
+        let transaction = (!recent.is_empty()).then(|| dice.pick(recent))?;
+        Some(match dice.below(6) {
+            0 if transaction.thunk == ThunkId::of::<Mix>() => Self::DryRun(transaction),
+            1 => Self::Status(transaction.id),
+            2 => Self::Changes(ChangesQuery {
+                range: range(dice.below(KEYS.into()) as u8, dice.pick(&[1, 3, KEYS])),
+                after: Place::after(Timestamp::last_at(
+                    seen.minus(Duration::from_millis(dice.pick(&[0, 2_000]))),
+                )),
+                limit: dice.pick(&[1, 2, 100]),
+            }),
+            _ => return None,
+        })
     }
 
     /// A transaction that needs every group, and depends on every key.

@@ -23,12 +23,18 @@ pub(super) struct Cast {
     /// issues in a group that they do not hold. Only the root group then keeps real time, and
     /// chance alone hardly ever arranges this.
     pub(super) laggard: Option<NodeId>,
+    /// The nodes that have an edited thunk: one that holds two groups, or all members of one group.
+    pub(super) edited: Vec<NodeId>,
 }
 
 impl Cast {
     pub(super) fn draw(seed: u64, dice: &mut Dice) -> Self {
         let laggard = (seed % 8 == 3).then(|| Settings::node_id(0));
-        let layout = laggard.map_or_else(|| draw_layout(dice), |_| split_layout());
+        let (layout, edited) = match seed % 32 {
+            14 => (overlapping_layout(), 4..5),
+            15 => (split_layout(), 3..6),
+            _ => (laggard.map_or_else(|| draw_layout(dice), |_| split_layout()), 0..0),
+        };
         // Nodes that ask each other agree on the time. Only the others keep their clocks apart.
         let start = if dice.below(3) < 2 && laggard.is_none() {
             Start::Asking
@@ -57,6 +63,7 @@ impl Cast {
             layout,
             machines,
             laggard,
+            edited: edited.map(Settings::node_id).collect(),
         }
     }
 }
@@ -67,6 +74,15 @@ fn split_layout() -> Layout {
         if group > GroupId::FIRST { 3..6 } else { 0..3 }
             .map(Settings::node_id)
             .collect()
+    })
+}
+
+/// The fifth node holds both groups, at different places in their lists.
+fn overlapping_layout() -> Layout {
+    layout(2, |group| {
+        [[0, 1, 2], [0, 3, 4], [1, 4, 5]][group.number() as usize]
+            .map(Settings::node_id)
+            .to_vec()
     })
 }
 

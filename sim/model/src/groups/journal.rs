@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::questions;
 use plimsoll_core::driver::{Answer, Page};
 use plimsoll_core::executor::{SerialExecutor, SnapshotError};
 use plimsoll_core::groups::{Forget, GroupId, GroupMap, GroupSet, Route};
@@ -61,11 +62,12 @@ pub(super) struct Journal {
     /// The calls without an answer: where each was made, and the highest answer before it.
     pub(super) open: BTreeMap<u64, (NodeId, Request, Hlc)>,
     /// The highest timestamp that a client was told.
-    answered: Hlc,
+    pub(super) answered: Hlc,
     /// For each id, that timestamp at its first call, and how many calls were not refused.
     ids: BTreeMap<TransactionId, (Hlc, u32)>,
     pub(super) answers: Vec<Settlement>,
     reads: Vec<(Query, Page)>,
+    questions: Vec<(Request, Answer)>,
     records: BTreeMap<Timestamp, Handed>,
     effects: BTreeMap<TransactionId, Timestamp>,
 }
@@ -116,6 +118,9 @@ impl Journal {
                 Request::Read(..),
                 Answer::Reply(Reply::Refused(_)) | Answer::Rows(Err(SnapshotError::Collected { .. }), _),
             ) => self.count("reads refused"),
+            (request @ (Request::DryRun(_) | Request::Changes(_) | Request::Status(_)), answer) => {
+                self.questions.push((request, answer))
+            }
             (request, answer) => return Check::Serial.fail(format!("{request:?} is answered by {answer:?}")),
         }
         Ok(())
@@ -177,6 +182,12 @@ impl Journal {
             let expected = serial.outcome(answer.id);
             if expected != Some((answer.effective, answer.outcome.clone())) {
                 return Check::Serial.fail(format!("a client got {answer:?} in place of {expected:?}"));
+            }
+        }
+        for (request, answer) in std::mem::take(&mut self.questions) {
+            match questions::judge(&request, &answer, &serial) {
+                Some(kind) => self.count(kind),
+                None => return Check::Read.fail(format!("{request:?} is answered by {answer:?}")),
             }
         }
         for (query, page) in &self.reads {

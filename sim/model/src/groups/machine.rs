@@ -110,13 +110,14 @@ impl Machine {
         };
         self.config.seed += 1;
         let restart = (now_ms > 0).then_some(restart);
-        let driver = Driver::new(
+        let mut driver = Driver::new(
             self.config.clone(),
             Shape::Groups(Arc::clone(layout)),
             restart,
             policy,
             Arc::clone(&gate),
         );
+        driver.watch_over(&worker);
         let reader = Reader::beside(&worker);
         (self.log, self.process) = (
             log,

@@ -8,6 +8,7 @@ mod calls;
 mod cast;
 mod journal;
 mod machine;
+mod questions;
 mod world;
 
 use std::collections::BTreeMap;

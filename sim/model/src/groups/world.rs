@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use super::calls::Edited;
 use plimsoll_core::driver::{Answer, Call, Done, Effect, Input, Question, Report, Work, Write};
 use plimsoll_core::executor::Checkpoint;
 use plimsoll_core::groups::{GroupBug, GroupId, Layout};
@@ -12,7 +13,7 @@ use plimsoll_core::protocol::host::{News, Task};
 use plimsoll_core::protocol::message::Message;
 use plimsoll_core::protocol::node::Node;
 use plimsoll_core::protocol::{self, validation};
-use plimsoll_core::thunk::Registry;
+use plimsoll_core::thunk::{Registry, Thunk};
 use plimsoll_core::transaction::Transaction;
 
 use super::calls::{Mix, Request};
@@ -53,6 +54,7 @@ pub(super) struct World {
     registry: Arc<Registry>,
     machines: BTreeMap<NodeId, Machine>,
     laggard: Option<NodeId>,
+    edited: Vec<NodeId>,
     now: u64,
     heals_at: u64,
     /// One in so many frames is lost, one is repeated, and one is late.
@@ -75,16 +77,16 @@ impl World {
             mut layout,
             machines,
             laggard,
+            edited,
         } = Cast::draw(seed, &mut dice);
         bug.into_iter().for_each(|bug| layout.plant(bug));
-        let mut registry = Registry::with_builtins();
-        registry.register::<Mix>().expect("its name is free");
         Self {
             journal: Journal::default(),
             layout: Arc::new(layout),
-            registry: Arc::new(registry),
+            registry: registry_with::<Mix>(),
             machines,
             laggard,
+            edited,
             now: 0,
             heals_at: dice.pick(&[10_000, 20_000, 20_000, 60_000]),
             mishaps: dice.pick(&[6, 30, 1_000]),
@@ -102,6 +104,9 @@ impl World {
         self.journal.count("walks");
         let nodes = Vec::from_iter(self.machines.keys().copied());
         nodes.iter().try_for_each(|node| self.on_event(*node, Event::Start))?;
+        if !self.edited.is_empty() {
+            return self.walk_with_edit(&nodes);
+        }
         let ticks_per_fault = self.heals_at / TICK_MS / self.dice.pick(&[3, 6, 15]);
         while self.now < self.heals_at {
             self.tick(&nodes)?;
@@ -114,9 +119,48 @@ impl World {
             let request = Request::draw(&mut self.dice, &self.registry, id, &self.submitted[recent..]);
             let front = self.dice.pick(self.layout.fronts());
             self.call(front, request)?;
+            if let Some(question) =
+                Request::draw_question(&mut self.dice, &self.submitted[recent..], self.journal.answered)
+            {
+                self.call(front, question)?;
+            }
         }
         self.settle(&nodes)?;
         self.journal.judge(self.layout.map(), Arc::clone(&self.registry))
+    }
+
+    /// Runs transactions over both groups, with wrong code as the only fault. One wrong node must
+    /// spoil no other (I-32). A wrong group must be noticed, and that must outlast restarts (I-33).
+    fn walk_with_edit(&mut self, nodes: &[NodeId]) -> Checked {
+        self.heals_at = 0;
+        let front = self.layout.fronts()[0];
+        for tick in 0..200 {
+            self.tick(nodes)?;
+            if tick == 190 && self.edited.len() > 1 {
+                nodes.iter().for_each(|node| self.crash(*node, (self.now, self.now)));
+            } else if (20..100).contains(&tick) && self.journal.open.is_empty() {
+                let id = self.new_id();
+                self.call(front, Request::probe(&self.registry, id))?;
+            }
+        }
+        let host = self.machine(front).running().driver.host();
+        let is_refusing = host.is_some_and(|host| host.differing().next().is_some());
+        let quarantined = Vec::from_iter(
+            self.nodes()
+                .filter(|(_, node)| node.quarantine().is_some())
+                .map(|(_, node)| node.id()),
+        );
+        match self.edited[..] {
+            [wrong] if !is_refusing && quarantined == [wrong; 2] => self.journal.count("wrong nodes contained"),
+            [_, _, _] if is_refusing => self.journal.count("wrong groups noticed"),
+            _ => {
+                return Check::Agreement.fail(format!(
+                    "{:?} have other code; {quarantined:?} are quarantined; refusing: {is_refusing}",
+                    self.edited
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Goes on until all calls are answered, a random front commits over all groups, and all
@@ -205,6 +249,12 @@ impl World {
         };
         let call = match request.clone() {
             Request::Read(mode, query) => Call::Read { mode, query },
+            Request::DryRun(transaction) => Call::DryRun {
+                mode: protocol::ReadMode::Strict,
+                transaction,
+            },
+            Request::Changes(query) => Call::Changes(query),
+            Request::Status(id) => Call::Status(id),
             Request::Submit(transaction) => {
                 self.submitted.push(transaction.clone());
                 let ticket = process.gate.enter().expect("the gate has room for all calls of a walk");
@@ -279,8 +329,13 @@ impl World {
         match event {
             Event::Start if machine.process.is_some() => {}
             Event::Start => {
-                machine.start(&self.layout, &self.registry, self.now);
-                self.step(node, Input::Load(Arc::clone(&self.registry)))?;
+                let registry = if self.edited.contains(&node) {
+                    registry_with::<Edited>()
+                } else {
+                    Arc::clone(&self.registry)
+                };
+                machine.start(&self.layout, &registry, self.now);
+                self.step(node, Input::Load(registry))?;
             }
             Event::Crash => {
                 machine
@@ -320,6 +375,7 @@ impl World {
             Done::Report(report) => self.on_report(node, report),
             Done::Answer(client, answer) => self.carry_out(node, Effect::Answer(client, answer)),
             Done::Ask(question) => self.carry_out(node, Effect::Ask(question)),
+            Done::Dump(_) if !self.edited.is_empty() => Ok(()),
             Done::Dump(dump) => Check::Agreement.fail(format!("the digest of {node} differs at {}", dump.boundary)),
         })
     }
@@ -343,6 +399,7 @@ impl World {
             evaluated
                 .settlements
                 .iter()
+                .filter(|_| self.edited.is_empty())
                 .try_for_each(|result| self.journal.on_result(group, result))?;
         }
         for group in restored {
@@ -426,6 +483,12 @@ impl World {
             self.schedule(at, to, Event::Frame(from, messages));
         }
     }
+}
+
+fn registry_with<T: Thunk>() -> Arc<Registry> {
+    let mut registry = Registry::with_builtins();
+    registry.register::<T>().expect("its name is free");
+    Arc::new(registry)
 }
 
 /// A line for each node of each group.

@@ -4,6 +4,8 @@ use plimsoll::client;
 use plimsoll::client::failover::Miss;
 use plimsoll::driver::{Answer, Call, Done, Input, Page, Question};
 use plimsoll::executor::Known;
+use plimsoll::groups::Route;
+use plimsoll::id::NodeId;
 use plimsoll::id::TransactionId;
 use plimsoll::protocol::{ChangeError, Refusal, Reply};
 use plimsoll::time::Timestamp;
@@ -79,6 +81,16 @@ impl Running {
 }
 
 impl Host {
+    /// The members of a transaction's home group, as a handle learns them from this node.
+    pub(in crate::world) fn home_of(&self, body: &RequestBody) -> Option<&[NodeId]> {
+        let (driver, RequestBody::Submit { id, thunk, arguments }) = (&self.running.as_ref()?.driver, body) else {
+            return None;
+        };
+        let layout = driver.host()?.layout();
+        let transaction = client::admit(driver.registry(), *id, thunk.clone(), arguments.clone()).ok()?;
+        Some(layout.members(Route::of(&transaction, layout.map()).home))
+    }
+
     /// A client's request has arrived.
     pub(in crate::world) fn on_request(&mut self, time_us: u64, request: ClientRequest, outside: &mut Outside) {
         let Some(running) = &mut self.running else {

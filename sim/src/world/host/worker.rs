@@ -88,7 +88,11 @@ impl Load {
                     load.reads += owned.count() + query.ranges.len();
                 }
                 host::Task::Node(Effect::AddChunk { bytes }) => load.snapshot_bytes += bytes.len(),
-                host::Task::Node(_) | host::Task::Recall => {}
+                host::Task::Node(_)
+                | host::Task::Recall
+                | host::Task::Dump { .. }
+                | host::Task::Inquired(..)
+                | host::Task::Informed(..) => {}
             }
         }
         load
@@ -267,6 +271,7 @@ impl Host {
                     Report::Flush { flush, .. } => content_of(&flush.bound()),
                     Report::Pressure(pressure) => content_of(&format!("{pressure:?}")),
                     Report::Agenda(agenda) => content_of(&format!("{agenda:?}")),
+                    Report::Trial(request, _) => content_of(request),
                     Report::Closed => unreachable!("simulated nodes crash, and never close"),
                 };
                 self.step(time_us, 0, Input::Report(report), outside);

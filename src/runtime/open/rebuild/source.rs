@@ -11,6 +11,7 @@ use super::super::{first_format, machine};
 use crate::id::{GroupId, NodeId};
 use crate::protocol::{LogEntry, Recovered};
 use crate::quorum::majority;
+use crate::replica::load_layout;
 use crate::replica::{Genesis, Identity, Notes, Partition};
 use crate::store::disk::FolderDisk;
 use crate::store::segments::SegmentLog;
@@ -41,6 +42,12 @@ impl Source {
         }
         let first = first_format::Log::read(folder)?;
         let disk = folder_when_free(folder)?;
+        if load_layout(&disk)?.is_some() {
+            return Err(OpenError::NotRebuilt {
+                folder: folder.to_owned(),
+                reason: "it belongs to a cluster with groups; restore a backup into a new cluster".to_owned(),
+            });
+        }
         let identity = Identity::load(&disk)?.ok_or_else(no_replica)?;
         let genesis = match (Genesis::load(&disk)?, embedding(folder)) {
             (None, Some(above)) => Genesis::load(&folder_when_free(above)?)?,

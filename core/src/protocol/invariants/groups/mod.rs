@@ -116,6 +116,7 @@ impl Watcher {
                     }
                 }
             }
+            Seen::HostInput(_, HostInput::Inquire { .. } | HostInput::Resume(_)) => {}
             Seen::Input(node, group, input) => self.in_group(group, |watcher| watcher.on_input(node, input)),
             Seen::Step(group, node, effects) => {
                 self.in_group(group, |watcher| watcher.on_step(node, effects));
@@ -202,7 +203,12 @@ impl Look<'_> {
                 .for_each(|gift| self.on_given(group, gift.at, &gift.given())),
             News::Answered(_, given) => given.iter().for_each(|(at, given)| self.on_given(group, *at, given)),
             News::Found(id, Ok(values)) => self.on_found(group, id.at, values),
-            News::Node(_) | News::Found(..) | News::Missing(_) | News::Forgotten(_) => {}
+            News::Node(_)
+            | News::Found(..)
+            | News::Missing(_)
+            | News::Forgotten(_)
+            | News::Summed(_)
+            | News::Informed(..) => {}
         }
     }
 

@@ -1,0 +1,113 @@
+//! What a front asks the member of a group beside rows, and how that member's reader answers.
+//!
+//! The member answers at once from what it has evaluated, and keeps nothing for the front. So the
+//! front can put its next question to any member.
+
+use std::collections::VecDeque;
+
+use super::shared::Shared;
+use super::watches::seek_in_group;
+use super::work::Report;
+use crate::codec;
+use crate::encoding::{Decode, Encode};
+use crate::executor::{Changes, ChangesQuery, Search, SnapshotError, Sought, Status};
+use crate::id::{GroupId, TransactionId};
+use crate::key::Value;
+use crate::limits::CHANGES_WALKS_MAX;
+use crate::protocol::host::News;
+use crate::protocol::message::ReadId;
+use crate::replica::ReplicaState;
+use crate::store::StoreError;
+
+/// A question to one group.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(super) enum Inquiry {
+    Changes(ChangesQuery),
+    Status(TransactionId),
+}
+
+/// Its answer.
+#[derive(Debug, Encode, Decode)]
+pub(super) enum Finding {
+    Changes(Result<Changes, SnapshotError>),
+    Status(Status),
+}
+
+/// The form in which the protocol carries either.
+pub(super) fn encoded(content: &impl Encode) -> Value {
+    let mut bytes = Vec::new();
+    codec::encode_plain(content, &mut bytes);
+    Value::new(bytes)
+}
+
+/// The searches for other fronts that take several steps, in the order of their turns.
+#[derive(Debug, Default)]
+pub(super) struct Inquiries(VecDeque<(GroupId, ReadId, Search)>);
+
+impl Inquiries {
+    pub(super) fn are_begun(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Returns the answer, if one step is enough. A question that is not understood gets none.
+    pub(super) fn begin<S: ReplicaState>(
+        &mut self,
+        shared: &Shared<S>,
+        (group, id): (GroupId, ReadId),
+        question: &Value,
+    ) -> Result<Option<Report>, StoreError> {
+        let is_same = |(of, known, _): &(_, ReadId, _)| (*of, ReadId { at: id.at, ..*known }) == (group, id);
+        Ok(match codec::decode_plain(question.as_bytes()) {
+            Ok(Inquiry::Status(asked)) => Some(report(
+                group,
+                id,
+                &Finding::Status(state_of(shared, group).noted_status(asked)?),
+            )),
+            Ok(Inquiry::Changes(query)) if !self.0.iter().any(is_same) => {
+                self.seek(shared, (group, id, Search::new(query)))
+            }
+            Ok(Inquiry::Changes(_)) | Err(_) => None,
+        })
+    }
+
+    /// Takes the search that has waited longest one step further.
+    pub(super) fn go_on<S: ReplicaState>(&mut self, shared: &Shared<S>) -> Option<Report> {
+        let next = self.0.pop_front()?;
+        self.seek(shared, next)
+    }
+
+    fn seek<S: ReplicaState>(
+        &mut self,
+        shared: &Shared<S>,
+        (group, id, search): (GroupId, ReadId, Search),
+    ) -> Option<Report> {
+        let (state, query) = (state_of(shared, group), search.query().clone());
+        let found = match seek_in_group(state, id.at, search) {
+            Ok(Sought::Searching(search)) if self.0.len() < CHANGES_WALKS_MAX => {
+                self.0.push_back((group, id, search));
+                return None;
+            }
+            Ok(Sought::Searching(_)) => Ok(Changes::none(query.after)),
+            Ok(Sought::Found(found)) => {
+                // If another group is behind, the front asks for some of these again.
+                if found.upto > query.after {
+                    state.read().executor().keep_answer(&query, found.clone());
+                }
+                Ok(found)
+            }
+            // The front asks another member.
+            Err(SnapshotError::Failed) => return None,
+            Err(collected) => Err(collected),
+        };
+        Some(report(group, id, &Finding::Changes(found)))
+    }
+}
+
+fn state_of<S>(shared: &Shared<S>, group: GroupId) -> &Shared<S> {
+    let found = shared.groups().find(|(held, _)| *held == group);
+    found.expect("the host has the same groups").1
+}
+
+fn report(group: GroupId, id: ReadId, finding: &Finding) -> Report {
+    Report::Groups(vec![(group, News::Informed(id, encoded(finding)))])
+}

@@ -1,0 +1,164 @@
+//! A dry run at a front that does not hold all groups.
+//!
+//! The thunk runs over what was fetched so far. The front then fetches what it has missed, at the
+//! same snapshot, and runs it again. Only a run that misses nothing counts.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use super::call::{Page, Tried};
+use crate::executor::DryRun;
+use crate::key::{Direction, Key, KeyRange};
+use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES, EVALUATION_COST_MAX, KEY_BYTES_MAX};
+use crate::protocol::Refusal;
+use crate::query::{Query, Scan};
+use crate::thunk::{Portion, Registry, View};
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::{Transaction, Versioned};
+
+/// So many runs stop at their first miss. Later ones go on as if nothing were there, which finds
+/// independent keys together, but may make a thunk panic that counts on a row.
+const EXACT_RUNS: usize = 8;
+
+/// How many runs there may be. A thunk needs one for each read that depends on the one before.
+const RUNS_MAX: usize = 1_000;
+
+/// How much may be fetched. Scans fetch more than the thunk takes.
+const BYTES_MAX: usize = 4 * EVALUATION_COST_MAX as usize;
+
+/// How many keys and ranges are fetched at once. So many ranges fit into one query.
+const MISSES_MAX: usize = CONTRIBUTION_BYTES_MAX / (2 * KEY_BYTES_MAX + ENTRY_BYTES);
+
+/// A transaction, and the part of its snapshot that is known.
+#[derive(Debug)]
+pub struct Trial {
+    pub(super) at: Hlc,
+    transaction: Transaction,
+    rows: BTreeMap<Key, Versioned>,
+    /// The keys and the ranges of which every row is here.
+    keys: BTreeSet<Key>,
+    ranges: Vec<KeyRange>,
+    bytes: usize,
+    runs: usize,
+    missed: RefCell<Query>,
+    /// The result, once a run has missed nothing.
+    pub(super) result: Option<Tried>,
+}
+
+impl Trial {
+    /// A trial that misses the declared keys.
+    pub(super) fn new(at: Hlc, transaction: Transaction) -> Box<Self> {
+        let declared = transaction.footprint.reads.iter().chain(&transaction.footprint.writes);
+        Box::new(Self {
+            missed: RefCell::new(Query::keys(declared.take(MISSES_MAX).cloned())),
+            at,
+            transaction,
+            rows: BTreeMap::new(),
+            keys: BTreeSet::new(),
+            ranges: Vec::new(),
+            bytes: 0,
+            runs: 0,
+            result: None,
+        })
+    }
+
+    /// Removes and returns what must be fetched before the next run.
+    pub(super) fn take_missed(&mut self) -> Result<Query, Refusal> {
+        let too_large = |what, limit| {
+            let what = format!(
+                "a dry run of thunk {} over groups on several nodes {what}",
+                self.transaction.submitted_thunk()
+            );
+            Err(Refusal::TooLarge { what, limit })
+        };
+        if self.runs >= RUNS_MAX {
+            too_large("makes too many reads that depend on each other", RUNS_MAX)
+        } else if self.bytes > BYTES_MAX {
+            too_large("reads too many bytes", BYTES_MAX)
+        } else {
+            Ok(self.missed.take())
+        }
+    }
+
+    /// Takes the first page of `query`, which has so many bytes. The next run misses the rest again
+    /// if it still needs it.
+    pub(super) fn add(&mut self, query: Query, (Page { found, end, .. }, bytes): (Page, usize)) {
+        self.bytes += bytes;
+        for (key, value) in query.keys.into_iter().zip(found.keys) {
+            self.rows.extend(value.map(|value| (key.clone(), value)));
+            self.keys.insert(key);
+        }
+        for (number, (scan, entries)) in query.ranges.into_iter().zip(found.ranges).enumerate() {
+            let is_cut = entries.len() >= scan.limit || end.as_ref().is_some_and(|end| end.ranges == number);
+            self.ranges.push(match entries.last().filter(|_| is_cut) {
+                Some((last, _)) => scan.range.through(last, scan.direction),
+                None => scan.range,
+            });
+            self.rows.extend(entries);
+        }
+    }
+
+    /// Runs the thunk.
+    pub(super) fn run(&mut self, registry: &Registry) {
+        let tried = registry.try_out(&self.transaction, Timestamp::last_at(self.at), self);
+        self.result = (self.missed.borrow().parts() == 0).then(|| tried.map(DryRun::from).ok());
+        self.runs += 1;
+    }
+
+    fn miss(&self, note: impl FnOnce(&mut Query)) {
+        if !self.is_abandoned() {
+            note(&mut self.missed.borrow_mut());
+        }
+    }
+}
+
+impl View for Trial {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        if !self.keys.contains(key) && !self.ranges.iter().any(|range| range.contains(key)) {
+            self.miss(|missed| missed.keys.push(key.clone()));
+        }
+        self.rows.get(key).cloned()
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        let range = range.of_users();
+        if range.is_empty() || portion.entries == 0 {
+            return Vec::new();
+        }
+        let mut unknown = range.clone();
+        while let Some((_, rest)) = unknown.split_by(&self.ranges, direction) {
+            unknown = rest;
+        }
+        let within = self.rows.range((
+            Bound::Included(range.start()),
+            range.end().map_or(Bound::Unbounded, Bound::Excluded),
+        ));
+        let within = within.map(|(key, value)| (key.clone(), value.clone()));
+        let is_known = |(key, _): &(Key, _)| !unknown.contains(key);
+        let found = match direction {
+            Direction::Forward => portion.of(within.take_while(is_known)),
+            Direction::Backward => portion.of(within.rev().take_while(is_known)),
+        };
+        if !unknown.is_empty() && !portion.is_filled_by(&found) {
+            // A thunk that goes through a range in small steps needs ever fewer runs for it.
+            let limit = portion.entries.saturating_mul(self.runs + 1);
+            self.miss(|missed| {
+                missed.ranges.push(Scan {
+                    range: unknown,
+                    limit,
+                    direction,
+                })
+            });
+        }
+        found
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.missed.borrow().parts() >= if self.runs < EXACT_RUNS { 1 } else { MISSES_MAX }
+    }
+
+    fn has_groups(&self) -> bool {
+        true
+    }
+}

@@ -12,6 +12,7 @@ mod data;
 mod deploys;
 mod files;
 mod full;
+mod groups;
 mod history;
 mod http;
 mod log;

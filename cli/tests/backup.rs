@@ -82,11 +82,16 @@ fn moments() -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_is_restored_as_it_was_at_any_moment_although_node_and_restore_were_killed() {
-    let mut cluster = Cluster::new(3);
-    let all = [1, 2, 3];
-    for node in all {
-        cluster.start(node, &all).await;
-    }
+    back_up_and_restore(1, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_with_groups_is_restored_into_one_with_other_groups() {
+    back_up_and_restore(2, 3).await;
+}
+
+async fn back_up_and_restore(groups: u32, groups_after: u32) {
+    let (mut cluster, all) = (Cluster::of_groups(groups, 3).await, Vec::from_iter(1..=3 * groups));
     let database = cluster.handle(&[2, 3]).await;
     let mut watch = database.watch(KeyRange::from(Key::default()));
     watch.begin().await.unwrap();
@@ -138,8 +143,7 @@ async fn a_database_is_restored_as_it_was_at_any_moment_although_node_and_restor
     let count = moments();
     for number in 0..=count {
         let at = Hlc::from_bits(from.bits() + (to.bits() - from.bits()) / count * number);
-        let mut again = Cluster::new(1);
-        again.start(1, &[1]).await;
+        let again = Cluster::of_groups(groups_after, 1).await;
         let (text, folder) = (at.to_string(), folder.to_str().unwrap());
         let place = if number % 2 == 0 { folder } else { &store };
         let arguments = ["restore", place, "--at", &text];

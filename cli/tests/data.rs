@@ -17,6 +17,31 @@ async fn one_node() -> Cluster {
     cluster
 }
 
+/// Runs each of these functions on one node, and on two nodes with a group each.
+macro_rules! with_and_without_groups {
+    ($($test:ident),* $(,)?) => {$(
+        mod $test {
+            #[tokio::test(flavor = "multi_thread")]
+            async fn without_groups() {
+                super::$test(super::one_node().await).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn with_groups() {
+                super::$test(super::Cluster::of_groups(2, 1).await).await;
+            }
+        }
+    )*};
+}
+
+with_and_without_groups!(
+    a_transaction_takes_effect_as_a_whole_or_not_at_all,
+    a_scan_of_more_than_a_node_answers_at_once_is_of_one_snapshot,
+    a_watch_prints_what_follows_on_a_scan_and_a_place_that_was_printed,
+    a_dry_run_tells_what_a_transaction_would_do_and_does_nothing,
+    a_thunk_is_called_by_its_name_with_arguments_in_json
+);
+
 /// What a command printed in JSON.
 async fn json(cluster: &Cluster, arguments: &[&str]) -> Value {
     let arguments: Vec<&str> = arguments.iter().copied().chain(["--json"]).collect();
@@ -146,9 +171,7 @@ async fn a_scan_has_bounds_a_limit_and_a_snapshot() {
     assert!(told.contains("ahead of this node's clock"), "{told}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_takes_effect_as_a_whole_or_not_at_all() {
-    let cluster = one_node().await;
+async fn a_transaction_takes_effect_as_a_whole_or_not_at_all(cluster: Cluster) {
     let words = "put a 1 delete b add counter 5 add counter -2 get a get b max high 3 append log x union set e absent b expect a 1 expect-number counter 3";
     let words: Vec<&str> = ["txn"].into_iter().chain(words.split(' ')).collect();
     let done = json(&cluster, &words).await;
@@ -438,10 +461,8 @@ async fn a_cluster_that_cannot_be_reached_is_told_of() {
     assert!(["refused", "unknown"].contains(&outcome), "{printed}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_scan_of_more_than_a_node_answers_at_once_is_of_one_snapshot() {
+async fn a_scan_of_more_than_a_node_answers_at_once_is_of_one_snapshot(cluster: Cluster) {
     const VALUE_BYTES: usize = 900_000;
-    let cluster = one_node().await;
     let database = cluster.handle(&[1]).await;
     let value = |letter: u8| PlimsollValue::new(vec![letter; VALUE_BYTES]);
     for number in 0..12 {
@@ -462,9 +483,7 @@ async fn a_scan_of_more_than_a_node_answers_at_once_is_of_one_snapshot() {
     assert_eq!(entries.len(), 12);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_watch_prints_what_follows_on_a_scan_and_a_place_that_was_printed() {
-    let cluster = one_node().await;
+async fn a_watch_prints_what_follows_on_a_scan_and_a_place_that_was_printed(cluster: Cluster) {
     json(&cluster, &["put", "a/1", "old"]).await;
     let scanned = json(&cluster, &["scan", "--prefix", "a/"]).await;
     let at = scanned["at"].as_str().unwrap().to_owned();
@@ -500,9 +519,7 @@ async fn a_watch_prints_what_follows_on_a_scan_and_a_place_that_was_printed() {
     assert!(told.contains("`now` is not a valid position"), "{told}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_dry_run_tells_what_a_transaction_would_do_and_does_nothing() {
-    let cluster = one_node().await;
+async fn a_dry_run_tells_what_a_transaction_would_do_and_does_nothing(cluster: Cluster) {
     json(&cluster, &["put", "a", "1"]).await;
     let tried = ["txn", "--dry-run", "put", "b", "2", "delete", "a", "add", "n", "3"];
     let text = cluster.asked(&[1], &[&tried[..], &["--number"]].concat()).await;
@@ -549,9 +566,7 @@ async fn a_bench_beside_another_one_finds_its_invariant_kept() {
     assert_eq!([long, first, second], ["holds"; 3]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_thunk_is_called_by_its_name_with_arguments_in_json() {
-    let cluster = one_node().await;
+async fn a_thunk_is_called_by_its_name_with_arguments_in_json(cluster: Cluster) {
     let transfer = r#"{"from": 1, "to": 2, "amount": 3, "start": 10}"#;
     let called = json(&cluster, &["call", "workload.transfer", transfer]).await;
     assert_eq!(

@@ -1,6 +1,6 @@
 //! Where the keys of a workload lie in a database with groups, and which transactions are drawn.
 
-use plimsoll::groups::{GroupMap, GroupsError, Rule};
+use plimsoll::groups::{GroupMap, Rule};
 use plimsoll::key::{Key, KeyRange};
 use plimsoll_workload::random::Stream;
 use plimsoll_workload::{Call, Workload, WorkloadKind};
@@ -30,20 +30,14 @@ pub(super) struct Touching {
 }
 
 impl Touching {
-    pub(super) fn new(
-        workload: Box<dyn Workload>,
-        (groups, rules): (u32, Vec<Rule>),
-        parts: usize,
-    ) -> Result<Self, GroupsError> {
-        Ok(Self {
-            workload,
-            map: GroupMap::new(groups, rules)?,
-            parts,
-        })
+    /// Returns `None` if the workload has hardly any such transactions.
+    pub(super) fn new(workload: Box<dyn Workload>, map: GroupMap, parts: usize, random: &mut Stream) -> Option<Self> {
+        let mut touching = Self { workload, map, parts };
+        touching.draw(random).map(|_| touching)
     }
 
     /// The next such transaction; `None` if there are hardly any.
-    pub(super) fn draw(&mut self, random: &mut Stream) -> Option<Call> {
+    fn draw(&mut self, random: &mut Stream) -> Option<Call> {
         let mut drawn = (0..DRAWS_MAX).map(|_| self.workload.transaction(random));
         drawn.find(|call| self.map.read_by(&call.query()).len() == self.parts)
     }

@@ -14,6 +14,7 @@ pub(crate) mod target;
 use std::sync::Arc;
 use std::time::Duration;
 
+use plimsoll::groups::GroupMap;
 use plimsoll::protocol::ReadMode;
 use plimsoll_workload::history::History;
 use plimsoll_workload::random::Seed;
@@ -90,18 +91,18 @@ pub(crate) async fn measure(plan: &Plan) -> Result<Outcome, Failure> {
         plan.groups,
         groups::rules(plan.workload.kind, &final_reads, plan.groups),
     );
+    let embedded = GroupMap::new(groups.0, groups.1.clone()).map_err(|error| Failure::Usage(error.to_string()))?;
+    let target = Target::open(&plan.place, groups, plan.deadline).await?;
     if let Some(parts) = plan.parts {
-        let mut touching =
-            Touching::new(workload, groups.clone(), parts).map_err(|error| Failure::Usage(error.to_string()))?;
-        let none = || {
-            Failure::Usage(format!(
+        let map = target.layout().map_or(embedded, |layout| layout.map().clone());
+        let Some(touching) = Touching::new(workload, map, parts, &mut Seed(plan.seed).stream("parts")) else {
+            target.close().await;
+            return Err(Failure::Usage(format!(
                 "--parts {parts}: hardly any transaction of this workload touches so many groups"
-            ))
+            )));
         };
-        touching.draw(&mut Seed(plan.seed).stream("parts")).ok_or_else(none)?;
         workload = Box::new(touching);
     }
-    let target = Target::open(&plan.place, groups, plan.deadline).await?;
     let result = measure_target(plan, (workload, final_reads), &target, &mut interrupt).await;
     target.close().await;
     result

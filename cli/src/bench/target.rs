@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use plimsoll::Plimsoll;
-use plimsoll::groups::Rule;
+use plimsoll::groups::{Layout, Rule};
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::protocol::config::Profile;
@@ -128,6 +128,11 @@ impl Target {
             scratch: None,
             is_embedded: false,
         })
+    }
+
+    /// The groups of a cluster, if it has any.
+    pub(crate) fn layout(&self) -> Option<&Layout> {
+        self.database.layout()
     }
 
     /// How many replicas it has.

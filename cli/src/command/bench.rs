@@ -80,7 +80,7 @@ pub(crate) struct BenchArguments {
     /// Measure a running cluster instead of an embedded database, with the client credentials in
     /// this directory.
     // prose: keep (these are the ids of arguments)
-    #[arg(long, value_name = "DIR", requires = "nodes", conflicts_with_all = ["durability", "replicas", "folder", "tick", "groups", "parts"])]
+    #[arg(long, value_name = "DIR", requires = "nodes", conflicts_with_all = ["durability", "replicas", "folder", "tick", "groups"])]
     cluster: Option<PathBuf>,
     /// A node of that cluster and its address. Give it once for each node.
     #[arg(
@@ -103,7 +103,7 @@ pub(crate) struct BenchArguments {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(GROUPS_MAX)))]
     groups: u32,
     /// Run only those transactions of the workload that touch exactly this many groups.
-    #[arg(long, value_name = "N", requires = "groups")]
+    #[arg(long, value_name = "N")]
     parts: Option<usize>,
     /// Open loop: calls arrive by a Poisson process, this many a second for all clients together,
     /// and wait where no client is free. Latency counts from the arrival, so that slow answers hide

@@ -1,5 +1,7 @@
 //! `init`: the folders with which a new cluster begins.
 
+mod rules;
+
 use std::path::PathBuf;
 
 use clap::Args;
@@ -18,6 +20,9 @@ Run this once per cluster. A node that joins later starts with an empty data dir
 the rest from its peers. Never recreate a lost data directory, because the other nodes identify the
 node by it; replace the node instead.
 
+With --groups, each key is stored by only some of the nodes. This is experimental: the members of
+such a cluster cannot be changed or replaced.
+
 Exit status:
   0  the data directories were created
   1  one of them already belongs to a cluster, or cannot be written
@@ -34,6 +39,16 @@ pub(crate) struct InitArguments {
     /// Ids of the initial members, separated by commas, if they are not 1 to N.
     #[arg(long, value_name = "N,N,..", value_delimiter = ',', value_parser = node_number)]
     members: Vec<u32>,
+    /// Number of groups among which the keys are divided.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    groups: u32,
+    /// Number of nodes that store each group, which is also the number of zones [default: 3].
+    #[arg(long, value_name = "N", requires = "groups")]
+    replicas: Option<u32>,
+    /// TOML file whose `[[place]]` entries each give a `table` or `prefix`, and its `group`, `buckets`
+    /// or `hashed_by`. Other keys are hashed.
+    #[arg(long, value_name = "FILE", requires = "groups")]
+    place: Option<PathBuf>,
     /// Directory to create them in, created if missing.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
@@ -43,12 +58,33 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<Answer, Failure> {
     let folder = |node: u32| (node, arguments.out.join(format!("node-{node}")));
     let counted = 1..=arguments.nodes.unwrap_or_default();
     let folders: Vec<(u32, PathBuf)> = counted.chain(arguments.members.iter().copied()).map(folder).collect();
-    Plimsoll::begin(folders.iter().map(|(node, folder)| (*node, folder))).map_err(|error| match error {
-        OpenError::Twice(_) | OpenError::Replicas { .. } => Failure::Usage(error.to_string()),
-        error => Failure::Failed(error.to_string()),
-    })?;
-    if folders.len().is_multiple_of(2) {
-        let (count, fewer) = (folders.len(), folders.len() - 1);
+    let rules = arguments
+        .place
+        .as_deref()
+        .map(rules::read)
+        .transpose()
+        .map_err(Failure::Usage)?;
+    let mut cluster = Plimsoll::cluster()
+        .groups(arguments.groups)
+        .place(rules.unwrap_or_default());
+    if let Some(replicas) = arguments.replicas {
+        cluster = cluster.replicas(replicas);
+    }
+    cluster
+        .begin(folders.iter().map(|(node, folder)| (*node, folder)))
+        .map_err(|error| match error {
+            OpenError::Twice(_) | OpenError::Groups(_) | OpenError::Replicas { .. } => {
+                Failure::Usage(error.to_string())
+            }
+            error => Failure::Failed(error.to_string()),
+        })?;
+    let copies = if arguments.groups > 1 {
+        arguments.replicas
+    } else {
+        Some(folders.len() as u32)
+    };
+    if let Some(count) = copies.filter(|count| count.is_multiple_of(2)) {
+        let fewer = count - 1;
         eprintln!("warning: {count} members survive no more failures than {fewer}; an odd number is best");
     }
     let shown: Vec<String> = folders.iter().map(|(_, folder)| folder.display().to_string()).collect();

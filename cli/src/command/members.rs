@@ -154,11 +154,11 @@ struct Asked {
     access: Access,
 }
 
-fn numbers(nodes: &[NodeId]) -> Vec<u32> {
+pub(super) fn numbers(nodes: &[NodeId]) -> Vec<u32> {
     nodes.iter().map(|node| node.number()).collect()
 }
 
-fn listed(nodes: &[NodeId]) -> String {
+pub(super) fn listed(nodes: &[NodeId]) -> String {
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     nodes.join(" ")
 }
@@ -316,7 +316,7 @@ fn with_code(mut answer: Answer, nodes: &[ReplicaStatus], code: &BTreeMap<NodeId
 }
 
 /// Formats lines in columns that are as wide as necessary.
-fn columns<const N: usize>(lines: &[[String; N]]) -> String {
+pub(super) fn columns<const N: usize>(lines: &[[String; N]]) -> String {
     let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
     let widths: [usize; N] = std::array::from_fn(width);
     let line = |line: &[String; N]| {

@@ -9,6 +9,7 @@ pub(crate) mod compact;
 pub(crate) mod completions;
 pub(crate) mod doubt;
 pub(crate) mod export;
+pub(crate) mod group;
 pub(crate) mod import;
 pub(crate) mod init;
 pub(crate) mod man;

@@ -80,6 +80,24 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    /// A running cluster in which each of so many groups has nodes of its own.
+    pub(crate) async fn of_groups(groups: u32, replicas: u32) -> Self {
+        let (mut cluster, all) = (Self::new(groups * replicas), Vec::from_iter(1..=groups * replicas));
+        let folders = all
+            .iter()
+            .map(|node| (*node, cluster.folder().join(format!("data-{node}"))));
+        Plimsoll::cluster()
+            .groups(groups)
+            .replicas(replicas)
+            .begin(folders)
+            .unwrap();
+        cluster.has_begun = true;
+        for node in &all {
+            cluster.start(*node, &all).await;
+        }
+        cluster
+    }
+
     /// Certificates and free ports for so many nodes, of which none runs yet.
     pub(crate) fn new(nodes: u32) -> Self {
         let folder = tempfile::tempdir().unwrap();

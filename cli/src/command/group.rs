@@ -1,0 +1,192 @@
+//! `group`: the groups of a cluster.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use plimsoll::Plimsoll;
+use plimsoll::groups::{GroupId, GroupSet, Layout};
+use plimsoll::id::NodeId;
+use plimsoll::runtime::GroupLoad;
+use serde_json::json;
+use tokio::time::{Instant, sleep_until};
+
+use super::members::{columns, listed, numbers};
+use super::{Answer, Failure};
+use crate::ask::Ask;
+use crate::ask::access::Access;
+
+const EXIT_STATUS: &str = "\
+Exit status:
+  0  the groups were listed or resumed
+  1  no node answers, the request was refused, or the results of two groups differ
+  2  invalid arguments; nothing was changed
+  3  the cluster has no groups";
+
+/// The least time over which rates are counted.
+const COUNTED_FOR: Duration = Duration::from_secs(1);
+
+/// How long the handle may need to learn the addresses of all nodes, and how often that is checked.
+const LEARNT_WITHIN: Duration = Duration::from_secs(1);
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
+
+type Loads = BTreeMap<NodeId, Vec<GroupLoad>>;
+
+/// List the groups of a cluster, or resume transactions between two of them.
+#[derive(Args)]
+#[command(after_help = EXIT_STATUS)]
+pub(crate) struct GroupArguments {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// Show each group's members, keys, size, rate, and share of transactions across groups.
+    #[command(after_help = EXIT_STATUS)]
+    List {
+        #[command(flatten)]
+        access: Access,
+    },
+    /// Accept transactions over two groups again after their results differed. Needs an administrator.
+    #[command(after_help = EXIT_STATUS)]
+    Resume {
+        /// One group.
+        group: u32,
+        /// The other one.
+        other: u32,
+        #[command(flatten)]
+        access: Access,
+    },
+}
+
+impl Ask for GroupArguments {
+    fn access(&self) -> &Access {
+        let (Action::List { access } | Action::Resume { access, .. }) = &self.action;
+        access
+    }
+
+    async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
+        let connected = database.group_loads().await;
+        let Some(layout) = database.layout() else {
+            connected.map_err(Failure::Failed)?;
+            return Err(Failure::Absent(
+                "this cluster has no groups; every member holds all data".to_owned(),
+            ));
+        };
+        let until = Instant::now() + LEARNT_WITHIN;
+        while database.asked_nodes().len() < layout.fronts().len() && Instant::now() < until {
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+        match self.action {
+            Action::List { .. } => list(database, layout).await.map_err(Failure::Failed),
+            Action::Resume { group, other, .. } => resume(database, layout, group, other).await,
+        }
+    }
+}
+
+async fn resume(database: &Plimsoll, layout: &Layout, one: u32, other: u32) -> Result<Answer, Failure> {
+    let all = layout.map().all();
+    if one == other || [one, other].iter().any(|group| !all.contains(GroupId::new(*group))) {
+        return Err(Failure::Usage(format!(
+            "name two different groups from 1 to {}",
+            all.len()
+        )));
+    }
+    let was_stopped = database.resume_groups(one, other).await.map_err(Failure::Failed)?;
+    let state = if was_stopped {
+        "are accepted again"
+    } else {
+        "were not being refused"
+    };
+    Ok(Answer::new(
+        format!("transactions over groups {one} and {other} {state}\n"),
+        json!({ "resumed": was_stopped }),
+    ))
+}
+
+/// What the nodes say of one group together.
+#[derive(Default)]
+struct Summary {
+    issued: u64,
+    across: u64,
+    stored_bytes: Option<u64>,
+    differs_from: GroupSet,
+}
+
+impl Summary {
+    fn of(group: GroupId, before: &Loads, after: &Loads) -> Self {
+        let mut summary = Self::default();
+        for node in after.keys() {
+            let [earlier, later] =
+                [before, after].map(|loads| loads.get(node)?.iter().find(|load| load.group == group));
+            let Some(later) = later else { continue };
+            let earlier = earlier.unwrap_or(later);
+            // A node that has restarted counts from zero.
+            summary.issued += later.issued.saturating_sub(earlier.issued);
+            summary.across += later.issued_across.saturating_sub(earlier.issued_across);
+            summary.stored_bytes = summary.stored_bytes.max(later.stored_bytes);
+            summary.differs_from = summary.differs_from.and(later.differs_from.iter().copied().collect());
+        }
+        summary
+    }
+}
+
+async fn list(database: &Plimsoll, layout: &Layout) -> Result<Answer, String> {
+    let (began, before) = (Instant::now(), database.group_loads().await?);
+    sleep_until(began + COUNTED_FOR).await;
+    let (seconds, after) = (began.elapsed().as_secs_f64(), database.group_loads().await?);
+    let mut lines = vec![
+        [
+            "group",
+            "members",
+            "answering",
+            "on disk",
+            "per second",
+            "across groups",
+        ]
+        .map(str::to_owned),
+    ];
+    let (mut keys_text, mut groups, mut differing) = (String::new(), Vec::new(), None);
+    for group in layout.map().all().iter() {
+        let (number, members, keys) = (group.number(), layout.members(group), layout.map().keys_of(group));
+        let answering: Vec<_> = members
+            .iter()
+            .copied()
+            .filter(|member| after.contains_key(member))
+            .collect();
+        let summary = Summary::of(group, &before, &after);
+        let rate = summary.issued as f64 / seconds;
+        let share = (summary.issued > 0).then(|| summary.across as f64 / summary.issued as f64);
+        let partners: Vec<_> = summary.differs_from.iter().map(GroupId::number).collect();
+        lines.push([
+            number.to_string(),
+            listed(members),
+            format!("{} of {}", answering.len(), members.len()),
+            summary.stored_bytes.map_or("-".to_owned(), |bytes| {
+                format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
+            }),
+            format!("{rate:.0}"),
+            share.map_or("-".to_owned(), |share| format!("{:.0} %", 100.0 * share)),
+        ]);
+        keys_text.extend(keys.iter().map(|keys| format!("group {number}: {keys}\n")));
+        differing = differing.or(partners
+            .first()
+            .map(|partner| plimsoll::Refusal::GroupsDiffer(number, *partner)));
+        groups.push(json!({
+            "group": number,
+            "members": numbers(members),
+            "answering": numbers(&answering),
+            "keys": keys,
+            "stored_bytes": summary.stored_bytes,
+            "transactions_per_s": rate,
+            "share_across": share,
+            "differs_from": partners,
+        }));
+    }
+    let answer = Answer::new(format!("{}\n{keys_text}", columns(&lines)), json!({ "groups": groups }));
+    Ok(match differing {
+        Some(refusal) => answer.failed(refusal.to_string()),
+        None => answer,
+    })
+}

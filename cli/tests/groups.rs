@@ -1,0 +1,79 @@
+//! `init --groups` and `group`, with real processes.
+
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
+
+use std::fs;
+use std::path::Path;
+use std::process::Output;
+
+use serde_json::{Value, json};
+
+use crate::support::{Cluster, plimsoll, refused, succeeded};
+
+fn init(folder: &Path, options: &str, rules: &str) -> Output {
+    let file = folder.join("rules.toml");
+    fs::write(&file, rules).unwrap();
+    let paths = [
+        "init",
+        "--out",
+        folder.to_str().unwrap(),
+        "--place",
+        file.to_str().unwrap(),
+    ];
+    plimsoll(&Vec::from_iter(paths.into_iter().chain(options.split(' '))))
+}
+
+#[test]
+fn impossible_groups_and_rules_are_named_and_nothing_is_written() {
+    let (folder, six) = (tempfile::tempdir().unwrap(), "--nodes 6 --groups 2");
+    for (options, rule, cause) in [
+        ("--nodes 5 --groups 2", "table = 'a', group = 1", "3 equal zones"),
+        ("--nodes 6 --groups 0", "table = 'a', group = 1", "1 to 64 groups"),
+        (
+            "--nodes 6 --groups 1 --replicas 3",
+            "table = 'a', group = 1",
+            "at least two groups",
+        ),
+        (six, "table = 'a', group = 3", "group 3, which does not exist"),
+        (six, "table = 'a', hashed_by = 'int'", "cannot be hashed by `int`"),
+        (
+            six,
+            "table = 'a', group = 1, buckets = 8",
+            "rule 1 needs exactly one of",
+        ),
+        (six, "prefix = 'a', hashed_by = 'u8'", "needs `table`"),
+        (six, "tabel = 'a', group = 1", "unknown field `tabel`"),
+    ] {
+        let told = refused(&init(folder.path(), options, &format!("place = [{{ {rule} }}]")), 2);
+        assert!(told.contains(cause) && !folder.path().join("node-1").exists(), "{told}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_are_listed_as_they_were_placed_and_only_administrators_resume_them() {
+    let mut cluster = Cluster::new(2);
+    let rules = "\u{feff}[[place]]\r\ntable = 'prices'\r\ngroup = 2\r\n";
+    succeeded(&init(cluster.folder(), "--nodes 2 --groups 2 --replicas 1", rules));
+    cluster.has_begun = true;
+    // The second node starts with an empty directory, and learns the layout from the first.
+    fs::rename(cluster.folder().join("node-1"), cluster.folder().join("data-1")).unwrap();
+    for node in [1, 2] {
+        cluster.start(node, &[1, 2]).await;
+    }
+    cluster.asked(&[2], &["put", "a", "1"]).await;
+    let listed: Value = serde_json::from_str(&cluster.asked(&[2], &["group", "list", "--json"]).await).unwrap();
+    let seen = [0, 1].map(|index| {
+        let group = &listed["groups"][index];
+        (
+            group["members"].clone(),
+            group["keys"].as_array().unwrap().contains(&json!("table prices")),
+        )
+    });
+    assert_eq!(seen, [(json!([1]), false), (json!([2]), true)]);
+    let resume = ["group", "resume", "1", "2"];
+    assert!(refused(&cluster.ask(&[1], &resume).await, 1).contains("admin"));
+    assert!(succeeded(&cluster.ask_as("admin", &[1], &resume).await).contains("were not being refused"));
+
+    let undivided = Cluster::of_groups(1, 1).await;
+    assert!(refused(&undivided.ask(&[1], &["group", "list"]).await, 3).contains("has no groups"));
+}

@@ -19,7 +19,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -132,28 +132,29 @@ def stop(process: subprocess.Popen[str], how: signal.Signals) -> None:
         process.wait()
 
 
-def free_ports(kind: socket.SocketKind) -> dict[int, int]:
+def free_ports(kind: socket.SocketKind, nodes: Iterable[int] = NODES) -> dict[int, int]:
     """Finds a free loopback port for each node."""
     with ExitStack() as stack:
-        sockets = {n: stack.enter_context(socket.socket(type=kind)) for n in NODES}
+        sockets = {n: stack.enter_context(socket.socket(type=kind)) for n in nodes}
         for each in sockets.values():
             each.bind(("127.0.0.1", 0))
         return {n: each.getsockname()[1] for n, each in sockets.items()}
 
 
 class Plimsoll:
-    """Three `plimsoll serve` processes."""
+    """A cluster of `plimsoll serve` processes."""
 
-    def __init__(self, stack: ExitStack, program: str) -> None:
-        self.program, self.programs = program, Programs(stack)
-        self.programs.run(program, "certs", "all", "--nodes=3", "--out=credentials")
-        self.programs.run(program, "init", "--nodes=3", "--out=data")
-        at = {n: f"127.0.0.1:{port}" for n, port in free_ports(socket.SOCK_DGRAM).items()}
-        peers = [f"--peer={n}={at[n]}" for n in NODES]
-        self.nodes = [f"--node={n}={at[n]}" for n in NODES]
-        http = free_ports(socket.SOCK_STREAM)
+    def __init__(self, stack: ExitStack, program: str, count: int = 3, groups: int = 1) -> None:
+        self.program, self.programs, numbers = program, Programs(stack), range(1, count + 1)
+        divided = [f"--groups={groups}"] if groups > 1 else []
+        self.programs.run(program, "certs", "all", f"--nodes={count}", "--out=credentials")
+        self.programs.run(program, "init", f"--nodes={count}", *divided, "--out=data")
+        at = {n: f"127.0.0.1:{port}" for n, port in free_ports(socket.SOCK_DGRAM, numbers).items()}
+        peers = [f"--peer={n}={at[n]}" for n in numbers]
+        self.nodes = [f"--node={n}={at[n]}" for n in numbers]
+        http = free_ports(socket.SOCK_STREAM, numbers)
         self.http = f"127.0.0.1:{http[1]}"
-        for n in NODES:
+        for n in numbers:
             own = [f"--folder=data/node-{n}", f"--credentials=credentials/node-{n}"]
             own += [f"--listen={at[n]}", f"--http=127.0.0.1:{http[n]}"]
             self.programs.serve(program, "serve", *own, *peers, stop_with=signal.SIGTERM)

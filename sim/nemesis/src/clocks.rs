@@ -114,6 +114,7 @@ impl fmt::Display for Kept {
 pub async fn clocks(settings: &ClockSettings, tell: impl Fn(&Kept)) -> Result<(), Trouble> {
     let seed = Seed(0);
     let site = Site {
+        groups: 1,
         program: &settings.program,
         serve: &[],
         folder: &settings.folder,

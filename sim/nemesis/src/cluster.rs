@@ -109,6 +109,7 @@ pub(crate) struct Site<'a> {
     /// Where everything of it lies.
     pub(crate) folder: &'a Path,
     pub(crate) nodes: u32,
+    pub(crate) groups: u32,
     pub(crate) links: Arc<Links>,
     /// What is preloaded into the nodes.
     pub(crate) shim: Option<Shim>,
@@ -127,16 +128,18 @@ impl Cluster {
             serve,
             folder,
             nodes,
+            groups,
             links,
             shim,
         } = site;
         let (count, credentials) = (nodes.to_string(), folder.join("credentials").display().to_string());
         process::run(program, &["certs", "all", "--nodes", &count, "--out", &credentials]).await?;
-        process::run(
-            program,
-            &["init", "--nodes", &count, "--out", &folder.display().to_string()],
-        )
-        .await?;
+        let (out, divided) = (folder.display().to_string(), format!("--groups={groups}"));
+        // The program of an earlier release does not know the option.
+        let init = ["init", "--nodes", &count, "--out", &out]
+            .into_iter()
+            .chain((groups > 1).then_some(&*divided));
+        process::run(program, &Vec::from_iter(init)).await?;
         let shim = match shim {
             Some(shim) => Some((shim, compile(shim, folder).await?)),
             None => None,

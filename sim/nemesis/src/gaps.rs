@@ -168,6 +168,7 @@ pub async fn gaps(settings: &GapSettings, tell: impl Fn(&Cost)) -> Result<(), Tr
             let links = Links::new(Seed(0));
             let _distances = links.set_apart(settings.round_trips);
             let site = Site {
+                groups: 1,
                 program: &settings.program,
                 serve: &settings.serve,
                 folder: &folder,

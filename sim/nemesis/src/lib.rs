@@ -58,6 +58,6 @@ pub use judge::{Bounds, Judgement, Tally};
 pub use losses::{LossSettings, Waited, losses};
 pub use outages::outages;
 pub use probes::probes;
-pub use run::{Report, Settings, run};
+pub use run::{Report, Settings, run, run_with_groups};
 pub use trial::trial;
 pub use trouble::Trouble;

@@ -83,6 +83,7 @@ impl fmt::Display for Waited {
 pub async fn losses(settings: &LossSettings, tell: impl Fn(&Waited)) -> Result<(), Trouble> {
     let links = Links::new(Seed(0));
     let site = Site {
+        groups: 1,
         program: &settings.program,
         serve: &settings.serve,
         folder: &settings.folder,

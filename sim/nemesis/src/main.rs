@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use plimsoll_nemesis::{
     Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, gaps, losses, outages,
-    probes, run, summary, trial,
+    probes, run_with_groups, summary, trial,
 };
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
@@ -166,10 +166,13 @@ struct RunArguments {
     /// How long faults begin.
     #[arg(long, value_name = "T", default_value = "60", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
-    /// How many nodes the cluster has, 3 or 5.
-    #[arg(long, value_name = "N", default_value = "3", value_parser = nodes)]
+    /// How many nodes the cluster has, 3 or 5. With groups: 3, 6, 9 or 12.
+    #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u32).range(3..=12))]
     nodes: u32,
-    /// The classes of faults. Default: all.
+    /// Among how many groups the keys are divided. One member of each may be harmed at a time.
+    #[arg(long, value_name = "N", default_value = "1")]
+    groups: u32,
+    /// The classes of faults. Default: all, and with groups those that replace no node.
     #[arg(long, value_name = "CLASS,..", value_delimiter = ',')]
     only: Vec<Class>,
     /// How many runs to make, each with the seed after that of the one before and with a new
@@ -432,13 +435,25 @@ fn any_seed() -> u64 {
 }
 
 async fn run_one(arguments: &RunArguments, program: &Path, seed: u64) -> Result<bool, String> {
-    let classes = match arguments.only.is_empty() {
-        true => Class::all(),
-        false => arguments.only.clone(),
+    let groups = arguments.groups;
+    if groups == 1 {
+        nodes(&arguments.nodes.to_string())?;
+    }
+    let is_possible =
+        |class: &Class| groups == 1 || !matches!(class, Class::Replace | Class::Wipe | Class::Restore | Class::Copy);
+    let classes = match arguments.only.iter().find(|class| !is_possible(class)) {
+        Some(class) => return Err(format!("`{}` replaces a node, which groups cannot do", class.name())),
+        None if arguments.only.is_empty() => Class::all().into_iter().filter(is_possible).collect(),
+        None => arguments.only.clone(),
+    };
+    let divided = if groups > 1 {
+        format!(" --groups {groups}")
+    } else {
+        String::new()
     };
     let names: Vec<String> = classes.iter().map(|class| class.name()).collect();
     let (nodes, seconds, names) = (arguments.nodes, arguments.seconds, names.join(","));
-    println!("plimsoll-nemesis run --seed {seed} --seconds {seconds} --nodes {nodes} --only {names}");
+    println!("plimsoll-nemesis run --seed {seed} --seconds {seconds} --nodes {nodes}{divided} --only {names}");
     let folder = folder()?;
     let settings = Settings {
         program: program.to_owned(),
@@ -454,7 +469,7 @@ async fn run_one(arguments: &RunArguments, program: &Path, seed: u64) -> Result<
             ..Bounds::default()
         },
     };
-    match run(&settings).await {
+    match run_with_groups(&settings, groups).await {
         Ok(report) => {
             print!("{report}");
             if arguments.keep || !report.is_passed() {

@@ -6,6 +6,7 @@ use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 use plimsoll::protocol::Change;
 use plimsoll::protocol::node::Standing;
+use plimsoll::runtime::GroupStatus;
 use plimsoll::runtime::ReplicaStatus;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -170,12 +171,15 @@ fn sound(node: NodeId, found: &[ReplicaStatus]) -> Result<(), String> {
     if !own.members.contains(&node) {
         return Err(format!("it is no member of epoch {}", own.epoch));
     }
-    let furthest_ms = found
+    let is_held = |group: &&GroupStatus| group.members.contains(&node);
+    let evaluated = own
+        .groups
         .iter()
-        .map(|status| status.evaluated.unix_millis())
-        .max()
-        .unwrap_or_default();
-    let behind_ms = furthest_ms.saturating_sub(own.evaluated.unix_millis());
+        .filter(is_held)
+        .map(|group| group.evaluated)
+        .fold(own.evaluated, Ord::min);
+    let furthest = found.iter().map(|status| status.evaluated).fold(evaluated, Ord::max);
+    let behind_ms = furthest.unix_millis() - evaluated.unix_millis();
     match behind_ms < BEHIND_MS {
         true => Ok(()),
         false => Err(format!("it has evaluated {behind_ms} ms less than another one")),

@@ -45,6 +45,7 @@ struct Outages {
 pub async fn outages(program: &Path, folder: &Path, tell: impl Fn(&str)) -> Result<(), Trouble> {
     let (seed, shim) = (Seed(0), Some(Shim::Outage));
     let site = Site {
+        groups: 1,
         program,
         serve: &[],
         folder,

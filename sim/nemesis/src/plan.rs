@@ -31,6 +31,7 @@ const FOR_GOOD_FROM: f64 = 0.7;
 pub(crate) struct Outline {
     pub(crate) seed: u64,
     pub(crate) nodes: usize,
+    pub(crate) groups: u32,
     /// No fault begins later.
     pub(crate) lasts: Duration,
     /// At least one.
@@ -43,7 +44,7 @@ impl Outline {
         assert!(!self.classes.is_empty(), "there is a class to draw from");
         let mut random = Seed(self.seed).stream("nemesis.plan");
         let mut faults: Vec<Fault> = Vec::new();
-        let mut budget = Budget::new(self.nodes);
+        let mut budget = Budget::new(self.nodes, self.groups);
         // The faults whose nodes have not recovered, by their number.
         let mut open: Vec<usize> = Vec::new();
         // Classes that are still to come before any comes again: so a short run has most of them.
@@ -150,6 +151,7 @@ mod tests {
 
     fn outline(seed: u64, nodes: usize) -> Outline {
         Outline {
+            groups: 1,
             seed,
             nodes,
             lasts: Duration::from_secs(300),

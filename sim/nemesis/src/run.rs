@@ -75,7 +75,17 @@ pub struct Report {
 /// [`Trouble::Harness`] where it could not be made, or not to its end. What the product did wrong
 /// is in the report, but for a cluster that does not even begin.
 pub async fn run(settings: &Settings) -> Result<Report, Trouble> {
+    run_with_groups(settings, 1).await
+}
+
+/// The same on a cluster with so many groups. If there are several, each has three members.
+///
+/// # Errors
+///
+/// As for [`run`].
+pub async fn run_with_groups(settings: &Settings, groups: u32) -> Result<Report, Trouble> {
     let outline = Outline {
+        groups,
         seed: settings.seed,
         nodes: settings.nodes as usize,
         lasts: settings.lasts,
@@ -90,6 +100,7 @@ pub async fn run(settings: &Settings) -> Result<Report, Trouble> {
     let seed = Seed(settings.seed);
     let needs_clocks = settings.classes.iter().any(|class| class.needs_clocks());
     let site = Site {
+        groups,
         program: &settings.program,
         serve: &settings.serve,
         folder: &settings.folder,
@@ -126,6 +137,7 @@ pub async fn run(settings: &Settings) -> Result<Report, Trouble> {
     let storm = Arc::new(Storm {
         cluster: Arc::clone(&cluster),
         observer,
+        groups,
         journal: Arc::clone(&journal),
     });
     let mut troubles = Vec::new();

@@ -40,6 +40,7 @@ const WORK_MIN: Duration = Duration::from_secs(1);
 pub(crate) struct Storm {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) observer: Observer,
+    pub(crate) groups: u32,
     pub(crate) journal: Arc<Journal>,
 }
 
@@ -64,7 +65,7 @@ impl Storm {
     ) -> Result<(), Trouble> {
         let start = Instant::now();
         let mut raging = Raging {
-            budget: Budget::new(self.cluster.seats()),
+            budget: Budget::new(self.cluster.seats(), self.groups),
             tasks: JoinSet::new(),
         };
         // How much later everything is than it was planned.

@@ -47,6 +47,7 @@ pub async fn trial(trial: &Trial, program: &Path, folder: &Path) -> Result<Measu
     };
     let _imposed: Vec<Imposed> = conditions(trial).into_iter().map(|one| links.impose(one)).collect();
     let site = Site {
+        groups: 1,
         program,
         serve: &[format!("--profile={profile}")],
         folder,

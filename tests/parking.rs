@@ -5,19 +5,21 @@ use crate::cluster;
 use cluster::{Cluster, node};
 use plimsoll::protocol::config::Profile;
 
-/// Clients of these nodes submit a transaction every 10 ms, and the third node dies after 5 s.
+/// Clients of these nodes submit a transaction every 10 ms, and the third node dies `late_ms`
+/// after one of them, at about 5 s.
 /// *Gives* the longest time between two answers to clients of the first node, in milliseconds.
-fn longest_wait_ms(mut cluster: Cluster, busy: &[u32]) -> f64 {
+fn longest_wait_ms(mut cluster: Cluster, busy: &[u32], late_ms: u64) -> f64 {
     const DIES_MS: u64 = 5_000;
     let mut of_first = Vec::new();
     cluster.run_until_ms(2_000);
     for at_ms in (2_000..DIES_MS + 2_000).step_by(10) {
-        if at_ms == DIES_MS {
-            cluster.crash(node(3));
-        }
         for id in busy.iter().filter(|id| at_ms < DIES_MS || **id != 3) {
             let request = cluster.submit(node(*id), at_ms * 10 + u64::from(*id));
             of_first.extend((*id == 1).then_some(request));
+        }
+        if at_ms + 10 == DIES_MS {
+            cluster.run_until_ms(at_ms + late_ms);
+            cluster.crash(node(3));
         }
         cluster.run_until_ms(at_ms + 10);
     }
@@ -31,13 +33,17 @@ fn longest_wait_ms(mut cluster: Cluster, busy: &[u32]) -> f64 {
 
 #[test]
 fn the_death_of_a_coordinator_without_clients_costs_the_others_little_or_nothing() {
-    let apart = |profile: Profile, delay_ms| {
-        let wait_ms = |busy| longest_wait_ms(Cluster::new(3, delay_ms, profile.clone()), busy);
+    let apart = |profile: Profile, delay_ms, late_ms| {
+        let wait_ms = |busy| longest_wait_ms(Cluster::new(3, delay_ms, profile.clone()), busy, late_ms);
         (wait_ms(&[1]), wait_ms(&[1, 3]))
     };
-    let (parked, busy) = apart(Profile::lan(), 1);
-    assert!(parked < 15.0 && busy > 50.0, "{parked} and {busy} ms");
-    let (parked, busy) = apart(Profile::wan(), 40);
+    // A transaction that meets the change of the epoch waits for it, which takes up to four round
+    // trips. None waits until the death is noticed.
+    for late_ms in [2, 6, 10] {
+        let (parked, busy) = apart(Profile::lan(), 1, late_ms);
+        assert!(parked < 19.0 && busy > 50.0, "{parked} and {busy} ms");
+    }
+    let (parked, busy) = apart(Profile::wan(), 40, 10);
     assert!(parked < busy - 100.0, "{parked} and {busy} ms");
 }
 

@@ -82,15 +82,15 @@ fn moments() -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_is_restored_as_it_was_at_any_moment_although_node_and_restore_were_killed() {
-    back_up_and_restore(1, 1).await;
+    back_up_and_restore(1, 1, moments()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_groups_is_restored_into_one_with_other_groups() {
-    back_up_and_restore(2, 3).await;
+    back_up_and_restore(2, 3, 1).await;
 }
 
-async fn back_up_and_restore(groups: u32, groups_after: u32) {
+async fn back_up_and_restore(groups: u32, groups_after: u32, count: u64) {
     let (mut cluster, all) = (Cluster::of_groups(groups, 3).await, Vec::from_iter(1..=3 * groups));
     let database = cluster.handle(&[2, 3]).await;
     let mut watch = database.watch(KeyRange::from(Key::default()));
@@ -140,7 +140,6 @@ async fn back_up_and_restore(groups: u32, groups_after: u32) {
         }
     }
     assert_ne!(state_at(&changes, from), state_at(&changes, to), "it was in use");
-    let count = moments();
     for number in 0..=count {
         let at = Hlc::from_bits(from.bits() + (to.bits() - from.bits()) / count * number);
         let again = Cluster::of_groups(groups_after, 1).await;

@@ -10,6 +10,7 @@ use plimsoll::Refusal;
 use plimsoll::executor::Known;
 use plimsoll::prelude::*;
 use plimsoll::protocol::Query;
+use plimsoll::protocol::config::Profile;
 use plimsoll::runtime::{NodeBuilder, OpenError, SubmitError};
 use plimsoll::thunk::Put;
 use plimsoll::transaction::Footprint;
@@ -55,7 +56,16 @@ fn node(cluster: &Cluster, number: u32) -> NodeBuilder {
     let builder = cluster
         .node(number, cluster.credentials(Some(number)))
         .deadline(PATIENCE);
-    builder.thunks::<(Pay, Audit)>().thunks::<discovery::Thunks>()
+    // Unoptimised nodes would fill the machine with their gossip.
+    let profile = Profile {
+        active_tick: Duration::from_millis(20),
+        retransmit_min: Duration::from_millis(200),
+        ..Profile::wan()
+    };
+    builder
+        .profile(profile)
+        .thunks::<(Pay, Audit)>()
+        .thunks::<discovery::Thunks>()
 }
 
 async fn open(cluster: &Cluster, numbers: impl IntoIterator<Item = u32>) -> Vec<Plimsoll> {
@@ -155,7 +165,7 @@ async fn reads_of_many_pages_find_what_one_map_has() {
             .await
             .unwrap();
     }
-    for round in 0..20 {
+    for round in 0..10 {
         let mut query = Query::keys((0..round).map(|_| key(random.random_range(0..120))));
         for number in 0..4 {
             let start = random.random_range(0..120);

@@ -139,7 +139,13 @@ impl Cluster {
     /// serves.
     pub(crate) async fn start(&mut self, node: u32, members: &[u32]) {
         let says = format!("n{node} serves at {}", self.address(node));
-        self.start_with(node, members, "", &says).await;
+        // So many unoptimised nodes would fill the machine with their gossip.
+        let settings = if members.len() > 5 {
+            "profile = 'wan'\ntick = '25ms'"
+        } else {
+            ""
+        };
+        self.start_with(node, members, settings, &says).await;
     }
 
     /// Starts a node that learns from this member, which another process runs.

@@ -126,11 +126,11 @@ pub(super) fn refused(answers: &AnswerLedger) -> Answer {
     Answer::Reply(Reply::Refused(Refusal::AnswersWait { limit }))
 }
 
-/// The first page of a query and its size, from [the pages](Values::PAGE_BYTES) of its groups.
+/// The first page of a query and its size, from [the pages](Values::page_bytes) of its groups.
 pub(super) fn gathered(at: Hlc, query: &Query, values: &Values) -> (Page, usize) {
     let (mut found, mut bytes, mut within) = (executor::Answer::default(), 0, None);
     for key in &query.keys {
-        if bytes >= Values::PAGE_BYTES {
+        if bytes >= Values::page_bytes(query) {
             break;
         }
         let entry = values.get(key).map(|value| (key.clone(), value));
@@ -138,13 +138,13 @@ pub(super) fn gathered(at: Hlc, query: &Query, values: &Values) -> (Page, usize)
         found.keys.push(entry.map(|(_, value)| value));
     }
     for scan in &query.ranges {
-        if bytes >= Values::PAGE_BYTES {
+        if bytes >= Values::page_bytes(query) {
             break;
         }
         let (range, mut entries, mut taken) = (scan.range.of_users(), Vec::new(), bytes);
         for entry in values.scan(&range, Portion::of_entries(scan.limit), scan.direction) {
             taken += Values::weight_of(&entry);
-            within = (taken >= Values::PAGE_BYTES && entries.len() + 1 < scan.limit)
+            within = (taken >= Values::page_bytes(query) && entries.len() + 1 < scan.limit)
                 .then(|| (entry.0.clone(), entries.len() + 1));
             entries.push(entry);
             if within.is_some() {

@@ -58,13 +58,17 @@ impl<V: Versions> Own<'_, V> {
         }))
     }
 
-    /// What the group has of a query, up to the entry that fills [a page](Values::PAGE_BYTES).
+    /// What the group has of a query, up to the entry that fills [a page](Values::page_bytes).
     pub(super) fn page(&self, query: &Query) -> Values {
         let (mut taken, mut bytes) = (Vec::new(), 0);
-        for entry in self.entries(query.keys.iter(), query.ranges.iter().cloned(), Values::PAGE_BYTES) {
+        for entry in self.entries(
+            query.keys.iter(),
+            query.ranges.iter().cloned(),
+            Values::page_bytes(query),
+        ) {
             bytes += Values::weight_of(&entry);
             taken.push(entry);
-            if bytes >= Values::PAGE_BYTES {
+            if bytes >= Values::page_bytes(query) {
                 break;
             }
         }

@@ -128,14 +128,7 @@ impl Step<'_> {
             let group = &self.host.groups[&group];
             group.check_available(self.root, now)?;
             // If the group has died, each further record would hold up keys of its partners.
-            if route.is_across()
-                && !self.host.layout.is_uniform()
-                && group.lags_by(2 * self.root.profile().fetch_after, self.root, now)
-            {
-                // An idle group lags too.
-                self.root.rouse(self.now);
-                is_open = false;
-            }
+            is_open &= !(route.is_across() && !self.host.layout.is_uniform() && group.may_have_died(self.root, now));
             is_open &= group.node.state.check_takes(&self.root.process, now)?;
             is_open &= !self
                 .root

@@ -177,10 +177,12 @@ impl Node {
         self.process.pacing.is_busy(now, self.profile())
     }
 
-    /// Makes all nodes tick fast, as a request would.
-    pub(crate) fn rouse(&mut self, now: Now) {
-        let promised = self.state.promised();
-        self.state.want(&mut self.process, promised, now);
+    /// Whether there has been traffic for so long.
+    pub(crate) fn is_active_for(&self, time: Duration, now: Monotonic) -> bool {
+        self.process
+            .pacing
+            .active_since(now, self.profile())
+            .is_some_and(|since| now.since(since) > time)
     }
 
     /// The latest start of an epoch in any group, as far as this node knows.

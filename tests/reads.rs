@@ -397,7 +397,14 @@ async fn many_scans_at_once_over_one_connection_wait_for_room_and_are_answered()
     let cluster = Cluster::new("scans", 3);
     let mut nodes = Vec::new();
     for node in 1..=3 {
-        nodes.push(cluster.open(node).await);
+        let builder = cluster.node(node, cluster.credentials(Some(node)));
+        nodes.push(
+            builder
+                .deadline(crate::loopback::PATIENCE)
+                .open()
+                .await
+                .expect("it opens"),
+        );
     }
     for number in 0..VALUES {
         let entries = vec![(

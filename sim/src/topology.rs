@@ -70,10 +70,10 @@ impl Topology {
         }
     }
 
-    /// Whether a node serves clients. Without groups, all do.
+    /// Whether a node serves clients. Without groups or with zones, all do.
     pub fn is_front(&self, node: usize) -> bool {
         self.layout()
-            .is_none_or(|layout| layout.fronts().contains(&self.id_of(node)))
+            .is_none_or(|layout| layout.seating().is_some() || layout.fronts().contains(&self.id_of(node)))
     }
 
     /// The nodes of a region that serve clients, ascending.

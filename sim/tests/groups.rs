@@ -149,7 +149,7 @@ fn what_groups_cannot_do_is_refused_with_its_reason() {
         (
             "groups-lan",
             "faults.change=[{at_s=1,node=1,leaves=2}]",
-            "members and coordinators are fixed",
+            "members can change only with zones",
         ),
         ("groups-lan", "world.groups.fronts=[16]", "there is no node 16"),
         (
@@ -201,6 +201,8 @@ fn each_bug_between_groups_breaks_its_invariant() {
             GroupBug::OwnBounds => (swarm, "I-30"),
             // These show only where nodes have different code, as in the walks of the model.
             GroupBug::CrossZone | GroupBug::NoPairDigest => continue,
+            // See `moves.rs`.
+            GroupBug::LearnerForgotten | GroupBug::EarlyDelete => continue,
         };
         assert_caught(&bug.to_string(), scenario, invariant);
     }

@@ -11,7 +11,7 @@ use plimsoll::executor::Known;
 use plimsoll::prelude::*;
 use plimsoll::protocol::Query;
 use plimsoll::protocol::config::Profile;
-use plimsoll::runtime::{NodeBuilder, OpenError, SubmitError};
+use plimsoll::runtime::{NodeBuilder, SubmitError};
 use plimsoll::thunk::Put;
 use plimsoll::transaction::Footprint;
 use rand::{RngExt, SeedableRng};
@@ -209,7 +209,7 @@ async fn keys_are_discovered_in_groups_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_group_keeps_no_client_from_the_others_and_no_node_joins() {
+async fn a_dead_group_keeps_no_client_from_the_others() {
     let cluster = cluster("groups-dead", 3, 1);
     let nodes = open(&cluster, 1..=2).await;
     let client = client(&cluster, 1).await;
@@ -219,7 +219,6 @@ async fn a_dead_group_keeps_no_client_from_the_others_and_no_node_joins() {
         matches!(nodes[0].status(id).await.unwrap().known, Known::Settled { .. })
     })
     .await;
-    assert!(matches!(node(&cluster, 4).open().await, Err(OpenError::NotInLayout(_))));
     close(nodes).await;
 }
 

@@ -7,19 +7,20 @@ use clap::{Args, Subcommand};
 use plimsoll::Plimsoll;
 use plimsoll::groups::{GroupId, GroupSet, Layout};
 use plimsoll::id::NodeId;
+use plimsoll::protocol::Change;
 use plimsoll::runtime::GroupLoad;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
-use super::members::{columns, listed, numbers};
+use super::members::{Asked, columns, listed, numbers};
 use super::{Answer, Failure};
 use crate::ask::Ask;
-use crate::ask::access::Access;
+use crate::ask::access::{Access, node_number};
 
 const EXIT_STATUS: &str = "\
 Exit status:
-  0  the groups were listed or resumed
-  1  no node answers, the request was refused, or the results of two groups differ
+  0  done
+  1  no node answers, the request failed or is unfinished, or the results of two groups differ
   2  invalid arguments; nothing was changed
   3  the cluster has no groups";
 
@@ -32,7 +33,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 type Loads = BTreeMap<NodeId, Vec<GroupLoad>>;
 
-/// List the groups of a cluster, or resume transactions between two of them.
+/// List, move and repair the groups of a cluster.
 #[derive(Args)]
 #[command(after_help = EXIT_STATUS)]
 pub(crate) struct GroupArguments {
@@ -48,6 +49,30 @@ enum Action {
         #[command(flatten)]
         access: Access,
     },
+    /// Move a group to other members of the cluster, while it serves. Needs an administrator.
+    ///
+    /// Each node takes over from the group's member in its own zone. The command waits until the data
+    /// is copied. If it is interrupted the move goes on; run it again to wait for it.
+    #[command(after_help = EXIT_STATUS)]
+    Move {
+        /// The group.
+        group: u32,
+        /// The new members, at most one of each zone, such as 7,8,9.
+        #[arg(long, required = true, value_name = "NODES", value_delimiter = ',', value_parser = node_number)]
+        to: Vec<u32>,
+        #[command(flatten)]
+        asked: Asked,
+    },
+    /// Replace a quarantined replica by a copy from the majority. Needs an administrator.
+    ///
+    /// First give the node the same code as the others, or it will diverge again.
+    #[command(after_help = EXIT_STATUS, mut_arg("at", |at| at.required(true).help("The node with the replica")))]
+    Rebuild {
+        /// The group.
+        group: u32,
+        #[command(flatten)]
+        asked: Asked,
+    },
     /// Accept transactions over two groups again after their results differed. Needs an administrator.
     #[command(after_help = EXIT_STATUS)]
     Resume {
@@ -62,8 +87,10 @@ enum Action {
 
 impl Ask for GroupArguments {
     fn access(&self) -> &Access {
-        let (Action::List { access } | Action::Resume { access, .. }) = &self.action;
-        access
+        match &self.action {
+            Action::List { access } | Action::Resume { access, .. } => access,
+            Action::Move { asked, .. } | Action::Rebuild { asked, .. } => &asked.access,
+        }
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
@@ -78,9 +105,18 @@ impl Ask for GroupArguments {
         while database.asked_nodes().len() < layout.fronts().len() && Instant::now() < until {
             tokio::time::sleep(LOOK_AGAIN).await;
         }
-        match self.action {
+        match &self.action {
+            Action::Move { group, to, asked } => {
+                let (group, to) = (GroupId::new(*group), to.iter().copied().map(NodeId::new).collect());
+                asked.change(database, None, Change::Move { group, to }).await
+            }
+            Action::Rebuild { group, asked } => {
+                asked
+                    .change(database, None, Change::Rebuild(GroupId::new(*group)))
+                    .await
+            }
             Action::List { .. } => list(database, layout).await.map_err(Failure::Failed),
-            Action::Resume { group, other, .. } => resume(database, layout, group, other).await,
+            Action::Resume { group, other, .. } => resume(database, layout, *group, *other).await,
         }
     }
 }
@@ -149,7 +185,10 @@ async fn list(database: &Plimsoll, layout: &Layout) -> Result<Answer, String> {
     ];
     let (mut keys_text, mut groups, mut differing) = (String::new(), Vec::new(), None);
     for group in layout.map().all().iter() {
-        let (number, members, keys) = (group.number(), layout.members(group), layout.map().keys_of(group));
+        let (number, keys) = (group.number(), layout.map().keys_of(group));
+        let loads = after.values().flatten().filter(|load| load.group == group);
+        let newest = loads.max_by_key(|load| (load.epoch, load.learners.len()));
+        let GroupLoad { members, learners, .. } = newest.ok_or("the nodes do not report their groups")?;
         let answering: Vec<_> = members
             .iter()
             .copied()
@@ -161,7 +200,10 @@ async fn list(database: &Plimsoll, layout: &Layout) -> Result<Answer, String> {
         let partners: Vec<_> = summary.differs_from.iter().map(GroupId::number).collect();
         lines.push([
             number.to_string(),
-            listed(members),
+            match learners.is_empty() {
+                true => listed(members),
+                false => format!("{}, moving to {}", listed(members), listed(learners)),
+            },
             format!("{} of {}", answering.len(), members.len()),
             summary.stored_bytes.map_or("-".to_owned(), |bytes| {
                 format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
@@ -176,6 +218,7 @@ async fn list(database: &Plimsoll, layout: &Layout) -> Result<Answer, String> {
         groups.push(json!({
             "group": number,
             "members": numbers(members),
+            "moving_to": numbers(learners),
             "answering": numbers(&answering),
             "keys": keys,
             "stored_bytes": summary.stored_bytes,

@@ -44,6 +44,9 @@ id); the command waits until it has caught up. A node may be removed while it is
 it can be shut down, and its id can never be used again. Changes need administrator credentials,
 such as `admin` from `plimsoll certs all`.
 
+With groups, a new node holds no data until `plimsoll group move` gives it some, a replacement takes
+over the zone and the groups of the old node, and only a node without groups can be removed.
+
 Exit status:
   0  the members were changed or listed
   1  the change failed, or its outcome is unknown; see the message and `plimsoll member list`
@@ -77,6 +80,9 @@ enum What {
         /// The learner's id.
         #[arg(value_name = "N", value_parser = node_number)]
         joins: u32,
+        /// Its zone, from 1. A cluster with groups needs it.
+        #[arg(long, value_name = "ZONE")]
+        zone: Option<u32>,
         #[command(flatten)]
         asked: Asked,
     },
@@ -145,13 +151,13 @@ fn place(text: &str) -> Result<Timestamp, String> {
 
 /// The node that carries out a change.
 #[derive(Args)]
-struct Asked {
+pub(super) struct Asked {
     /// The node that carries out the change. Default: the first member that answers and is not
     /// being removed.
     #[arg(long, value_name = "N", value_parser = node_number)]
-    at: Option<u32>,
+    pub(super) at: Option<u32>,
     #[command(flatten)]
-    access: Access,
+    pub(super) access: Access,
 }
 
 pub(super) fn numbers(nodes: &[NodeId]) -> Vec<u32> {
@@ -392,10 +398,15 @@ impl Asked {
         })
     }
 
-    async fn change(&self, database: &Plimsoll, leaves: Option<u32>, change: Change) -> Result<Answer, Failure> {
+    pub(super) async fn change(
+        &self,
+        database: &Plimsoll,
+        leaves: Option<u32>,
+        change: Change,
+    ) -> Result<Answer, Failure> {
         let at = self.node(database, leaves).await?;
         let learner = match &change {
-            Change::Join(joins) | Change::Replace { joins, .. } => Some(*joins),
+            Change::Join(joins) | Change::JoinZone { joins, .. } | Change::Replace { joins, .. } => Some(*joins),
             _ => None,
         };
         let changed = tokio::select! {
@@ -453,7 +464,11 @@ impl Ask for MemberArguments {
         let node = |number: &u32| NodeId::new(*number);
         match &self.what {
             What::List { .. } => list(database).await,
-            What::Add { joins, asked } => asked.change(database, None, Change::Join(node(joins))).await,
+            What::Add { joins, zone, asked } => {
+                let joins = node(joins);
+                let change = zone.map_or(Change::Join(joins), |zone| Change::JoinZone { joins, zone });
+                asked.change(database, None, change).await
+            }
             What::Remove { leaves, asked } => asked.change(database, Some(*leaves), Change::Leave(node(leaves))).await,
             What::Replace { leaves, joins, asked } => {
                 let change = Change::Replace {
@@ -493,13 +508,18 @@ fn newest(found: &[ReplicaStatus]) -> Option<&ReplicaStatus> {
 async fn list(database: &Plimsoll) -> Result<Answer, Failure> {
     let found = Found::ask(database).await;
     let newest = newest(&found.answered).ok_or_else(|| found.nobody(NOBODY))?;
-    let text: String = newest.members.iter().map(|member| format!("{member}\n")).collect();
-    let json: Value = json!({
+    let zone_of = |member: &NodeId| newest.placement.seating()?.zone_of(*member);
+    let line = |member| zone_of(member).map_or(format!("{member}\n"), |zone| format!("{member} zone {zone}\n"));
+    let text: String = newest.members.iter().map(line).collect();
+    let mut json: Value = json!({
         "epoch": newest.epoch.number(),
         "members": numbers(&newest.members),
         "coordinators": numbers(&newest.coordinators),
         "placement": newest.placement.to_string(),
     });
+    if let Some(zones) = newest.members.iter().map(zone_of).collect::<Option<Vec<_>>>() {
+        json["zones"] = zones.into();
+    }
     Ok(Answer::new(text, json))
 }
 

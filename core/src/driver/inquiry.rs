@@ -57,12 +57,12 @@ impl Inquiries {
         question: &Value,
     ) -> Result<Option<Report>, StoreError> {
         let is_same = |(of, known, _): &(_, ReadId, _)| (*of, ReadId { at: id.at, ..*known }) == (group, id);
+        // If the group has moved away, the front asks another member.
+        let Some(state) = shared.group(group) else {
+            return Ok(None);
+        };
         Ok(match codec::decode_plain(question.as_bytes()) {
-            Ok(Inquiry::Status(asked)) => Some(report(
-                group,
-                id,
-                &Finding::Status(state_of(shared, group).noted_status(asked)?),
-            )),
+            Ok(Inquiry::Status(asked)) => Some(report(group, id, &Finding::Status(state.noted_status(asked)?))),
             Ok(Inquiry::Changes(query)) if !self.0.iter().any(is_same) => {
                 self.seek(shared, (group, id, Search::new(query)))
             }
@@ -81,8 +81,8 @@ impl Inquiries {
         shared: &Shared<S>,
         (group, id, search): (GroupId, ReadId, Search),
     ) -> Option<Report> {
-        let (state, query) = (state_of(shared, group), search.query().clone());
-        let found = match seek_in_group(state, id.at, search) {
+        let (state, query) = (shared.group(group)?, search.query().clone());
+        let found = match seek_in_group(&state, id.at, search) {
             Ok(Sought::Searching(search)) if self.0.len() < CHANGES_WALKS_MAX => {
                 self.0.push_back((group, id, search));
                 return None;
@@ -101,11 +101,6 @@ impl Inquiries {
         };
         Some(report(group, id, &Finding::Changes(found)))
     }
-}
-
-fn state_of<S>(shared: &Shared<S>, group: GroupId) -> &Shared<S> {
-    let found = shared.groups().find(|(held, _)| *held == group);
-    found.expect("the host has the same groups").1
 }
 
 fn report(group: GroupId, id: ReadId, finding: &Finding) -> Report {

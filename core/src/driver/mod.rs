@@ -107,4 +107,4 @@ pub use status::{GroupLoad, GroupStatus, ReplicaStatus};
 pub use traces::Stages;
 pub use trial::Trial;
 pub use work::{Done, Dump, Pressure, Prices, Question, Report, Work};
-pub use worker::Worker;
+pub use worker::{GroupStores, Worker};

@@ -5,7 +5,7 @@
 //! both machines take turns, and no lock ever waits.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 
 use super::ledger::AnswerLedger;
 use super::pipeline::Pipeline;
@@ -36,13 +36,28 @@ pub(super) struct Shared<S> {
     pipeline: Arc<Pipeline>,
     /// Set if this is the state of a root group.
     groups: OnceLock<Groups<S>>,
+    /// How much of the disk each of them takes, as of the last flush.
+    group_sizes: GroupSizes,
 }
+
+/// Bytes on disk, by group.
+pub(super) type GroupSizes = Arc<Mutex<BTreeMap<GroupId, u64>>>;
 
 /// The states of the groups that a process holds.
 #[derive(Debug)]
 struct Groups<S> {
     layout: Arc<Layout>,
+    /// Those of a process that holds all groups for good, which are read without a lock.
     states: BTreeMap<GroupId, Arc<Shared<S>>>,
+    /// Those of any process. They come and go as groups move.
+    held: Mutex<BTreeMap<GroupId, Arc<Shared<S>>>>,
+}
+
+impl<S> Groups<S> {
+    fn held(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<Shared<S>>>> {
+        // Each change is one step.
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// No watch waits for a change.
@@ -72,25 +87,41 @@ impl<S> Shared<S> {
             published: Published::new(),
             pipeline,
             groups: OnceLock::new(),
+            group_sizes: Arc::default(),
         })
     }
 
     /// Makes this the state of a root group. The keys are in `states`.
     pub(super) fn set_groups(&self, layout: Arc<Layout>, states: BTreeMap<GroupId, Arc<Self>>) {
-        assert!(
-            self.groups.set(Groups { layout, states }).is_ok(),
-            "the groups are set once"
-        );
+        let held = Mutex::new(states.clone());
+        let states = if layout.is_uniform() { states } else { BTreeMap::new() };
+        let groups = Groups { layout, states, held };
+        assert!(self.groups.set(groups).is_ok(), "the groups are set once");
+    }
+
+    /// Adds the state of a group that has moved here, or removes that of one that has moved away.
+    pub(super) fn set_group(&self, group: GroupId, state: Option<Arc<Self>>) {
+        let mut held = self.groups.get().expect("only a root group has others").held();
+        held.remove(&group);
+        held.extend(state.map(|state| (group, state)));
+    }
+
+    /// The layout with which the cluster began; `None` without groups.
+    pub(super) fn layout(&self) -> Option<&Arc<Layout>> {
+        self.groups.get().map(|groups| &groups.layout)
+    }
+
+    pub(super) fn group_sizes(&self) -> &GroupSizes {
+        &self.group_sizes
     }
 
     pub(super) fn has_groups(&self) -> bool {
         self.groups.get().is_some()
     }
 
-    /// The states of the groups that the process holds.
-    pub(super) fn groups(&self) -> impl Iterator<Item = (GroupId, &Self)> {
-        let states = self.groups.get().into_iter().flat_map(|groups| &groups.states);
-        states.map(|(group, state)| (*group, &**state))
+    /// The state of a group, if the process holds it.
+    pub(super) fn group(&self, group: GroupId) -> Option<Arc<Self>> {
+        self.groups.get()?.held().get(&group).cloned()
     }
 
     /// Whether some keys are in other processes.
@@ -107,7 +138,7 @@ impl<S> Shared<S> {
 
     /// The same for a range; none without groups.
     pub(super) fn owners(&self, range: &KeyRange) -> Option<Vec<&Self>> {
-        let Groups { layout, states } = self.groups.get()?;
+        let Groups { layout, states, .. } = self.groups.get()?;
         Some(
             layout
                 .map()
@@ -212,9 +243,10 @@ impl<S: ReplicaState> Shared<S> {
 
     /// What the process knows of a transaction.
     pub(super) fn status(&self, id: TransactionId) -> Result<Status, StoreError> {
-        let Some(Groups { layout, states }) = self.groups.get() else {
+        let Some(groups) = self.groups.get() else {
             return self.read().status(id);
         };
+        let (layout, states) = (&groups.layout, groups.held().clone());
         // Nothing is known of a group that is elsewhere.
         let evaluated = if states.len() < layout.map().all().len() {
             Hlc::ZERO

@@ -128,11 +128,17 @@ pub struct GroupStatus {
 pub struct GroupLoad {
     /// The group.
     pub group: GroupId,
+    /// Its present epoch.
+    pub epoch: Epoch,
+    /// The nodes that store its data, by zone.
+    pub members: Vec<NodeId>,
+    /// The nodes to which it is moving.
+    pub learners: Vec<NodeId>,
     /// How many transactions the node has issued in it since it started.
     pub issued: u64,
     /// How many of them touch another group too.
     pub issued_across: u64,
-    /// The size of its rows on this node's disk; `None` if the node is no member.
+    /// The size of its rows on this node's disk; `None` if the node has no replica.
     pub stored_bytes: Option<u64>,
     /// The groups with which it may share no transactions, because their results have differed.
     pub differs_from: Vec<GroupId>,

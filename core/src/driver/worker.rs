@@ -8,7 +8,10 @@
 
 mod groups;
 mod jobs;
+mod moves;
 mod pressure;
+
+pub use moves::GroupStores;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -23,6 +26,7 @@ use super::policy::Policy;
 use super::shared::Shared;
 use super::work::{Done, Dump, Prices, Question, Report, Work};
 use crate::executor::{BatchRun, Computed, Turn};
+use crate::groups::GroupSet;
 use crate::handoff::{Batch, Evaluated};
 use crate::id::{GroupId, NodeId};
 use crate::names::tracing;
@@ -56,6 +60,9 @@ pub struct Worker<S> {
     parts: BTreeMap<GroupId, groups::Part<S>>,
     flushing: Option<GroupId>,
     is_flushing: bool,
+    /// Where groups are kept that move here, and those that are to be deleted.
+    stores: Option<Box<dyn GroupStores<S>>>,
+    given_up: GroupSet,
     /// While the replica closes: the groups that are still to be flushed.
     closing: Option<Vec<GroupId>>,
     findings: Arc<Findings>,
@@ -104,6 +111,8 @@ impl<S: ReplicaState> Worker<S> {
             parts: BTreeMap::new(),
             flushing: None,
             is_flushing: false,
+            stores: None,
+            given_up: GroupSet::default(),
             closing: None,
             findings: Arc::default(),
             gauge: pressure::Gauge::default(),
@@ -138,11 +147,14 @@ impl<S: ReplicaState> Worker<S> {
     }
 
     fn note_table_sizes(&self) {
-        let mut sizes = TableSizes::default();
-        for (_, state) in self.states() {
-            sizes.join(&state.executor().versions().table_sizes());
+        let (mut sizes, mut of_groups) = (TableSizes::default(), BTreeMap::new());
+        for (group, state) in self.states() {
+            let of_group = state.executor().versions().table_sizes();
+            of_groups.insert(group, of_group.total());
+            sizes.join(&of_group);
         }
-        // A thread that panicked with this lock has changed nothing by halves.
+        // A thread that panicked with these locks has changed nothing by halves.
+        *self.shared.group_sizes().lock().unwrap_or_else(PoisonError::into_inner) = of_groups;
         *self.shared.table_sizes().lock().unwrap_or_else(PoisonError::into_inner) = sizes;
     }
 
@@ -234,6 +246,9 @@ impl<S: ReplicaState> Worker<S> {
                 self.tidy_journal();
                 self.gauge.on_flushed();
                 self.news = News::Flushed;
+                if !self.given_up.is_empty() {
+                    self.work_in_groups(Vec::new(), done)?;
+                }
             }
             Work::Relieve => {
                 self.gauge.on_asked();

@@ -1,18 +1,20 @@
 //! Which nodes hold which group.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::map::{GroupMap, GroupsError};
 use super::planted::GroupBug;
+use super::seating::Seating;
 use super::set::GroupSet;
 use crate::codec;
 use crate::id::{GenesisId, GroupId, NodeId};
 use crate::key::Value;
 use crate::limits::MEMBERS_MAX;
 
-/// The groups of a cluster: their keys and their members. All nodes have the same layout.
+/// The groups of a cluster: their keys and their members. All nodes begin with the same layout.
 ///
 /// The members of the root group are the *fronts*. They serve clients, and coordinate in every
 /// group. The root group owns no keys.
@@ -23,6 +25,8 @@ pub struct Layout {
     members: Vec<Vec<NodeId>>,
     nodes: BTreeSet<NodeId>,
     is_uniform: bool,
+    /// Only with zones can the members change.
+    seating: Option<Arc<Seating>>,
     bug: Option<GroupBug>,
 }
 
@@ -52,6 +56,7 @@ impl Layout {
             members,
             nodes,
             is_uniform,
+            seating: None,
             bug: None,
         })
     }
@@ -72,10 +77,69 @@ impl Layout {
             });
         }
         let teams: Vec<_> = nodes.chunks(replicas as usize).collect();
-        Self::new(map, |group| match (group.number() as usize).checked_sub(1) {
+        let layout = Self::new(map, |group| match (group.number() as usize).checked_sub(1) {
             None => nodes.to_vec(),
             Some(index) => teams[index % teams.len()].to_vec(),
+        })?;
+        Ok(layout.in_zones().expect("each node has one position in its team"))
+    }
+
+    /// The same layout with a zone for each position in the lists of the groups, so that members
+    /// can change. Returns `None` unless all nodes are fronts and have only one position.
+    #[doc(hidden)]
+    pub fn in_zones(&self) -> Option<Self> {
+        let seating = Seating::of(self.fronts(), &self.members[1..])?;
+        Some(Self {
+            // A node that holds everything today may not tomorrow.
+            is_uniform: false,
+            seating: Some(Arc::new(seating)),
+            ..self.clone()
         })
+    }
+
+    /// The layout after changes. `members` names the present members of each group, the root group
+    /// included, and `leavers` are former ones that a group may still need.
+    pub(crate) fn changed<'a>(
+        &self,
+        seating: &Arc<Seating>,
+        members: impl Fn(GroupId) -> &'a [NodeId],
+        leavers: impl Iterator<Item = NodeId>,
+    ) -> Self {
+        let by_zone = |group| {
+            let mut list = members(group).to_vec();
+            list.sort_by_key(|member| seating.zone_of(*member));
+            list
+        };
+        let fronts = members(GroupId::ROOT).to_vec();
+        let members: Vec<_> = [fronts].into_iter().chain(self.map.all().iter().map(by_zone)).collect();
+        Self {
+            map: self.map.clone(),
+            nodes: members.iter().flatten().copied().chain(leavers).collect(),
+            members,
+            is_uniform: false,
+            seating: Some(Arc::clone(seating)),
+            bug: self.bug,
+        }
+    }
+
+    /// The zones, and the members that the groups should have; `None` if members cannot change.
+    #[doc(hidden)]
+    pub fn seating(&self) -> Option<&Arc<Seating>> {
+        self.seating.as_ref()
+    }
+
+    /// The nodes that should be members of a group and are not yet.
+    pub(crate) fn learners(&self, group: GroupId) -> impl Iterator<Item = NodeId> {
+        let wanted = self.seating.iter().flat_map(move |seating| seating.wanted(group));
+        wanted.copied().filter(move |node| !self.members(group).contains(node))
+    }
+
+    /// The member of `group` in the zone of `node`, if that is known.
+    pub(crate) fn in_zone_of(&self, node: NodeId, group: GroupId) -> Option<NodeId> {
+        let seating = self.seating.as_ref()?;
+        let zone = Some(seating.zone_of(node)?);
+        let mut members = self.members(group).iter().copied();
+        members.find(|member| seating.zone_of(*member) == zone)
     }
 
     /// The form in which a data directory keeps it, and a node tells it.
@@ -86,12 +150,12 @@ impl Layout {
         Value::new(bytes)
     }
 
-    /// Reads what [`Layout::encode`] has written.
+    /// Reads what [`Layout::encode`] has written of the first layout of a cluster.
     #[doc(hidden)]
     pub fn decode(encoded: &Value) -> Option<Self> {
         let (rows, members): (Vec<Value>, Vec<Vec<NodeId>>) = codec::decode_plain(encoded.as_bytes()).ok()?;
         let of_group = |group: GroupId| members.get(group.number() as usize).cloned().unwrap_or_default();
-        Self::new(GroupMap::from_rows(rows.iter())?, of_group).ok()
+        Self::new(GroupMap::from_rows(rows.iter())?, of_group).ok()?.in_zones()
     }
 
     /// The owner of every key.
@@ -118,17 +182,17 @@ impl Layout {
             .collect()
     }
 
-    /// Whether every node is a member of every group, as in an embedded database.
+    /// Whether every node is a member of every group for good, as in an embedded database.
     pub fn is_uniform(&self) -> bool {
         self.is_uniform
     }
 
-    /// The members of all groups, ascending.
+    /// The members of all groups, and those that have just left one, ascending.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().copied()
     }
 
-    /// Whether `node` is a member of any group.
+    /// Whether `node` is among [these](Layout::nodes).
     pub(crate) fn has(&self, node: NodeId) -> bool {
         self.nodes.contains(&node)
     }
@@ -136,6 +200,9 @@ impl Layout {
     /// The member of `giver` that sends its contributions unasked to `node`, a member of
     /// `receiver`. This is the node itself if it is a member of both.
     pub fn neighbour(&self, (node, receiver): (NodeId, GroupId), giver: GroupId) -> NodeId {
+        if let Some(neighbour) = self.in_zone_of(node, giver) {
+            return neighbour;
+        }
         let (givers, receivers) = (self.members(giver), self.members(receiver));
         // A member of both feeds itself, so the others pair off. If it fed a second replica, its
         // wrong values could spoil a majority (I-32).
@@ -152,8 +219,10 @@ impl Layout {
 
     /// The member of `group` in the zone of a front.
     pub(crate) fn beside(&self, front: NodeId, group: GroupId) -> NodeId {
-        let held = self.held_by(front).iter().next();
-        self.neighbour((front, held.unwrap_or(GroupId::ROOT)), group)
+        self.in_zone_of(front, group).unwrap_or_else(|| {
+            let held = self.held_by(front).iter().next();
+            self.neighbour((front, held.unwrap_or(GroupId::ROOT)), group)
+        })
     }
 
     /// A founding that depends on the layout, so that nodes with different layouts refuse each

@@ -12,6 +12,7 @@ mod pairs;
 mod planted;
 mod route;
 mod rule;
+mod seating;
 mod set;
 
 pub use crate::id::GroupId;
@@ -27,4 +28,7 @@ pub use pairs::{Mismatch, PairSum};
 pub use planted::GroupBug;
 pub use route::Route;
 pub use rule::Rule;
+#[doc(hidden)]
+pub use seating::Seating;
+pub use seating::SeatingError;
 pub use set::GroupSet;

@@ -34,6 +34,10 @@ pub enum GroupBug {
     CrossZone,
     /// Groups do not compare their results for the records that they share.
     NoPairDigest,
+    /// Nothing is kept for a node that is taking a snapshot of a group.
+    LearnerForgotten,
+    /// A node deletes its replica as soon as it is no member of the group.
+    EarlyDelete,
 }
 
 impl GroupBug {

@@ -187,13 +187,10 @@ pub struct InvalidProfile(String);
 const SUSPECT_TICKS: u32 = 40;
 
 impl Profile {
-    /// The profile with a tick of at least this length, as far as its timeouts allow.
-    pub(crate) fn slowed_to(&self, tick: Duration) -> Self {
+    /// The tick, made this long as far as the timeouts allow.
+    pub(crate) fn tick_of_at_least(&self, tick: Duration) -> Duration {
         let tick = tick.min(self.suspect_after / SUSPECT_TICKS).min(self.idle_tick);
-        Self {
-            active_tick: tick.max(self.active_tick),
-            ..self.clone()
-        }
+        tick.max(self.active_tick)
     }
 
     /// How long to wait before the next attempt, after `failed` attempts in a row: `first`, doubled

@@ -164,7 +164,7 @@ impl Detector {
         }
     }
 
-    /// Makes this the detector of a process with groups, which has these peers in all epochs.
+    /// Makes this the detector of a process with groups, which has these peers in any epoch.
     pub(crate) fn listen_to(&mut self, liveness: &mut Liveness, peers: &[NodeId]) {
         self.scope = Scope::Process;
         let now = self.heard(liveness, self.own).at;
@@ -174,6 +174,11 @@ impl Detector {
     /// Makes this the detector of a group that owns keys.
     pub(crate) fn join_process(&mut self) {
         self.scope = Scope::Borrowed;
+    }
+
+    /// Whether this is the detector of a group that owns keys.
+    pub(crate) fn is_borrowed(&self) -> bool {
+        self.scope == Scope::Borrowed
     }
 
     /// Forgets all signs: every node has just been heard and has moved.

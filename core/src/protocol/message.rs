@@ -390,6 +390,8 @@ pub enum HostMessage {
     Sums(GroupId, Vec<PairSum>),
     /// "The majorities of these groups have had different results."
     Mismatches(Vec<Mismatch>),
+    /// "A node is copying this group, and may need the contributions above this bound."
+    Keeps(GroupId, Hlc),
 }
 
 /// One read of one front.

@@ -256,6 +256,11 @@ impl Schedule {
         self.peers.remove(&peer);
     }
 
+    /// Makes a frame to every peer due at once, because slots have another length from now on.
+    pub(crate) fn restart(&mut self) {
+        self.peers.values_mut().for_each(|pace| *pace = PeerPace::FIRST);
+    }
+
     /// Whether frames go to `peer`.
     pub(crate) fn contains(&self, peer: NodeId) -> bool {
         self.peers.contains_key(&peer)

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use crate::encoding::{Decode, Encode};
+use crate::groups::Seating;
 use crate::id::NodeId;
 
 /// Which members issue timestamps, out of those that can. The others pass on the requests of their
@@ -22,6 +24,10 @@ pub enum Placement {
     /// These nodes, ascending. While none of them can coordinate, all members that can do so
     /// coordinate.
     Nodes(Vec<NodeId>),
+    /// All members of a cluster with groups, which should hold the groups like this. It cannot be
+    /// requested as such.
+    #[doc(hidden)]
+    Seated(Arc<Seating>),
 }
 
 impl Placement {
@@ -29,7 +35,7 @@ impl Placement {
     /// now.
     pub(crate) fn choose(&self, able: &BTreeSet<NodeId>, current: &[NodeId]) -> BTreeSet<NodeId> {
         let chosen: BTreeSet<NodeId> = match self {
-            Self::All => able.clone(),
+            Self::All | Self::Seated(_) => able.clone(),
             Self::AtMost(count) => {
                 let (stay, come): (Vec<NodeId>, Vec<NodeId>) = able.iter().partition(|node| current.contains(node));
                 stay.into_iter().chain(come).take(*count as usize).collect()
@@ -39,11 +45,21 @@ impl Placement {
         if chosen.is_empty() { able.clone() } else { chosen }
     }
 
+    /// The zones and groups of the members, if they have any.
+    #[doc(hidden)]
+    pub fn seating(&self) -> Option<&Arc<Seating>> {
+        match self {
+            Self::Seated(seating) => Some(seating),
+            Self::All | Self::AtMost(_) | Self::Nodes(_) => None,
+        }
+    }
+
     /// Whether a decree may contain it. A number must not be 0. A list must not be empty, and its
     /// nodes must ascend.
     pub(crate) fn is_possible(&self) -> bool {
         match self {
             Self::All => true,
+            Self::Seated(seating) => seating.is_possible(),
             Self::AtMost(count) => *count > 0,
             Self::Nodes(nodes) => !nodes.is_empty() && nodes.is_sorted_by(|one, next| one < next),
         }
@@ -53,7 +69,7 @@ impl Placement {
 impl fmt::Display for Placement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::All => f.write_str("auto"),
+            Self::All | Self::Seated(_) => f.write_str("auto"),
             Self::AtMost(count) => write!(f, "{count}"),
             Self::Nodes(nodes) => {
                 let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();

@@ -10,12 +10,14 @@
 use crate::encoding::{Decode, Encode};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Refusal;
 use super::config::{Membership, Profile};
 use super::placement::Placement;
-use crate::id::{Epoch, NodeId, RequestId};
+use crate::groups::SeatingError;
+use crate::id::{Epoch, GroupId, NodeId, RequestId};
 use crate::limits::MEMBERS_MAX;
 use crate::quorum::majority;
 use crate::time::{Hlc, Monotonic, Timestamp};
@@ -40,20 +42,36 @@ pub enum Change {
     Skip(Timestamp),
     /// Operators want these members to issue the timestamps from now on, if they can.
     Place(Placement),
+    /// A learner becomes a member of a cluster with groups. It serves clients, and holds no group.
+    JoinZone {
+        /// The learner.
+        joins: NodeId,
+        /// Its zone, counted from 1.
+        zone: u32,
+    },
+    /// Each of these members takes over a group from the member in its zone.
+    Move {
+        /// The group.
+        group: GroupId,
+        /// At most one node of each zone.
+        to: Vec<NodeId>,
+    },
+    /// The node that is asked replaces its quarantined replica of a group by a snapshot.
+    Rebuild(GroupId),
 }
 
 impl Change {
     pub(crate) fn joins(&self) -> Option<NodeId> {
         match self {
-            Self::Join(joins) | Self::Replace { joins, .. } => Some(*joins),
-            Self::Leave(_) | Self::Skip(_) | Self::Place(_) => None,
+            Self::Join(joins) | Self::Replace { joins, .. } | Self::JoinZone { joins, .. } => Some(*joins),
+            Self::Leave(_) | Self::Skip(_) | Self::Place(_) | Self::Move { .. } | Self::Rebuild(_) => None,
         }
     }
 
     fn leaves(&self) -> Option<NodeId> {
         match self {
             Self::Leave(leaves) | Self::Replace { leaves, .. } => Some(*leaves),
-            Self::Join(_) | Self::Skip(_) | Self::Place(_) => None,
+            _ => None,
         }
     }
 
@@ -66,10 +84,21 @@ impl Change {
         members
     }
 
-    /// The placement after the change. `before` is the current one.
-    fn placed(&self, before: &Placement) -> Placement {
-        let after = if let Self::Place(wished) = self { wished } else { before };
-        after.clone()
+    /// The placement after the change.
+    fn placed(&self, before: &Membership) -> Result<Placement, SeatingError> {
+        let seating = match (self, before.placement.seating()) {
+            (Self::Place(wished), _) => return Ok(wished.clone()),
+            (Self::JoinZone { .. } | Self::Move { .. } | Self::Rebuild(_), None) => Err(SeatingError::Undivided),
+            (_, None) | (Self::Skip(_) | Self::Rebuild(_), _) => return Ok(before.placement.clone()),
+            (Self::Join(_), Some(seating)) => Err(SeatingError::NeedsZone {
+                zones: seating.zone_count(),
+            }),
+            (Self::Leave(leaves), Some(seating)) => seating.check_free(*leaves).map(|()| (**seating).clone()),
+            (Self::JoinZone { joins, zone }, Some(seating)) => seating.joined(*joins, *zone),
+            (Self::Replace { leaves, joins }, Some(seating)) => seating.replaced(*leaves, *joins),
+            (Self::Move { group, to }, Some(seating)) => seating.moved(*group, to, &before.members),
+        };
+        Ok(Placement::Seated(Arc::new(seating?)))
     }
 }
 
@@ -81,6 +110,9 @@ impl fmt::Display for Change {
             Self::Replace { leaves, joins } => write!(f, "replacement of {leaves} by {joins}"),
             Self::Skip(record) => write!(f, "skip of the transaction at {record}"),
             Self::Place(placement) => write!(f, "choice of the coordinators ({placement})"),
+            Self::JoinZone { joins, zone } => write!(f, "join of {joins} in zone {zone}"),
+            Self::Move { group, to } => write!(f, "move of group {} to {}", group.number(), super::listed(to)),
+            Self::Rebuild(group) => write!(f, "rebuild of a replica of group {}", group.number()),
         }
     }
 }
@@ -166,11 +198,14 @@ pub enum ChangeError {
          check its log for errors, and retry"
     )]
     NotHeard(NodeId),
+    /// The zones or the groups of the cluster do not allow the change.
+    #[error(transparent)]
+    Groups(#[from] SeatingError),
 }
 
 /// A learner that is at most this far behind may become a member. It can fetch the rest in about
 /// that time.
-const NEARLY: Duration = Duration::from_secs(2);
+pub(crate) const NEARLY: Duration = Duration::from_secs(2);
 
 /// How long this node waits, at least, for a learner that it does not hear at all. A learner that
 /// runs is heard several times within it.
@@ -388,7 +423,14 @@ impl Reconfiguration {
             "the {change} is taken for a change of the members"
         );
         let members = change.applied_to(&membership.members);
-        let placement = change.placed(&membership.placement);
+        let fail = |this: &mut Self, error| {
+            this.pending = None;
+            Progress::Failed(request, error)
+        };
+        let placement = match change.placed(membership) {
+            Ok(placement) => placement,
+            Err(error) => return fail(self, error.into()),
+        };
         if (&members, &placement) == (&membership.members, &membership.placement) {
             if is_complete {
                 self.pending = None;
@@ -396,10 +438,6 @@ impl Reconfiguration {
             }
             return Progress::Wait;
         }
-        let fail = |this: &mut Self, error| {
-            this.pending = None;
-            Progress::Failed(request, error)
-        };
         if !membership.is_member(self.own) {
             // This node's proposal was for an epoch that another decree has begun.
             let own = self.own;
@@ -463,7 +501,7 @@ fn check(change: &Change, membership: &Membership) -> Result<(), ChangeError> {
         return Err(ChangeError::IsMember(*joins));
     }
     if let Change::Place(placement) = change
-        && !placement.is_possible()
+        && (!placement.is_possible() || placement.seating().is_some())
     {
         return Err(ChangeError::NoPlacement);
     }
@@ -475,6 +513,7 @@ fn check(change: &Change, membership: &Membership) -> Result<(), ChangeError> {
     if change.applied_to(&membership.members).len() > MEMBERS_MAX {
         return Err(ChangeError::TooMany(membership.members.len()));
     }
+    change.placed(membership)?;
     Ok(())
 }
 

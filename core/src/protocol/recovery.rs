@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::decree::Decree;
 use super::hello::{Acquaintance, Unwelcome};
 use super::{Acceptor, LogEntry, Reach, SyncMark};
-use crate::groups::Mismatch;
+use crate::groups::{GroupSet, Layout, Mismatch};
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Record;
@@ -39,6 +39,8 @@ pub struct Recovered {
     met: BTreeMap<NodeId, Acquaintance>,
     outdated: Option<(NodeId, Unwelcome)>,
     mismatches: Vec<Mismatch>,
+    /// Whether the node has a replica, unless that is as in the first layout.
+    holds: Option<bool>,
     /// The entries of the groups that own keys.
     groups: BTreeMap<GroupId, Self>,
 }
@@ -79,6 +81,14 @@ impl Recovered {
             }
             LogEntry::Outdated { by, why } => self.outdated = Some((by, why)),
             LogEntry::Mismatch(mismatch) => self.mismatches.push(mismatch),
+            LogEntry::Holds(true) => self.holds = Some(true),
+            LogEntry::Holds(false) => {
+                *self = Self {
+                    decrees: std::mem::take(&mut self.decrees),
+                    holds: Some(false),
+                    ..Self::default()
+                };
+            }
             LogEntry::Run(number) => self.run = number.max(self.run),
             LogEntry::Written(mark) => self.written = mark.max(self.written),
             LogEntry::Met(met) => {
@@ -98,6 +108,19 @@ impl Recovered {
                 ..self.groups.get(&group).cloned().unwrap_or_default()
             }),
         }
+    }
+
+    /// The groups of which `node` has a replica, in a cluster that began with the layout `first`.
+    pub fn held(&self, first: &Layout, node: NodeId) -> GroupSet {
+        let logged = |group: &GroupId| self.groups.get(group)?.holds;
+        let holds = |group: &GroupId| logged(group).unwrap_or(first.members(*group).contains(&node));
+        first.map().all().iter().filter(holds).collect()
+    }
+
+    /// Whether the node has begun a replica of `group` whose versions the log does not need yet.
+    pub fn is_new(&self, group: GroupId) -> bool {
+        let found = self.groups.get(&group);
+        found.is_some_and(|found| found.holds == Some(true) && found.highest_covered() == Hlc::ZERO)
     }
 
     /// [`Recovered::lowest_covered`] of each group that has entries.

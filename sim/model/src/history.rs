@@ -92,6 +92,7 @@ impl History {
             | LogEntry::Covered { .. }
             | LogEntry::Outdated { .. }
             | LogEntry::Mismatch(_)
+            | LogEntry::Holds(_)
             | LogEntry::Run(_)
             | LogEntry::Written(_)
             | LogEntry::Met(_)

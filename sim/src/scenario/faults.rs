@@ -299,6 +299,9 @@ pub struct ClockStepConfig {
 
 /// Members are changed, or which of them coordinate. If a node joins that is no member of the first
 /// epoch, it starts as a learner at that moment.
+///
+/// With groups, `joins` may be a member already. It then takes over the first group of `leaves`,
+/// which stays in the cluster.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeConfig {

@@ -17,7 +17,7 @@
 //!
 //! With groups, the minority is that of each group. Only wrong clocks and lasting faults count
 //! then, so a group may be without its majority for a while. But all faults count if a disk is
-//! copied: other nodes must be there to notice it.
+//! copied: other nodes must be there to notice it. Where groups move, a zone counts as one member.
 //!
 //! This module looks only at scenarios, and not at how they were drawn.
 
@@ -145,16 +145,26 @@ impl Ledger {
         let has_copies = !faults.copy_disk.is_empty() || faults.lose_disk.iter().any(|loss| loss.copied_s.is_some());
         let all_count = self.topology.layout().is_none() || has_copies;
         let is_clock = |one: &Impaired| faults.clock_step.iter().any(|step| step.at_s == one.from_s);
-        let counts =
-            |one: &&Impaired| of_group.contains(&one.node) && (all_count || one.until_s.is_infinite() || is_clock(one));
+        let seating = self.topology.layout().and_then(|layout| layout.seating());
+        // Who may hold a group's seat: one node, or any in a zone.
+        let seat = |node: usize| match seating {
+            Some(_) if group == GroupId::ROOT => Some(node),
+            Some(seating) => Some(
+                seating
+                    .zone_of(self.topology.id_of(node))
+                    .map_or(node % members, |zone| zone as usize - 1),
+            ),
+            None => of_group.contains(&node).then_some(node),
+        };
+        let counts = |one: &&Impaired| all_count || one.until_s.is_infinite() || is_clock(one);
         for moment_s in impaired.iter().map(|one| one.from_s) {
             let now = || {
                 impaired
                     .iter()
                     .filter(|one| one.from_s <= moment_s && moment_s < one.until_s)
-                    .filter(counts)
+                    .filter(|one| counts(one) && seat(one.node).is_some())
             };
-            let nodes = now().map(|one| one.node).collect::<BTreeSet<_>>().len();
+            let nodes = now().map(|one| seat(one.node)).collect::<BTreeSet<_>>().len();
             if 2 * nodes >= members && !now().all(|one| one.is_restart) {
                 return Err(format!("at {moment_s:.3} s {nodes} of {members} members are impaired"));
             }
@@ -268,7 +278,9 @@ impl Ledger {
         for change in &faults.change {
             // A node that leaves or is replaced may be switched off. Until the change is done both
             // count.
-            if let Some(leaves) = change.leaves {
+            let is_move =
+                self.topology.layout().is_some() && change.joins.is_some_and(|joins| joins as usize <= self.members);
+            if let Some(leaves) = change.leaves.filter(|_| !is_move) {
                 add(&Place::Node(leaves), change.at_s, f64::INFINITY, false);
             }
         }

@@ -4,10 +4,13 @@ use plimsoll::limits::CONTRIBUTIONS_KEPT_FOR;
 use plimsoll_workload::WorkloadKind;
 use plimsoll_workload::random::Stream;
 
-use crate::scenario::{CrashConfig, GroupsConfig, Place, Scenario};
+use crate::scenario::{CrashConfig, GroupsConfig, NodePlace, Place, Scenario};
 
 /// The share of the seeds in which a member is away until its contributions are deleted.
 const LONG_ABSENCE: f64 = 1.0 / 32.0;
+
+/// How many zones a seed has whose groups can move.
+pub(super) const ZONES: u32 = 3;
 
 /// Draws 3 to 6 groups on the nodes of the scenario, and the workload.
 pub(super) fn draw(scenario: &mut Scenario, random: &mut Stream) {
@@ -44,6 +47,23 @@ pub(super) fn draw(scenario: &mut Scenario, random: &mut Stream) {
             resign: false,
         });
     }
+}
+
+/// Gives half of the seeds zones and a spare node, so that groups can move.
+pub(super) fn draw_zones(scenario: &mut Scenario, random: &mut Stream) {
+    let (nodes, world) = (scenario.world.node_count(), &mut scenario.world);
+    let Some(groups) = world.groups.as_mut().filter(|_| random.chance(0.5)) else {
+        return;
+    };
+    let mut member = |zone: u32| zone + ZONES * random.below(u64::from((nodes - zone) / ZONES + 1)) as u32;
+    // A tick of this many fronts is costly to simulate.
+    groups.count = groups.count.min(3);
+    groups.members = (0..groups.count)
+        .map(|_| (1..=ZONES).map(&mut member).collect())
+        .collect();
+    groups.fronts.clear();
+    let region = world.regions[0].clone();
+    world.node.push(NodePlace { region, is_spare: true });
 }
 
 /// Draws the fronts and the members. In half of the layouts with room for it, fronts hold no group.

@@ -7,6 +7,7 @@
 
 pub mod budget;
 mod groups;
+mod moves;
 mod world;
 
 use std::ops::Range;
@@ -49,13 +50,19 @@ pub fn draw(scenario: &Scenario, seed: u64) -> Scenario {
         world::draw(&mut drawn, &mut random);
         if drawn.world.groups.is_some() {
             groups::draw(&mut drawn, &mut random);
+            if swarm.classes.contains(&FaultClass::MembershipChange) {
+                groups::draw_zones(&mut drawn, &mut Seed(seed).stream("swarm.zones"));
+            }
         }
     }
     draw_conditions(&mut drawn, swarm, &mut random);
     if swarm.world == SwarmWorld::Drawn {
         world::draw_open(&mut drawn, &mut Seed(seed).stream("swarm.open"));
     }
-    let mut classes = draw_classes(swarm, &mut random);
+    let mut classes = swarm.classes.clone();
+    // Every seed with zones has moves.
+    classes.retain(|class| drawn.world.groups.is_none() || *class != FaultClass::MembershipChange);
+    thin_out(&mut classes, swarm.share, &mut random);
     classes.retain(|class| drawn.world.groups.is_none() || class.is_possible(&drawn));
     let mut draw = Draw {
         ledger: Ledger::new(&drawn),
@@ -67,6 +74,9 @@ pub fn draw(scenario: &Scenario, seed: u64) -> Scenario {
     };
     for class in classes {
         draw.add(class);
+    }
+    if draw.scenario.world.groups.is_some() && swarm.classes.contains(&FaultClass::MembershipChange) {
+        draw.moves();
     }
     if swarm.mode == SwarmMode::Exceed {
         draw.exceed();
@@ -135,12 +145,10 @@ fn draw_conditions(scenario: &mut Scenario, swarm: &SwarmConfig, random: &mut St
     };
 }
 
-fn draw_classes(swarm: &SwarmConfig, random: &mut Stream) -> Vec<FaultClass> {
+fn thin_out(classes: &mut Vec<FaultClass>, share: f64, random: &mut Stream) {
     const NONE_AT_ALL: f64 = 1.0 / 16.0;
     let is_calm = random.chance(NONE_AT_ALL);
-    let mut classes = swarm.classes.clone();
-    classes.retain(|_| random.chance(swarm.share) && !is_calm);
-    classes
+    classes.retain(|_| random.chance(share) && !is_calm);
 }
 
 /// One scenario while it is being drawn.

@@ -17,6 +17,8 @@ pub(super) enum Caller {
     Answered,
     /// The scenario, which changes the members.
     Change,
+    /// An operator who moves a group.
+    Move,
     /// The scenario, which chooses other coordinators.
     Placement,
     /// The scenario, which lets a transaction be skipped.

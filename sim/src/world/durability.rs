@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use plimsoll::groups::{Layout, Route};
-use plimsoll::id::{Epoch, GroupId, TransactionId};
+use plimsoll::id::{Epoch, GroupId, NodeId, TransactionId};
+use plimsoll::protocol::LogEntry;
 use plimsoll::transaction::{Outcome, Transaction};
 
 /// Nodes by their places, one bit each.
@@ -15,13 +16,17 @@ type Nodes = u128;
 /// An epoch of one group.
 type Part = (GroupId, Epoch);
 
+fn bits(nodes: &[NodeId]) -> Nodes {
+    nodes.iter().map(|node| 1 << (node.number() - 1)).sum()
+}
+
 /// For every transaction, the nodes whose disks have synced it, by the epoch of the record.
 #[derive(Default)]
 pub(super) struct Durability {
     /// There is nearly always only one epoch.
     held: BTreeMap<TransactionId, Vec<(Part, Nodes)>>,
-    members: BTreeMap<Epoch, Nodes>,
-    /// With groups: their fixed members, and the groups of each transaction.
+    members: BTreeMap<Part, Nodes>,
+    /// With groups: their first members, and the groups of each transaction.
     layout: Option<Arc<Layout>>,
     routes: BTreeMap<TransactionId, Route>,
 }
@@ -37,7 +42,18 @@ impl Durability {
     /// Notes the members of an epoch. Panics beyond 128 nodes.
     pub(super) fn on_epoch(&mut self, epoch: Epoch, members: impl Iterator<Item = usize>) {
         let members = || members.fold(0, |nodes, node| nodes | 1 << node);
-        self.members.entry(epoch).or_insert_with(members);
+        self.members.entry((GroupId::ROOT, epoch)).or_insert_with(members);
+    }
+
+    /// Notes the members that the decrees among these entries give to groups that own keys.
+    pub(super) fn on_decrees(&mut self, entries: &[LogEntry]) {
+        for entry in entries {
+            if let LogEntry::Of(group, entry) = entry
+                && let LogEntry::Decree(decree) = &**entry
+            {
+                self.members.insert((*group, decree.epoch), bits(&decree.members));
+            }
+        }
     }
 
     /// Notes that the disk of `node` has synced a record of the transaction.
@@ -98,14 +114,8 @@ impl Durability {
             .flatten()
             .filter(|((of, _), _)| *of == group)
         {
-            let members: Nodes = match &self.layout {
-                Some(layout) => layout
-                    .members(group)
-                    .iter()
-                    .map(|member| 1 << (member.number() - 1))
-                    .sum(),
-                None => self.members.get(epoch).copied().unwrap_or_default(),
-            };
+            let first = self.layout.as_ref().map_or(0, |layout| bits(layout.members(group)));
+            let members = self.members.get(&(group, *epoch)).copied().unwrap_or(first);
             let (disks, of) = ((nodes & members).count_ones(), members.count_ones());
             if 2 * disks > of {
                 return Ok(());

@@ -18,9 +18,13 @@ impl<C: Clients> World<C> {
         let sound = self.hosts.iter().filter(|host| host.is_counted_on());
         let memberships = sound.filter_map(Host::membership);
         let last = memberships.max_by_key(|membership| membership.epoch);
-        let has_groups = self.outside.topology.layout().is_some();
+        let is_fixed = self
+            .outside
+            .topology
+            .layout()
+            .is_some_and(|layout| layout.seating().is_none());
         let is_member = move |host: &&Host| {
-            host.is_counted_on() && (has_groups || last.is_some_and(|last| last.is_member(host.id())))
+            host.is_counted_on() && (is_fixed || last.is_some_and(|last| last.is_member(host.id())))
         };
         self.hosts.iter().filter(is_member)
     }

@@ -204,7 +204,10 @@ pub(super) fn plan(scenario: &Scenario, topology: &Topology) -> Vec<(u64, Fault)
                 _ => continue,
             },
         };
-        if let Some(joins) = change.joins {
+        if let Some(joins) = change
+            .joins
+            .filter(|joins| topology.layout().is_none() || scenario.spares().contains(joins))
+        {
             // The node learns from that moment on.
             let node = joins as usize - 1;
             plan.push((at(change.at_s), Fault::Restart { node }));

@@ -156,7 +156,8 @@ impl Host {
         disk: Disk,
         mut storage: Storage,
     ) -> Self {
-        let running = (genesis.is_member(config.id) || storage.layout().is_some()).then(|| {
+        let is_fixed = storage.layout().is_some_and(|layout| layout.seating().is_none());
+        let running = (genesis.is_member(config.id) || is_fixed).then(|| {
             let gate = Gate::new(config.profile.submissions_max);
             let driver = Driver::new(config.clone(), storage.shape(&genesis), None, POLICY, Arc::clone(&gate));
             let found = storage

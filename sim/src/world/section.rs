@@ -3,8 +3,12 @@
 use std::io;
 use std::sync::Arc;
 
+use plimsoll::driver::GroupStores;
 use plimsoll::id::GroupId;
+use plimsoll::replica::{DiskState, StateOptions};
+use plimsoll::store::StoreError;
 use plimsoll::store::disk::{Disk, File};
+use plimsoll::thunk::Registry;
 
 /// The files whose names begin with a prefix.
 #[derive(Debug)]
@@ -59,5 +63,24 @@ impl Disk for Section {
 
     fn path(&self) -> String {
         format!("{}/{}", self.disk.path(), self.prefix)
+    }
+}
+
+/// Makes and removes sections as groups move.
+#[derive(Debug)]
+pub(super) struct Sections(pub(super) Arc<dyn Disk>, pub(super) StateOptions);
+
+impl GroupStores<DiskState> for Sections {
+    fn create(&self, group: GroupId, registry: Arc<Registry>) -> Result<DiskState, StoreError> {
+        DiskState::open(Section::of(&self.0, group), registry, self.1)
+    }
+
+    fn delete(&self, group: GroupId) -> Result<(), StoreError> {
+        let section = Section::of(&self.0, group);
+        let deleted = section.names().and_then(|names| {
+            names.iter().try_for_each(|name| section.remove(name))?;
+            names.first().map_or(Ok(()), |_| section.sync())
+        });
+        deleted.map_err(|error| StoreError::of_medium(&*section, "", "delete", error))
     }
 }

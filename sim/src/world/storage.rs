@@ -5,19 +5,20 @@
 //! which the stores are tested. What they write is on it at the moment at which the machine's disk
 //! has synced it. A crash in the middle leaves what a real crash would leave.
 
+mod opening;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use plimsoll::codec::encode_plain;
-use plimsoll::driver::{Budget, Done, LogWriter, Policy, Reader, Shape, Synced, Work, Worker, Write};
+use plimsoll::driver::{Budget, Done, LogWriter, Policy, Reader, Synced, Work, Worker, Write};
 use plimsoll::groups::{GroupId, Layout};
 use plimsoll::id::{ClusterId, NodeId, StorageId};
-use plimsoll::protocol::config::Membership;
 use plimsoll::protocol::config::NodeConfig;
 use plimsoll::protocol::host::Task;
-use plimsoll::protocol::{Effect, LogEntry, Recovered};
-use plimsoll::replica::{DiskState, Identity, Repair, ReplicaLog, StateOptions, repair};
+use plimsoll::protocol::{Effect, LogEntry};
+use plimsoll::replica::{DiskState, StateOptions};
 use plimsoll::store::disk::{self, Disk as _, Fault, SimulatedDisk};
 use plimsoll::store::segments::{SegmentLog, SegmentOptions};
 use plimsoll::store::versions::Flush;
@@ -28,10 +29,11 @@ use plimsoll_workload::random::{Seed, Stream};
 
 use super::caller::Caller;
 use super::faults::FaultCounts;
-use super::journal::{Results, Unsynced};
+use super::journal::Unsynced;
 use super::logged::Logged;
-use super::section::Section;
 use crate::scenario::DiskFault;
+
+pub(super) use opening::{Found, Trouble};
 
 /// The log writer of a node, as a real node has it.
 pub(super) type NodeLog = LogWriter<SegmentLog<LogEntry>>;
@@ -63,9 +65,6 @@ pub(super) const POLICY: Policy = Policy {
 
 /// A crash interrupts the writes within this many disk operations.
 const TORN_WITHIN: u64 = 24;
-
-/// The name of a repair in the counts of faults.
-const VERSIONS_DROPPED: &str = "disk-versions-dropped";
 
 /// A disk, and what must be on it.
 pub(super) struct Storage {
@@ -133,31 +132,6 @@ impl Stores {
     pub(super) fn flushing(&self, flush: &Flush) -> (GroupId, Hlc) {
         (self.worker.flushing().unwrap_or(GroupId::ROOT), flush.bound())
     }
-}
-
-/// What was found on a disk.
-pub(super) struct Found {
-    pub(super) stores: Stores,
-    pub(super) recovered: Recovered,
-    /// Entries that are durable although the log had not reported that.
-    pub(super) unsaid: Vec<LogEntry>,
-    /// The bound of a snapshot that is installed although that was not reported.
-    pub(super) installed: Bounds,
-    /// Whether the versions were damaged and must be evaluated again.
-    pub(super) are_versions_lost: bool,
-    /// Whether the log has taken a flipped bit in its last sync for a torn write. The disk is then
-    /// as good as an older copy of itself.
-    pub(super) is_older: bool,
-}
-
-/// Why a node does not start with its disk.
-pub(super) enum Trouble {
-    /// An error that may pass: no space, or an error of the disk.
-    Passing,
-    /// Bits of its disk are damaged, so the node may not go on as the same member.
-    Damaged,
-    /// An error that must never happen.
-    Broken(String),
 }
 
 impl Storage {
@@ -444,139 +418,9 @@ impl Storage {
         self.notes.write_back();
     }
 
-    /// Opens what is on the disk, as a real node does. Checks that everything is there that was
-    /// reported durable. The journal takes over the `inherited` results.
-    pub(super) fn open(&mut self, inherited: Results) -> Result<Found, Trouble> {
-        let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.clone());
-        self.open_identity(&*disk)?;
-        let dropped = self.happened.get(VERSIONS_DROPPED).copied();
-        let mut states = self.open_states(&disk)?;
-        let are_versions_lost = self.happened.get(VERSIONS_DROPPED).copied() > dropped;
-        let segments = SegmentLog::open(Arc::clone(&disk), self.id, SEGMENTS, &mut |_, _| {});
-        let (segments, _) = segments.map_err(|error| self.judge(error))?;
-        let opened = ReplicaLog::open(segments, RUN_BYTES, &mut |_| {});
-        let (log, mut recovered) = opened.map_err(|error| self.judge(error))?;
-        for (group, state) in &states {
-            state
-                .check_reach(log.needs_versions(*group))
-                .map_err(|error| Trouble::Broken(error.to_string()))?;
-        }
-        let is_older = self.logged.forget_last_sync(log.log());
-        let unsaid = self.logged.compare(log.log(), self.pruning).map_err(Trouble::Broken)?;
-        self.logged.add(unsaid.clone(), log.log());
-        let mut installed = std::mem::take(&mut self.installing);
-        installed.retain(|group, bound| self.flushed(*group) == *bound);
-        self.flushing = None;
-        self.pruning = None;
-        let notes = self.notes.open(
-            states.values().map(DiskState::flushed).min().unwrap_or_default(),
-            inherited,
-        );
-        notes.complete(&mut recovered);
-        let root = states.remove(&GroupId::ROOT).expect("it was opened first");
-        let mut worker = Worker::noting(self.node, root, POLICY, notes);
-        if let Some(layout) = self.layout.clone() {
-            worker = worker.with_groups(&layout, states).map_err(|error| self.judge(error))?;
-        }
-        if let Some(budget) = self.budget {
-            self.disk.tell_space();
-            worker = worker.within(budget);
-        }
-        Ok(Found {
-            installed,
-            are_versions_lost,
-            is_older,
-            stores: Stores {
-                log: LogWriter::new(log),
-                reader: Reader::beside(&worker),
-                worker,
-            },
-            recovered,
-            unsaid,
-        })
-    }
-
-    /// The shape of the cluster, which began with these members unless it has groups.
-    pub(super) fn shape(&self, first: &Membership) -> Shape {
-        self.layout
-            .clone()
-            .map_or_else(|| Shape::Whole(first.clone()), Shape::Groups)
-    }
-
-    fn open_identity(&self, disk: &dyn disk::Disk) -> Result<(), Trouble> {
-        let expected = Identity {
-            cluster: self.cluster,
-            node: self.node,
-            storage: self.id,
-        };
-        match Identity::load(disk).map_err(|error| self.judge(error))? {
-            None => expected.create(disk).map_err(|error| self.judge(error)),
-            Some(found) if found == expected => Ok(()),
-            Some(found) => Err(Trouble::Broken(format!("{found:?} has come of {expected:?}"))),
-        }
-    }
-
-    /// Opens the versions. If they are damaged and the log is complete, they are dropped and
-    /// evaluated again from the log.
-    fn open_states(&mut self, disk: &Arc<dyn disk::Disk>) -> Result<BTreeMap<GroupId, DiskState>, Trouble> {
-        let held = self
-            .layout
-            .as_ref()
-            .map(|layout| layout.held_by(self.node))
-            .unwrap_or_default();
-        let open = |registry: &Arc<Registry>| -> Result<BTreeMap<_, _>, _> {
-            let one = |group| {
-                Ok((
-                    group,
-                    DiskState::open(Section::of(disk, group), Arc::clone(registry), STATE)?,
-                ))
-            };
-            std::iter::once(GroupId::ROOT).chain(held.iter()).map(one).collect()
-        };
-        let mut states = open(&self.registry);
-        if self.is_rotten && (self.are_versions_damaged || matches!(states, Err(StoreError::Damaged { .. }))) {
-            drop(states);
-            let sections: Vec<_> = held.iter().map(|group| Section::of(disk, group)).collect();
-            match repair(disk, &sections, SEGMENTS, STATE.cache_bytes).map_err(|error| self.judge(error))? {
-                // The damage that was read before is in a part that is no longer in use.
-                Repair::Sound => {}
-                Repair::Dropped(_) => {
-                    self.flushed.clear();
-                    *self.happened.entry(VERSIONS_DROPPED).or_default() += 1;
-                }
-                Repair::Replace(_) => return Err(Trouble::Damaged),
-            }
-            self.are_versions_damaged = false;
-            states = open(&self.registry);
-        }
-        let states = states.map_err(|error| self.judge(error))?;
-        states
-            .iter()
-            .try_for_each(|(group, state)| self.check_flushed(*group, state.flushed()))?;
-        Ok(states)
-    }
-
-    /// Checks that the versions of a group were found at a bound that was durable.
-    fn check_flushed(&mut self, group: GroupId, bound: Hlc) -> Result<(), Trouble> {
-        let flushing = self.flushing.filter(|(of, _)| *of == group).map(|(_, bound)| bound);
-        let (flushed, under_way) = (self.flushed(group), [flushing, self.installing.get(&group).copied()]);
-        if bound != flushed && !under_way.contains(&Some(bound)) {
-            return Err(Trouble::Broken(format!(
-                "the versions of {group} stand at {bound}, where {flushed} or one of {under_way:?} was durable"
-            )));
-        }
-        self.flushed.insert(group, bound);
-        Ok(())
-    }
-
-    /// Only a fault of the disk excuses an error.
-    fn judge(&self, error: StoreError) -> Trouble {
-        match error {
-            StoreError::Damaged { .. } if self.is_rotten => Trouble::Damaged,
-            StoreError::Damaged { .. } => Trouble::Broken(error.to_string()),
-            _ if self.is_faulty => Trouble::Passing,
-            _ => Trouble::Broken(error.to_string()),
-        }
+    /// Notes that the versions of a group are gone.
+    pub(super) fn on_deleted(&mut self, group: GroupId) {
+        self.flushed.remove(&group);
     }
 
     /// The machine stops in the middle of its writes. `writes` are those that a sync of the log is

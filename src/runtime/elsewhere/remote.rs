@@ -1,9 +1,11 @@
 //! Replicas elsewhere. Each is called over the network, in the same way as a replica of this
 //! process.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,6 +20,7 @@ use super::directory::Directory;
 use super::wire::{Request, Response, decode, encode};
 use crate::driver::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
 use crate::groups::Layout;
+use crate::id::{Epoch, GroupId};
 use crate::id::{GenesisId, NodeId};
 use crate::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
 use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError};
@@ -57,6 +60,8 @@ pub(crate) struct Common {
     cluster: OnceLock<GenesisId>,
     /// The groups of that cluster, if it has any. They are known before any call reaches it.
     layout: OnceLock<Option<Layout>>,
+    /// The members of each group, in the latest epoch that a node has reported.
+    members: RwLock<BTreeMap<GroupId, (Epoch, Arc<[NodeId]>)>>,
     /// The thunks of a client's handle. Nodes that ask each other have none here.
     code: Option<Arc<Code>>,
     /// How many calls are under way, at all nodes together.
@@ -81,7 +86,25 @@ impl Common {
         if let (Some(code), Some(_)) = (&self.code, &layout) {
             code.on_groups();
         }
-        self.layout.get_or_init(|| layout);
+        if let Some(layout) = self.layout.get_or_init(|| layout) {
+            let first = |group| (group, Epoch::FIRST, layout.members(group));
+            self.on_members(layout.map().all().iter().map(first));
+        }
+    }
+
+    /// The members of a group, as far as they are known.
+    pub(crate) fn members(&self, group: GroupId) -> Option<Arc<[NodeId]>> {
+        let known = self.members.read().unwrap_or_else(PoisonError::into_inner);
+        known.get(&group).map(|(_, members)| Arc::clone(members))
+    }
+
+    fn on_members<'a>(&self, told: impl Iterator<Item = (GroupId, Epoch, &'a [NodeId])>) {
+        let mut known = self.members.write().unwrap_or_else(PoisonError::into_inner);
+        for (group, epoch, members) in told {
+            if known.get(&group).is_none_or(|(latest, _)| *latest < epoch) {
+                known.insert(group, (epoch, members.into()));
+            }
+        }
     }
 }
 
@@ -504,6 +527,16 @@ impl Remote {
         match self.request(&Request::Directory(known)).await {
             Ok(Response::Directory(directory)) => Some(directory),
             _ => None,
+        }
+    }
+
+    /// Asks the node where the groups are now, if there are any.
+    pub(crate) async fn follow_groups(&self) {
+        if self.common.layout().is_some()
+            && let Ok(Response::Groups(loads)) = self.request(&Request::Groups).await
+        {
+            let told = loads.iter().map(|load| (load.group, load.epoch, &load.members[..]));
+            self.common.on_members(told);
         }
     }
 }

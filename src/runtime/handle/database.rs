@@ -16,7 +16,6 @@ use crate::client;
 use crate::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
 use crate::driver::{Answer, Call};
 use crate::executor::{self, Known, SnapshotError, Status};
-use crate::groups::Route;
 use crate::id::{Epoch, TransactionId};
 use crate::key::Value;
 use crate::net;
@@ -248,9 +247,7 @@ impl Plimsoll {
         check_runtime()?;
         let is_confined = self.confine(&mut transaction)?;
         self.check_transaction(&transaction).map_err(SubmitError::Refused)?;
-        let home = self
-            .layout()
-            .map(|layout| layout.members(Route::of(&transaction, layout.map()).home));
+        let home = self.home_members(&transaction);
         if self.shared.own.is_empty() {
             // A node elsewhere computes the footprint itself.
             transaction.footprint = Footprint::default();
@@ -264,7 +261,7 @@ impl Plimsoll {
         // The span lies within that of the caller. While it is switched off, it costs nothing.
         let span = tracing::debug_span!(target: LOG_TARGET, "submit", %id);
         let mut running = Running::new(&self.shared, self.question(Kind::Transaction, bytes));
-        running.prefer(home.unwrap_or_default());
+        running.prefer(home.as_deref().unwrap_or_default());
         let failure = match running.run(submit, settled).instrument(span).await {
             Ok(settlement) => {
                 self.shared.on_settled(settlement.record.hlc);

@@ -1,16 +1,20 @@
 //! What operators ask about the groups of a cluster.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use tokio::time::timeout;
 
 use super::database::Plimsoll;
+use super::error::ChangeMembersError;
 use super::shared::check_runtime;
 use crate::driver::{Answer, Call, GroupLoad};
-use crate::groups::Layout;
+use crate::groups::{Layout, Route};
 use crate::id::{GroupId, NodeId};
+use crate::protocol::{Change, ChangeError, Refusal};
+use crate::transaction::Transaction;
 
 /// How long further nodes are waited for once one has answered.
 const OTHERS_WITHIN: Duration = Duration::from_secs(1);
@@ -18,10 +22,44 @@ const OTHERS_WITHIN: Duration = Duration::from_secs(1);
 type Loads = BTreeMap<NodeId, Vec<GroupLoad>>;
 
 impl Plimsoll {
-    /// The groups of a cluster elsewhere, once one of its nodes has answered a call.
+    /// The first layout of a cluster elsewhere, once one of its nodes has answered a call.
     #[doc(hidden)]
     pub fn layout(&self) -> Option<&Layout> {
         self.shared.network.as_ref()?.layout()
+    }
+
+    /// The nodes that would answer a transaction soonest, in a cluster with groups.
+    pub(super) fn home_members(&self, transaction: &Transaction) -> Option<Arc<[NodeId]>> {
+        let network = self.shared.network.as_ref()?;
+        network.members(Route::of(transaction, network.layout()?.map()).home)
+    }
+
+    /// Moves a group to other nodes, while it serves. Each of `to` must be a member of the cluster,
+    /// and takes over from the group's member in its own zone. Returns once the data has been
+    /// copied and the new members have it on disk, which no deadline limits.
+    ///
+    /// The move goes on if the call is dropped or its node fails. Call it again to wait for it.
+    ///
+    /// # Errors
+    ///
+    /// The error says whether the move was begun, see [`ChangeMembersError`].
+    pub async fn move_group(&self, group: u32, to: impl IntoIterator<Item = u32>) -> Result<(), ChangeMembersError> {
+        let (group, to) = (GroupId::new(group), to.into_iter().map(NodeId::new).collect());
+        let (change, mut moved) = (Change::Move { group, to }, Err(ChangeMembersError::NoReplica(0)));
+        for replica in self.shared.replicas().iter() {
+            moved = self.change_members(replica.node.number(), change.clone()).await;
+            if matches!(
+                moved,
+                Ok(_) | Err(ChangeMembersError::Refused(Refusal::Change(ChangeError::Groups(_))))
+            ) {
+                break;
+            }
+            // A later refusal would hide that the move may have begun.
+            if let Err(ChangeMembersError::Unknown(_)) = moved {
+                break;
+            }
+        }
+        moved.map(drop)
     }
 
     /// What each node that answers knows of the groups. The error says in words why none does.

@@ -15,7 +15,7 @@ use super::error::{ReadError, Unavailable};
 use super::together::StrictReads;
 use crate::client::failover::{Reach, Router};
 use crate::driver::{Budget, Page};
-use crate::groups::Layout;
+use crate::groups::{GroupId, Layout};
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
 use crate::protocol::{Query, ReadMode, Refusal};
@@ -68,6 +68,11 @@ pub(crate) trait Network: Send + Sync {
 
     /// Which nodes hold which keys, if the handle chooses among the nodes of a cluster with groups.
     fn layout(&self) -> Option<&Layout> {
+        None
+    }
+
+    /// The present members of a group of that layout, which names the first ones.
+    fn members(&self, _: GroupId) -> Option<Arc<[NodeId]>> {
         None
     }
 }

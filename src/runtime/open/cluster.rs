@@ -35,9 +35,6 @@ impl Plimsoll {
 
     /// Like [`Plimsoll::begin`], for a cluster whose keys are divided among groups of nodes. Nodes
     /// and clients are then opened as without groups.
-    ///
-    /// This is experimental: the members of such a cluster cannot change, so a node that loses its
-    /// disk cannot be replaced.
     pub fn cluster() -> ClusterBuilder {
         ClusterBuilder {
             groups: 1,

@@ -13,7 +13,7 @@ use super::failure::OpenError;
 use super::thunks::Thunks;
 use crate::driver::Gate;
 use crate::groups::Layout;
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 use crate::net::{self, Address, Bounds, Credentials, Endpoint};
 use crate::protocol::{Query, ReadMode};
 use crate::runtime::elsewhere::directory::Directory;
@@ -191,6 +191,10 @@ impl Network for Arc<Remotes> {
         self.common.layout()
     }
 
+    fn members(&self, group: GroupId) -> Option<Arc<[NodeId]>> {
+        self.common.members(group)
+    }
+
     fn addresses(&self) -> BTreeMap<NodeId, Address> {
         self.known().directory.addresses()
     }
@@ -232,7 +236,7 @@ impl Remotes {
     }
 }
 
-/// Learns of new nodes and of changed addresses, as long as a handle exists.
+/// Learns of new nodes, changed addresses and moved groups, as long as a handle exists.
 async fn follow(shared: Weak<Shared>, remotes: Arc<Remotes>) {
     let mut heard = BTreeSet::new();
     while shared.strong_count() > 0 {
@@ -245,6 +249,7 @@ async fn follow(shared: Weak<Shared>, remotes: Arc<Remotes>) {
             let Some(theirs) = remote.directory(Directory::default()).await else {
                 continue;
             };
+            remote.follow_groups().await;
             let changed = remotes.known().directory.merge(theirs);
             for (node, address) in changed {
                 tracing::debug!(%node, %address, asked = %remote.node(), "learned a node's address");

@@ -48,9 +48,6 @@ pub enum OpenError {
     /// The groups or their rules are not possible.
     #[error(transparent)]
     Groups(#[from] GroupsError),
-    /// The cluster has groups, and the node is none of its first members.
-    #[error("{0} is not a member of this cluster, and no node can join a cluster with groups; check its credentials")]
-    NotInLayout(NodeId),
     /// The folder was made with another number of groups, or with other rules.
     #[error(
         "{} was created with `groups({found})`, and {}; open it with its original groups and rules. To change them, \

@@ -9,8 +9,9 @@ use std::path::Path;
 
 use super::failure::OpenError;
 use super::first_format::Log;
+use super::folders::folder_when_free;
 use super::rebuild::files::failed;
-use super::storage::{folder_when_free, replicas_in};
+use super::storage::replicas_in;
 use super::swap::Swap;
 use crate::id::NodeId;
 use crate::runtime::handle::database::Plimsoll;

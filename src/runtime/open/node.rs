@@ -13,7 +13,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::builder::shaped;
 use super::failure::OpenError;
+use super::folders;
 use super::founding::{Founded, Founders};
+use super::group_folders::{self, Moving};
 use super::neighbours::{Connected, Neighbours, Tasks};
 use super::serving::Served;
 use super::tables;
@@ -265,7 +267,7 @@ impl NodeBuilder {
                 recovery::finish(&folder)?;
                 migration::migrate_node(&folder, own, is_alone, &registry)?;
                 let genesis = storage::genesis_of(&folder)?;
-                let layout = load_layout(&storage::folder_when_free(&folder)?)?;
+                let layout = load_layout(&folders::folder_when_free(&folder)?)?;
                 Ok::<_, OpenError>(genesis.map(|genesis| (genesis, layout)))
             }
         });
@@ -370,9 +372,7 @@ impl Starting {
 
     /// Checks that this node can run in a cluster with these groups.
     fn check(&self, layout: Option<&Layout>) -> Result<(), OpenError> {
-        let own = self.served.neighbours.own();
         match layout {
-            Some(layout) if !layout.fronts().contains(&own) => Err(OpenError::NotInLayout(own)),
             Some(_) => tables::refuse_with_groups(&self.served.code.current()),
             None => Ok(()),
         }
@@ -382,7 +382,7 @@ impl Starting {
         let (folder, (genesis, layout)) = (self.folder.clone(), founded.clone());
         self.check(layout.as_ref())?;
         let keep = move || {
-            save_layout(&storage::folder_when_free(&folder)?, layout.as_ref())?;
+            save_layout(&folders::folder_when_free(&folder)?, layout.as_ref())?;
             storage::keep_genesis(&folder, &genesis)
         };
         blocking(keep).await?;
@@ -440,16 +440,18 @@ impl Starting {
         let mut driver = Driver::new(config, shape.clone(), Some(restart), Policy::default(), gate);
         driver.set_commit(self.commit);
         served.on_started(genesis, opened.notes.journal());
+        let moving = Moving {
+            folder: self.folder.clone(),
+            disk: opened.disk,
+            options: group_folders::share(options, opened.groups.len() + 1),
+        };
+        let worker = Worker::noting(own, opened.state, Policy::default(), opened.notes);
+        let worker = shaped(worker, &shape, opened.groups)?.moving(Box::new(moving))?;
         shared.add_thread(replica::start(Parts {
             event_loop: self.event_loop,
             driver,
             log: LogWriter::new(opened.log),
-            worker: shaped(
-                Worker::noting(own, opened.state, Policy::default(), opened.notes),
-                &shape,
-                opened.groups,
-            )?
-            .within(self.budget),
+            worker: worker.within(self.budget),
             evaluation_threads: self.evaluation_threads,
             transport: served.neighbours.peers(),
             clocks: served.clocks,

@@ -8,9 +8,10 @@ use std::fs;
 use std::path::Path;
 
 use super::failure::OpenError;
+use super::folders::{folder_when_free, has_replica};
 use super::rebuild::Rebuilt;
 use super::rebuild::files::failed;
-use super::storage::{folder_when_free, genesis_of, has_replica};
+use super::storage::genesis_of;
 use super::swap::Swap;
 use crate::replica::Identity;
 use crate::runtime::handle::database::Plimsoll;

@@ -5,8 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::failure::OpenError;
+use super::folders::{folder_when_free, has_replica};
 use super::migration;
-use super::storage::{LOG_OPTIONS, folder_when_free, group_disks, has_replica};
+use super::storage::{LOG_OPTIONS, group_disks};
 use crate::id::NodeId;
 use crate::protocol::LogEntry;
 use crate::replica::{DiskState, Identity, Repair, StateOptions, repair};
@@ -51,7 +52,7 @@ impl Plimsoll {
             Err(StoreError::Damaged { .. }) => None,
             Err(error) => return Err(error.into()),
         };
-        let repair = match group_disks(folder.as_ref(), &*disk) {
+        let repair = match group_disks(folder.as_ref(), &disk) {
             Ok(groups) => repair(
                 &disk,
                 &Vec::from_iter(groups.into_values()),
@@ -80,7 +81,7 @@ impl Plimsoll {
             bytes_before: 0,
             bytes: 0,
         };
-        for disk in group_disks(folder.as_ref(), &*disk)?.values().chain([&disk]) {
+        for disk in group_disks(folder.as_ref(), &disk)?.values().chain([&disk]) {
             compacted.bytes_before += bytes(&**disk)?;
             DiskState::compact(disk, StateOptions::default())?;
             if let Some(identity) = Identity::load(&**disk)? {

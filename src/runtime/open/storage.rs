@@ -6,11 +6,12 @@ use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
 
 use super::failure::OpenError;
+use super::folders::{folder_when_free, has_replica};
+use super::group_folders::{self, GroupDisks};
 use super::machine;
-use crate::groups::{GroupMap, GroupSet, Layout};
+use crate::groups::{GroupMap, Layout};
 use crate::id::{ClusterId, GroupId, NodeId, StorageId};
 use crate::protocol::config::MembershipError;
 use crate::protocol::{LogEntry, Recovered};
@@ -19,7 +20,7 @@ use crate::replica::{
     save_layout,
 };
 use crate::store::StoreError;
-use crate::store::disk::{Disk, FolderDisk};
+use crate::store::disk::Disk;
 use crate::store::segments::{SegmentLog, SegmentOptions};
 use crate::thunk::{Level, Registry};
 use crate::time::Hlc;
@@ -41,13 +42,12 @@ pub(super) const LOG_OPTIONS: SegmentOptions = SegmentOptions {
 /// The log shows progress after each this many entries.
 const PROGRESS_ENTRIES: u64 = 100_000;
 
-/// The folders in which a replica has the versions of its groups.
-type GroupDisks = BTreeMap<GroupId, Arc<dyn Disk>>;
+type NodeLog = ReplicaLog<SegmentLog<LogEntry>>;
 
 /// A replica's store, and what was found in it. The notes have not completed `recovered` yet.
 pub(crate) struct Opened {
     pub(crate) identity: Identity,
-    pub(crate) log: ReplicaLog<SegmentLog<LogEntry>>,
+    pub(crate) log: NodeLog,
     pub(crate) recovered: Recovered,
     pub(crate) state: DiskState,
     pub(crate) notes: Notes,
@@ -76,9 +76,6 @@ pub(super) fn unless_full(result: Result<(), StoreError>) -> Result<(), StoreErr
         result => result,
     }
 }
-
-/// How long the threads of a store may need to end after its last use.
-const CLOSING: Duration = Duration::from_secs(2);
 
 /// Opens the stores of these nodes, each in a folder of its own within `folder`; creates them if
 /// there are none. Returns also how the database began.
@@ -118,7 +115,7 @@ pub(crate) fn open_all(
         let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder_of(folder, *node))?);
         cluster = cluster.or(Identity::load(&*disk)?.map(|identity| identity.cluster));
         let groups = open_groups(&folder_of(folder, *node), &disk, map, registry)?;
-        disks.push((*node, (disk, groups)));
+        disks.push((*node, (disk, |_: &_| Ok(groups))));
     }
     let cluster = cluster.unwrap_or_else(|| ClusterId::new(uuid::Uuid::new_v4().as_u128()));
     // Each reads its log and its versions, which takes long if they are large.
@@ -159,11 +156,6 @@ pub(crate) fn new_genesis(members: impl IntoIterator<Item = NodeId>) -> Result<G
         MembershipError::Twice { node, .. } => OpenError::Twice(node),
         MembershipError::Count { limit, .. } => OpenError::Replicas { count, limit },
     })
-}
-
-/// Whether there is a replica in `folder`, which need not exist.
-pub(super) fn has_replica(folder: &Path) -> bool {
-    folder.join("identity").exists() || folder.join(Seed::NAME).exists()
 }
 
 /// The folders of the replicas in that of an embedded database, ascending; none in any other.
@@ -238,23 +230,6 @@ pub(crate) fn keep_genesis(folder: &Path, genesis: &Genesis) -> Result<(), OpenE
     Ok(genesis.save(&folder_when_free(folder)?)?)
 }
 
-/// Opens a folder. If this process has just closed a store there, this waits until the folder is
-/// free. So call it on a thread that may wait.
-pub(super) fn folder_when_free(path: impl AsRef<Path>) -> Result<FolderDisk, StoreError> {
-    const STEP: Duration = Duration::from_millis(10);
-    let mut left = CLOSING;
-    loop {
-        match FolderDisk::open(path.as_ref()) {
-            Err(StoreError::InUse { is_own: true, .. }) if !left.is_zero() => {
-                #[allow(clippy::disallowed_methods, reason = "who opens a folder has a thread that may wait")]
-                std::thread::sleep(STEP);
-                left = left.saturating_sub(STEP);
-            }
-            opened => return opened,
-        }
-    }
-}
-
 /// The folder of one of the replicas in `folder`.
 pub(crate) fn folder_of(folder: &Path, node: NodeId) -> PathBuf {
     folder.join(format!("replica-{}", node.number()))
@@ -269,15 +244,20 @@ pub(crate) fn open_one(
     options: StateOptions,
 ) -> Result<Opened, OpenError> {
     let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder)?);
-    let groups = match layout {
+    let opened = match layout {
         Some(layout) => {
-            // The folder of another node lacks this one's groups, which is no damage.
-            let owner = Identity::load(&*disk)?.map_or(node, |identity| identity.node);
-            open_group_disks(folder, layout.held_by(owner))?
+            // The first folders are made before the identity, so that a missing one is damage.
+            if !has_replica(folder) {
+                group_folders::open(folder, layout.held_by(node))?;
+            }
+            let held = |recovered: &Recovered| group_folders::open_held(folder, (node, layout), recovered);
+            open((disk, held), node, cluster, registry, options)?
         }
-        None => open_groups(folder, &disk, &GroupMap::new(1, [])?, registry)?,
+        None => {
+            let groups = open_groups(folder, &disk, &GroupMap::new(1, [])?, registry)?;
+            open((disk, |_: &_| Ok(groups)), node, cluster, registry, options)?
+        }
     };
-    let opened = open((disk, groups), node, cluster, registry, options)?;
     let found = opened.identity.cluster;
     if found != cluster {
         return Err(StoreError::Foreign {
@@ -313,42 +293,37 @@ fn open_groups(
             });
         }
     }
-    Ok(group_disks(folder, &**disk)?)
-}
-
-/// The folder in which the replica in `folder` has the versions of a group.
-pub(super) fn group_folder(folder: &Path, group: u32) -> PathBuf {
-    folder.join(format!("group-{group}"))
+    Ok(group_disks(folder, disk)?)
 }
 
 /// Opens the folders in which the replica in `folder` has the versions of its groups, ascending.
-pub(super) fn group_disks(folder: &Path, disk: &dyn Disk) -> Result<GroupDisks, StoreError> {
-    let held = match load_layout(disk)? {
-        Some(layout) => Identity::load(disk)?.map(|identity| layout.held_by(identity.node)),
-        None => Partition::load(disk)?.map(|partition| (1..=partition.groups).map(GroupId::new).collect()),
-    };
-    open_group_disks(folder, held.unwrap_or_default())
+pub(super) fn group_disks(folder: &Path, disk: &Arc<dyn Disk>) -> Result<GroupDisks, StoreError> {
+    if let Some(layout) = load_layout(&**disk)?
+        && let Some(identity) = Identity::load(&**disk)?
+    {
+        return group_folders::open_held(folder, (identity.node, &layout), &open_log(disk, &identity)?.1);
+    }
+    let all = Partition::load(&**disk)?.map(|partition| (1..=partition.groups).map(GroupId::new).collect());
+    group_folders::open(folder, all.unwrap_or_default())
 }
 
-fn open_group_disks(folder: &Path, groups: GroupSet) -> Result<GroupDisks, StoreError> {
-    let open = |group: GroupId| {
-        let own = group_folder(folder, group.number());
-        if has_replica(folder) && !own.exists() {
-            return Err(StoreError::Damaged {
-                file: own.display().to_string(),
-                place: "the whole directory".to_owned(),
-                reason: "it is missing, with the rows of its group".to_owned(),
-            });
+fn open_log(disk: &Arc<dyn Disk>, identity: &Identity) -> Result<(NodeLog, Recovered), StoreError> {
+    let node = identity.node;
+    let (segments, opened) = SegmentLog::open(Arc::clone(disk), identity.storage, LOG_OPTIONS, &mut |_, _| {})?;
+    if opened.is_torn {
+        tracing::info!(%node, "discarded a torn write that a crash left at the end of the log");
+    }
+    ReplicaLog::open(segments, RUN_BYTES, &mut |entries| {
+        if entries.is_multiple_of(PROGRESS_ENTRIES) {
+            tracing::info!(%node, entries, of = opened.entries, "replaying the log");
         }
-        Ok((group, Arc::new(folder_when_free(own)?) as Arc<dyn Disk>))
-    };
-    groups.iter().map(open).collect()
+    })
 }
 
 /// Opens the store of `node` on `disk`, with the versions of its groups; a new store gets this
 /// cluster.
 fn open(
-    (disk, group_disks): (Arc<dyn Disk>, GroupDisks),
+    (disk, group_disks): (Arc<dyn Disk>, impl FnOnce(&Recovered) -> Result<GroupDisks, StoreError>),
     node: NodeId,
     cluster: ClusterId,
     registry: &Arc<Registry>,
@@ -370,22 +345,10 @@ fn open(
             expected: node.to_string(),
         });
     }
-    let shares = group_disks.len().max(1);
-    let options = StateOptions {
-        cache_bytes: options.cache_bytes / shares,
-        retained_bytes: options.retained_bytes / shares as u64,
-        ..options
-    };
+    let (mut log, mut recovered) = open_log(&disk, &identity)?;
+    let group_disks = group_disks(&recovered)?;
+    let options = group_folders::share(options, group_disks.len());
     let state = DiskState::open(Arc::clone(&disk), Arc::clone(registry), options)?;
-    let (segments, opened) = SegmentLog::open(Arc::clone(&disk), identity.storage, LOG_OPTIONS, &mut |_, _| {})?;
-    if opened.is_torn {
-        tracing::info!(%node, "discarded a torn write that a crash left at the end of the log");
-    }
-    let (mut log, mut recovered) = ReplicaLog::open(segments, RUN_BYTES, &mut |entries| {
-        if entries.is_multiple_of(PROGRESS_ENTRIES) {
-            tracing::info!(%node, entries, of = opened.entries, "replaying the log");
-        }
-    })?;
     Seed::sow(&*disk, &mut log, &mut recovered)?;
     state.check_reach(log.needs_versions(GroupId::ROOT))?;
     let mut groups = BTreeMap::new();

@@ -1,14 +1,13 @@
 //! The driver of a process with groups: its core is a [`Host`] beside the root group's node.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use super::super::call::{Call, Caller};
 use super::super::inquiry::Inquiry;
 use super::super::ledger::AnswerLedger;
 use super::super::observer::Observer;
-use super::super::shared::Shared;
+use super::super::shared::{GroupSizes, Shared};
 use super::super::status::GroupLoad;
 use super::super::work::{Question, Work};
 use super::relay::Relay;
@@ -19,7 +18,6 @@ use crate::limits::ANSWERS_BYTES_MAX;
 use crate::protocol::Refusal;
 use crate::protocol::host::{Host, HostEffects, HostInput, Task};
 use crate::protocol::node::Node;
-use crate::store::TableSizes;
 use crate::thunk::{Order, Resolve, Wrapped};
 use crate::time::{Hlc, Monotonic, Now};
 
@@ -40,7 +38,7 @@ pub(super) struct Groups<C> {
     pub(super) inputs: Vec<HostInput>,
     pub(super) answers: Arc<AnswerLedger>,
     /// How much of the disk each group here takes.
-    sizes: BTreeMap<GroupId, Arc<Mutex<TableSizes>>>,
+    sizes: GroupSizes,
 }
 
 impl<C> Groups<C> {
@@ -53,17 +51,14 @@ impl<C> Groups<C> {
             relay: Relay::default(),
             inputs: Vec::new(),
             answers: AnswerLedger::new(ANSWERS_BYTES_MAX),
-            sizes: BTreeMap::new(),
+            sizes: Arc::default(),
         }
     }
 
     /// See [`Driver::watch_over`].
     pub(super) fn watch_over<S>(&mut self, shared: &Shared<S>) {
         self.answers = Arc::clone(shared.answers());
-        self.sizes = shared
-            .groups()
-            .map(|(group, state)| (group, Arc::clone(state.table_sizes())))
-            .collect();
+        self.sizes = Arc::clone(shared.group_sizes());
     }
 
     pub(super) fn wake_at(&self, root: &Node) -> Monotonic {
@@ -71,17 +66,21 @@ impl<C> Groups<C> {
     }
 
     pub(super) fn loads(&self) -> Vec<GroupLoad> {
-        let load = |(group, _)| {
+        let (layout, sizes) = (
+            self.host.layout(),
+            self.sizes.lock().unwrap_or_else(PoisonError::into_inner),
+        );
+        let load = |(group, node): (GroupId, &Node)| {
             let (issued, issued_across) = self.host.issued_in(group);
             let pairs = self.host.differing().filter(|pair| pair.contains(&group));
             GroupLoad {
                 group,
+                epoch: node.membership().epoch,
+                members: layout.members(group).to_vec(),
+                learners: layout.learners(group).collect(),
                 issued,
                 issued_across,
-                stored_bytes: self
-                    .sizes
-                    .get(&group)
-                    .map(|sizes| sizes.lock().unwrap_or_else(PoisonError::into_inner).total()),
+                stored_bytes: sizes.get(&group).copied(),
                 differs_from: pairs.flatten().filter(|other| *other != group).collect(),
             }
         };

@@ -66,45 +66,51 @@ impl<S: ReplicaState> Worker<S> {
     ///
     /// `states` are not those of the groups that the layout gives to this node.
     pub fn with_groups(mut self, layout: &Arc<Layout>, states: BTreeMap<GroupId, S>) -> Result<Self, StoreError> {
-        assert_eq!(
-            layout.held_by(self.node),
-            states.keys().copied().collect(),
+        let may_move = layout.seating().is_some();
+        assert!(
+            may_move || layout.held_by(self.node) == states.keys().copied().collect(),
             "each group has a state"
         );
-        if self.evaluated() == Hlc::ZERO && layout.fronts().contains(&self.node) {
+        if self.evaluated() == Hlc::ZERO && (may_move || layout.fronts().contains(&self.node)) {
             let (mut root, map) = (self.shared.write(), Computed::of_map(layout.map()));
             let bound = bound_at(map.settlement().record.hlc);
             let mut run = root.executor().begin(&bound);
             root.apply(&mut run, map);
             root.finish(run)?;
         }
-        let journal = self.shared.pipeline().journal().clone();
         for (group, state) in states {
-            let worker = Self::new(self.node, state, self.policy);
-            let noted = Publisher::new(Arc::clone(worker.shared.published()));
-            noted.publish(Some(worker.evaluated()));
-            let part = Part {
-                worker,
-                noted,
-                group,
-                layout: Arc::clone(layout),
-                participant: Participant::new(group, Arc::clone(layout)).journalled(journal.clone()),
-                journal: journal.clone(),
-                batches: VecDeque::new(),
-                settled: Vec::new(),
-                digests: Vec::new(),
-                reads: BTreeMap::new(),
-                gifts: Vec::new(),
-                news: Vec::new(),
-                reported_bytes: 0,
-                is_quarantined: false,
-            };
-            self.parts.insert(group, part);
+            self.add_part(group, layout, state);
         }
         let states = self.parts.iter().map(|(group, part)| (*group, part.worker.shared()));
         self.shared.set_groups(Arc::clone(layout), states.collect());
         self.note_table_sizes();
         Ok(self)
+    }
+
+    pub(super) fn add_part(&mut self, group: GroupId, layout: &Arc<Layout>, state: S) {
+        let (worker, journal) = (
+            Self::new(self.node, state, self.policy),
+            self.shared.pipeline().journal(),
+        );
+        let noted = Publisher::new(Arc::clone(worker.shared.published()));
+        noted.publish(Some(worker.evaluated()));
+        let part = Part {
+            worker,
+            noted,
+            group,
+            layout: Arc::clone(layout),
+            participant: Participant::new(group, Arc::clone(layout)).journalled(journal.clone()),
+            journal: journal.clone(),
+            batches: VecDeque::new(),
+            settled: Vec::new(),
+            digests: Vec::new(),
+            reads: BTreeMap::new(),
+            gifts: Vec::new(),
+            news: Vec::new(),
+            reported_bytes: 0,
+            is_quarantined: false,
+        };
+        assert!(self.parts.insert(group, part).is_none(), "{group} has one replica here");
     }
 
     /// The states of the root group and of the groups here, ascending, see [`Worker::state`].
@@ -130,15 +136,24 @@ impl<S: ReplicaState> Worker<S> {
     ) -> Result<(), StoreError> {
         let due = tasks.iter().map(|(group, _)| *group).collect();
         for (group, task) in tasks {
-            self.parts
-                .get_mut(&group)
-                .expect("the host has the same groups")
-                .take(task, done)?;
+            match task {
+                Task::Create => self.create(group)?,
+                Task::Delete => self.given_up = self.given_up.with(group),
+                task => self.part(group).take(task, done)?,
+            }
         }
-        self.evaluate_groups(due, done)
+        let mut news = Vec::new();
+        self.evaluate_groups(due, &mut news)?;
+        self.delete_given_up(&mut news)?;
+        done.extend((!news.is_empty()).then_some(Done::Report(Report::Groups(news))));
+        Ok(())
     }
 
-    fn evaluate_groups<C>(&mut self, mut due: GroupSet, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
+    fn part(&mut self, group: GroupId) -> &mut Part<S> {
+        self.parts.get_mut(&group).expect("the host has the same groups")
+    }
+
+    fn evaluate_groups(&mut self, mut due: GroupSet, news: &mut Vec<(GroupId, News)>) -> Result<(), StoreError> {
         let (mut touched, pipeline) = (due, self.shared.pipeline());
         let bounds = self.parts.values().filter_map(|part| part.batches.back());
         let handed = bounds.map(|batch| batch.upto).max().unwrap_or_default();
@@ -168,14 +183,8 @@ impl<S: ReplicaState> Worker<S> {
         }
         let parts = self.parts.values().filter(|part| touched.contains(part.group));
         pipeline.end_groups(parts.map(|part| (part.group, part.participant.reach())));
-        let mut news = Vec::new();
-        for part in self.parts.values_mut().filter(|part| touched.contains(part.group)) {
-            part.report(&mut news)?;
-        }
-        if !news.is_empty() {
-            done.push(Done::Report(Report::Groups(news)));
-        }
-        Ok(())
+        let mut parts = self.parts.values_mut().filter(|part| touched.contains(part.group));
+        parts.try_for_each(|part| part.report(news))
     }
 
     fn flushed(&self) -> Hlc {
@@ -248,7 +257,7 @@ impl<S: ReplicaState> Part<S> {
                 }
             }
             Task::Dump { partner, boundary } => done.push(Done::Dump(self.dump(partner, boundary))),
-            Task::Inquired(..) | Task::Informed(..) => unreachable!("the driver has taken it"),
+            Task::Inquired(..) | Task::Informed(..) | Task::Create | Task::Delete => unreachable!("taken before"),
             Task::Node(effect) => {
                 let input = self.carry_out(effect, done)?;
                 self.news.extend(input.map(News::Node));
@@ -290,7 +299,7 @@ impl<S: ReplicaState> Part<S> {
                 shared.write().restore(bound)?;
                 self.participant =
                     Participant::new(self.group, Arc::clone(&self.layout)).journalled(self.journal.clone());
-                self.reported_bytes = 0;
+                (self.reported_bytes, self.is_quarantined) = (0, false);
                 (self.batches, self.settled, self.digests, self.reads) = Default::default();
                 Some(Input::Restored { bound })
             }

@@ -136,6 +136,12 @@ impl Participant {
     /// Takes what `giver` says of the record at `at`. It may come early, late, and more than once.
     /// Without room it is dropped, and will be [missing](Participant::missing).
     pub fn receive(&mut self, giver: GroupId, at: Timestamp, given: Given) {
+        // A replica that is far behind needs the early ones first.
+        while self.received_bytes >= CONTRIBUTIONS_WAITING_BYTES_MAX
+            && let Some(last) = self.received.last_entry().filter(|last| *last.key() > at)
+        {
+            self.received_bytes -= last.remove().iter().map(|(_, given)| given.weight()).sum::<usize>();
+        }
         let has_room = self.received_bytes < CONTRIBUTIONS_WAITING_BYTES_MAX || self.first() == Some(at);
         if given == Given::Forgotten || !has_room {
             return;

@@ -44,12 +44,12 @@ impl Step<'_> {
             .map(|gift| gift.receivers)
             .fold(GroupSet::default(), GroupSet::and);
         for receiver in receivers.iter() {
-            for to in layout
+            let holders = layout
                 .members(receiver)
                 .iter()
-                .filter(|node| **node != own)
-                .map(|node| (*node, receiver))
-            {
+                .copied()
+                .chain(layout.learners(receiver));
+            for to in holders.filter(|node| *node != own).map(|node| (node, receiver)) {
                 let has_asked = self.host.exchange.relays.get(&(giver, to)) > Some(&self.now.monotonic);
                 if has_asked || layout.neighbour(to, giver) == own {
                     let gifts = gifts.iter().filter(|gift| gift.receivers.contains(receiver));
@@ -74,7 +74,7 @@ impl Step<'_> {
                 .exchange
                 .handed
                 .insert(*id, group.node.handed().unwrap_or_default());
-            if before > Some(group.node.evaluated()) {
+            if group.holds() && before > Some(group.node.evaluated()) {
                 self.out.tasks.push((*id, Task::Recall));
             }
         }

@@ -7,11 +7,14 @@ use super::super::message::Message;
 use super::super::node::{GroupState, Node, Process};
 use super::super::{Effect, LogEntry, Refusal, SyncMark};
 use super::pairs::Sums;
-use crate::id::{GroupId, NodeId};
+use crate::id::{Epoch, GroupId, NodeId};
 use crate::lattice::Row;
 use crate::limits::CONTRIBUTIONS_KEPT_FOR;
 use crate::quorum::majority;
 use crate::time::{Hlc, Monotonic, Now};
+
+/// For so many times `retransmit_min`, two fronts that are no members send each other no row.
+const ROWS_APART: u32 = 10;
 
 /// A group in which the host is a member, a coordinator, or both.
 #[derive(Clone, Debug)]
@@ -35,6 +38,26 @@ pub(super) struct Group {
     pub(super) issued: (u64, u64),
     /// When each front that is no member next gets the whole row.
     whole_row_at: BTreeMap<NodeId, Monotonic>,
+    pub(super) holding: Holding,
+    /// The epoch at the last look at the members.
+    followed: Option<Epoch>,
+    /// The start of the epoch that has replaced a member, and that member, until a majority has
+    /// flushed past it. The start of the last replacement for which that was seen.
+    replacement: Option<(Hlc, NodeId)>,
+    completed: Hlc,
+    /// What each member keeps for a learner, and when it last said so.
+    kept: BTreeMap<NodeId, (Hlc, Monotonic)>,
+}
+
+/// Whether the process has a replica of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Holding {
+    No,
+    Yes,
+    /// The log says under this mark that it has none any more.
+    Leaving(SyncMark),
+    /// The worker deletes it. A new one must not begin with its files.
+    Deleting,
 }
 
 impl Group {
@@ -44,6 +67,11 @@ impl Group {
             sums: Sums::above(node.evaluated()),
             issued: (0, 0),
             whole_row_at: BTreeMap::new(),
+            holding: if node.logs_records() { Holding::Yes } else { Holding::No },
+            followed: None,
+            replacement: None,
+            completed: Hlc::ZERO,
+            kept: BTreeMap::new(),
             node,
             is_stepping: false,
             effects: Vec::new(),
@@ -52,6 +80,50 @@ impl Group {
             reached: Hlc::ZERO,
             chased: Default::default(),
         }
+    }
+
+    pub(super) fn holds(&self) -> bool {
+        self.holding == Holding::Yes
+    }
+
+    /// Forgets what was noted of the node before it began anew.
+    pub(super) fn on_begun_anew(&mut self, holding: Holding) {
+        (self.holding, self.sums, self.reached) = (holding, Sums::default(), Hlc::ZERO);
+        self.wake_at = Monotonic(0);
+    }
+
+    /// Notes a new epoch, or that a replacement is complete. Returns whether there was either.
+    /// `first` are the members of the first epoch.
+    pub(super) fn follow_members(&mut self, first: &[NodeId]) -> bool {
+        let epoch = self.node.membership().epoch;
+        let is_new = self.followed.replace(epoch) != Some(epoch);
+        if is_new {
+            self.replacement = self
+                .node
+                .last_replacement(first)
+                .filter(|(start, _)| *start > self.completed);
+        }
+        // Contributions below the start may be deleted, so it is not enough to hold the records.
+        let complete = self
+            .replacement
+            .take_if(|(start, _)| self.node.has_majority_flushed(*start));
+        self.completed = complete.map_or(self.completed, |(start, _)| start);
+        is_new || complete.is_some()
+    }
+
+    /// The member that the last replacement has removed, until that is complete.
+    pub(super) fn leaver(&self) -> Option<NodeId> {
+        self.replacement.map(|(_, leaver)| leaver)
+    }
+
+    /// Whether the group needs nothing of its former members.
+    pub(super) fn is_complete(&self) -> bool {
+        self.replacement.is_none() && self.followed == Some(self.node.membership().epoch)
+    }
+
+    /// Notes that `member` keeps the records above `bound` for a learner.
+    pub(super) fn on_keeps(&mut self, member: NodeId, bound: Hlc, now: Monotonic) {
+        self.kept.insert(member, (bound, now));
     }
 
     /// Runs handlers of the group as a part of its step, with the process of `root` (I-20).
@@ -74,13 +146,13 @@ impl Group {
         result
     }
 
-    /// An entry of the node as the log of the process keeps it, if it does. A coordinator that is
-    /// no member needs only the decrees: it never continues a stream after a restart.
+    /// An entry of the node as the log of the process keeps it, if it does. Without a replica
+    /// it needs only the decrees: it never continues a stream after a restart.
     pub(super) fn logged(&self, entry: LogEntry) -> Option<LogEntry> {
         let is_kept = match entry {
             LogEntry::Decree(_) => true,
             LogEntry::Records { .. } | LogEntry::Vote { .. } | LogEntry::Held { .. } | LogEntry::Covered { .. } => {
-                self.node.is_member()
+                self.holds()
             }
             _ => false,
         };
@@ -115,19 +187,21 @@ impl Group {
         now.since(since) > time && root.watermark() > mark.plus(time)
     }
 
-    /// Leaves out of `messages` what a front that is no member can do without. It needs nothing of
-    /// another such front, and of a member mostly the acknowledgement of its own stream.
+    /// Leaves out of `messages` what a front that is no member can do without. Of a member it
+    /// mostly needs the acknowledgement of its own stream. Another such front only has to see now
+    /// and then which decrees this one lacks, since the members that it knows may all be gone.
     pub(super) fn thin_out(&mut self, to: NodeId, messages: &mut Vec<Message>, now: Monotonic) {
         if self.node.membership().is_member(to) {
             return;
         }
-        if !self.node.is_member() {
-            return messages.retain(|message| !matches!(message, Message::Row(_)));
-        }
         let whole_at = self.whole_row_at.entry(to).or_default();
         if *whole_at <= now {
-            *whole_at = now.plus(self.node.profile().retransmit_min);
+            let times = if self.node.is_member() { 1 } else { ROWS_APART };
+            *whole_at = now.plus(self.node.profile().retransmit_min * times);
             return;
+        }
+        if !self.node.is_member() {
+            return messages.retain(|message| !matches!(message, Message::Row(_)));
         }
         for message in messages {
             if let Message::Row(row) = message {
@@ -153,10 +227,13 @@ impl Group {
 
     /// The group needs no contribution at or below this bound. A member that is far behind the
     /// majority does not count, and will get a snapshot.
-    pub(super) fn needs_above(&self) -> Hlc {
+    pub(super) fn needs_above(&self, now: Monotonic) -> Hlc {
         let mut flushed: Vec<Hlc> = self.of_members(|row| row.flushed).collect();
         flushed.sort_unstable();
-        flushed[0].max(flushed[flushed.len() - majority(flushed.len())].minus(CONTRIBUTIONS_KEPT_FOR))
+        let of_members = flushed[0].max(flushed[flushed.len() - majority(flushed.len())].minus(CONTRIBUTIONS_KEPT_FOR));
+        let is_recent = |(_, said_at): &&(Hlc, Monotonic)| now.since(*said_at) < 4 * self.node.profile().suspect_after;
+        let of_learners = self.kept.values().filter(is_recent).map(|(bound, _)| *bound);
+        of_learners.fold(of_members, Hlc::min)
     }
 
     fn of_members(&self, bound: fn(&Row) -> Hlc) -> impl Iterator<Item = Hlc> {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::super::message::{HostMessage, Message, ReadId};
-use super::super::{Change, Input, Refusal, SyncMark};
+use super::super::{Input, SyncMark};
+use super::group::Holding;
 use super::pairs::Sums;
 use super::tasks::{News, Seen, Task};
 use super::{Leaving, Step};
@@ -22,18 +23,7 @@ impl Step<'_> {
                     self.refuse(request, refusal);
                 }
             }
-            // The members of the root group can only answer for the replicas that they have.
-            Input::Change {
-                change: Change::Skip(_),
-                ..
-            } if self.host.layout.is_uniform() => self.take_at_root(input),
-            Input::Change { request, change } => {
-                let what = match change {
-                    Change::Skip(_) => "skipping a transaction across groups on different nodes",
-                    _ => "changing the members or coordinators",
-                };
-                self.refuse(request, Refusal::NotWithGroups { what: what.into() });
-            }
+            Input::Change { request, change } => self.on_change(request, change),
             Input::Resign => self.host.leaving = self.host.leaving.max(Leaving::Finishing),
             Input::Persisted(mark) => self.on_persisted(mark),
             Input::Declare { .. } | Input::Gone(_) => {
@@ -56,6 +46,7 @@ impl Step<'_> {
     fn on_persisted(&mut self, mark: SyncMark) {
         let ceiling = self.root.ceiling();
         self.take_at_root(Input::Persisted(mark));
+        self.delete_replicas(mark);
         let waiting = self
             .host
             .groups
@@ -87,7 +78,9 @@ impl Step<'_> {
 
     /// Takes in a frame. The root group's node judges its sender for all groups.
     fn on_frame(&mut self, from: NodeId, messages: Vec<Message>) {
-        if !self.host.layout.has(from) {
+        // Where members can change, the root group talks to nodes that may join.
+        let is_known = self.host.layout.has(from);
+        if !is_known && self.host.layout.seating().is_none() {
             return self.root.count_stranger();
         }
         let mut messages = messages.into_iter().peekable();
@@ -98,6 +91,7 @@ impl Step<'_> {
         };
         while let Some(message) = messages.next() {
             match message {
+                Message::Host(_) if !is_known => return,
                 Message::Host(HostMessage::Started(start)) => self.root.on_started(start),
                 Message::Host(_) if !self.host.is_settled_in => return,
                 Message::Host(HostMessage::Group(group)) if self.host.groups.contains_key(&group) => {
@@ -120,15 +114,17 @@ impl Step<'_> {
     pub(super) fn on_message(&mut self, from: NodeId, message: HostMessage) {
         let speaks_for = |group| self.host.layout.members(group).contains(&from);
         let holds = |group| self.host.groups.get(&group).is_some_and(|group| group.node.is_member());
+        let stores = |group| self.host.groups.get(&group).is_some_and(|group| group.holds());
+        let learns = |group| self.host.layout.learners(group).any(|learner| learner == from);
         match message {
-            HostMessage::Give { giver, receiver, given } if speaks_for(giver) && holds(receiver) => {
+            HostMessage::Give { giver, receiver, given } if speaks_for(giver) && stores(receiver) => {
                 self.out.tasks.push((receiver, Task::Receive(giver, given)));
             }
             HostMessage::Want {
                 giver,
                 receiver,
                 records,
-            } if speaks_for(receiver) && holds(giver) => {
+            } if (speaks_for(receiver) || learns(receiver)) && holds(giver) => {
                 self.on_want(giver, (from, receiver), records);
             }
             HostMessage::Ended { home, settlements } if speaks_for(home) => {
@@ -161,6 +157,11 @@ impl Step<'_> {
             HostMessage::Mismatches(all) if speaks_for(GroupId::ROOT) => {
                 all.into_iter().for_each(|mismatch| self.on_mismatch(mismatch))
             }
+            HostMessage::Keeps(group, above) if speaks_for(group) => {
+                if let Some(group) = self.host.groups.get_mut(&group) {
+                    group.on_keeps(from, above, self.now.monotonic);
+                }
+            }
             _ => self.root.count_stranger(),
         }
     }
@@ -168,6 +169,7 @@ impl Step<'_> {
     pub(super) fn on_news(&mut self, group: GroupId, news: News) {
         let node = &self.host.groups[&group].node;
         match news {
+            News::Deleted => self.host.group_mut(group).holding = Holding::No,
             // The snapshot that is being installed takes the place of these batches.
             News::Node(Input::Evaluated(_)) if node.handed().is_none() => {}
             News::Node(input) => {
@@ -181,8 +183,8 @@ impl Step<'_> {
             News::Missing(missing) => missing
                 .into_iter()
                 .for_each(|(giver, records)| self.ask(group, giver, records)),
-            // A replica that may be wrong tells nothing of its state.
-            _ if node.check_answers(self.now.monotonic).is_err() => {}
+            // Only members speak for a group, and one that may be wrong tells nothing of its state.
+            _ if !node.is_member() || node.check_answers(self.now.monotonic).is_err() => {}
             News::Ended(settlements) => self.tell_fronts(group, settlements),
             News::Gave(gifts) => self.push(group, &gifts),
             News::Answered(to, given) => self.give(group, to, given),

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use super::super::{Doubt, Effect, Refusal, Reply};
 use super::Step;
-use super::group::Group;
 use crate::groups::{Forget, GroupBug, Route};
 use crate::id::{GroupId, NodeId, RequestId};
 use crate::names::tracing;
@@ -273,7 +272,7 @@ impl Step<'_> {
                 .host
                 .groups
                 .values()
-                .map(Group::needs_above)
+                .map(|group| group.needs_above(self.now.monotonic))
                 .min()
                 .unwrap_or_default(),
         }
@@ -303,7 +302,7 @@ impl Step<'_> {
         self.reply(request, Reply::Refused(refusal));
     }
 
-    fn reply(&mut self, request: RequestId, reply: Reply) {
+    pub(super) fn reply(&mut self, request: RequestId, reply: Reply) {
         self.out.effects.push(Effect::Reply { request, reply });
     }
 }

@@ -12,6 +12,7 @@
 //! frame, and how far groups may evaluate. The other nodes end their steps, and the root group's
 //! node ends last, as it writes and sends for all. Tests: `tests/groups/`, and the simulator.
 
+mod changes;
 mod exchange;
 mod frames;
 mod group;
@@ -19,6 +20,7 @@ mod inputs;
 mod issuing;
 mod pairs;
 mod reading;
+mod replicas;
 mod tasks;
 
 use std::collections::BTreeMap;
@@ -27,13 +29,14 @@ use std::time::Duration;
 
 pub use tasks::{Gathered, HostEffects, HostInput, News, Seen, Task};
 
-use super::config::{Membership, NodeConfig, Start};
+use super::config::{Membership, NodeConfig, Profile, Start};
 use super::message::{HostMessage, Message};
 use super::node::{GroupState, Node, Process};
 use super::{Effect, Input, LogEntry, Placement, Recovered, Refusal};
 use crate::groups::{GroupBug, GroupSet, Layout, Route};
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
+use changes::Changes;
 use exchange::Exchange;
 use frames::Frames;
 use group::Group;
@@ -47,13 +50,20 @@ const TICK_PER_PEER: Duration = Duration::from_micros(400);
 /// The groups of one process. Its owner keeps the root group's node beside it.
 #[derive(Clone, Debug)]
 pub struct Host {
+    /// The layout with which the cluster began, and the one that follows from the decrees up to this
+    /// epoch of the root group.
+    first: Arc<Layout>,
     layout: Arc<Layout>,
+    followed: Option<Epoch>,
+    /// The time constants that the process was given.
+    profile: Profile,
     /// All groups at a front, and elsewhere those whose member this node is.
     groups: BTreeMap<GroupId, Group>,
     issuing: Issuing,
     reading: Reading,
     exchange: Exchange,
     pairs: Pairs,
+    changes: Changes,
     /// Whether a majority of the root group has answered this run.
     is_settled_in: bool,
     leaving: Leaving,
@@ -105,9 +115,18 @@ impl Restart<'_> {
 pub fn first_membership(layout: &Layout, group: GroupId) -> Membership {
     let (members, fronts) = (layout.members(group).iter().copied(), layout.fronts().iter().copied());
     let first = Membership::new(Epoch::FIRST, members, fronts).expect("a layout has checked its lists");
-    Membership {
-        placement: Placement::Nodes(first.coordinators.clone()),
-        ..first
+    let placement = match layout.seating().filter(|_| group == GroupId::ROOT) {
+        Some(seating) => Placement::Seated(Arc::clone(seating)),
+        None => Placement::Nodes(first.coordinators.clone()),
+    };
+    Membership { placement, ..first }
+}
+
+/// The tick of a process with this profile and layout.
+fn tick_of(profile: &Profile, layout: &Layout) -> Duration {
+    match layout.is_uniform() {
+        true => profile.active_tick,
+        false => profile.tick_of_at_least(TICK_PER_PEER * (layout.fronts().len() as u32 - 1)),
     }
 }
 
@@ -116,12 +135,15 @@ impl Host {
     /// written and evaluated nothing.
     pub fn new(config: &NodeConfig, layout: Arc<Layout>, restart: Option<Restart<'_>>) -> (Self, Node) {
         let genesis = layout.genesis(config.genesis);
-        let profile = match layout.is_uniform() {
-            true => config.profile.clone(),
-            false => config
-                .profile
-                .slowed_to(TICK_PER_PEER * (layout.fronts().len() as u32 - 1)),
+        let profile = Profile {
+            active_tick: tick_of(&config.profile, &layout),
+            ..config.profile.clone()
         };
+        let held = restart.map_or(layout.held_by(config.id), |restart| {
+            restart.recovered.held(&layout, config.id)
+        });
+        // Where members can change, a node that is not in the layout learns to become a front.
+        let is_front = layout.fronts().contains(&config.id) || layout.seating().is_some();
         let node = |group, start, peers: Vec<NodeId>| {
             let (config, first) = (
                 NodeConfig {
@@ -133,7 +155,7 @@ impl Host {
                 first_membership(&layout, group),
             );
             let mut node = Restart::node(restart, group, config, first);
-            node.join_host(group, peers);
+            node.join_host(group, peers, held.contains(group) || group == GroupId::ROOT && is_front);
             node.avoid(restart.map_or(&[], |restart| restart.recovered.deadly()));
             node
         };
@@ -142,7 +164,7 @@ impl Host {
             .map()
             .all()
             .iter()
-            .filter(|group| peers(*group).contains(&config.id));
+            .filter(|group| is_front || held.contains(*group));
         let mut root = node(GroupId::ROOT, config.start, joined.clone().flat_map(peers).collect());
         if !layout.is_planted(GroupBug::RootForgets) {
             root.keep_promises();
@@ -150,8 +172,12 @@ impl Host {
         let groups = joined
             .map(|id| (id, Group::new(id, node(id, Start::AtOnce, peers(id)))))
             .collect();
-        let host = Self {
+        let mut host = Self {
+            first: Arc::clone(&layout),
             layout,
+            followed: None,
+            profile: config.profile.clone(),
+            changes: Changes::default(),
             groups,
             issuing: Issuing::default(),
             reading: Reading::default(),
@@ -166,6 +192,7 @@ impl Host {
             begun: None,
             effects: HostEffects::default(),
         };
+        host.follow_layout(&mut root);
         (host, root)
     }
 
@@ -175,10 +202,14 @@ impl Host {
         &mut self,
         root: &mut Node,
         raw: Now,
-        input: HostInput,
+        mut input: HostInput,
         out: &mut HostEffects,
         observe: &mut dyn FnMut(Seen<'_>),
     ) {
+        if let HostInput::News(news) = &mut input {
+            // The worker goes on with a replica until it is told to delete it.
+            news.retain(|(group, news)| self.groups[group].holds() || *news == News::Deleted);
+        }
         observe(Seen::HostInput(root.id(), &input));
         root.note_step(raw.monotonic);
         let (_, epoch) = *self.begun.get_or_insert((raw.monotonic, root.membership().epoch));
@@ -233,7 +264,8 @@ impl Host {
             return since;
         }
         let is_evaluating = |group: &Group| group.node.handed() > Some(group.node.evaluated());
-        let waits = !self.issuing.is_idle() || !self.reading.is_idle() || self.groups.values().any(is_evaluating);
+        let is_idle = self.issuing.is_idle() && self.reading.is_idle() && self.changes.is_idle();
+        let waits = !is_idle || self.groups.values().any(is_evaluating);
         let own = [
             waits.then_some(self.look_at),
             self.issuing.holds_back().then_some(self.release_at),
@@ -245,7 +277,7 @@ impl Host {
             .fold(root.wake_at(), Monotonic::min)
     }
 
-    /// The keys and members of all groups.
+    /// The keys of all groups, and their members as far as this host knows.
     pub fn layout(&self) -> &Arc<Layout> {
         &self.layout
     }
@@ -299,7 +331,7 @@ impl Host {
             "what is restated must follow the entries of the step"
         );
         let mut entries = root.restate();
-        entries.extend(self.pairs.restate());
+        entries.extend(self.pairs.restate().chain(self.restate_replicas(root)));
         for group in self.groups.values() {
             entries.extend(group.node.restate().into_iter().filter_map(|entry| group.logged(entry)));
         }
@@ -310,7 +342,7 @@ impl Host {
     pub(crate) fn log_floor(&self, root: &Node) -> Hlc {
         let nodes = self.nodes().map(|(_, node)| node).chain([root]);
         nodes
-            .filter(|node| node.is_member())
+            .filter(|node| node.logs_records())
             .map(Node::log_floor)
             .min()
             .unwrap_or_default()
@@ -381,6 +413,8 @@ impl Step<'_> {
             self.look_at_evaluation();
             self.look_at_reads();
             self.look_at_pairs();
+            self.look_at_changes();
+            self.look_at_learners();
         }
         if now >= self.host.release_at {
             self.host.release_at = now.plus(self.root.profile().active_tick);
@@ -395,8 +429,10 @@ impl Step<'_> {
 
     fn end(&mut self) {
         self.root.proceed(self.now, &mut self.host.of_root);
+        self.host.follow_layout(self.root);
         let peers = self.root.lead(self.now);
         self.end_groups(&peers);
+        self.tend_replicas();
         self.root.note_stops(self.host.stops(self.root));
         self.root
             .declare_blocked(self.host.nodes().find_map(|(_, node)| node.blocked_by()));
@@ -460,7 +496,9 @@ impl Step<'_> {
             for effect in effects.drain(..) {
                 match effect {
                     Effect::Send { to, mut messages } => {
-                        group.thin_out(to, &mut messages, now);
+                        if layout.learners(group.id).all(|learner| learner != to) {
+                            group.thin_out(to, &mut messages, now);
+                        }
                         if !messages.is_empty() {
                             frames.add_group(to, group.id, messages);
                         }
@@ -472,10 +510,9 @@ impl Step<'_> {
                     }
                     Effect::Persist { mark, entries } => {
                         group.unsynced = Some(mark);
-                        entries
-                            .into_iter()
-                            .filter_map(|entry| group.logged(entry))
-                            .for_each(|entry| self.root.write(entry));
+                        for entry in entries.into_iter().filter_map(|entry| group.logged(entry)) {
+                            self.root.write(entry);
+                        }
                     }
                     Effect::Evaluate(batch) => {
                         assert!(batch.upto <= limit, "I-22: {} is evaluated above {limit}", batch.upto);
@@ -503,6 +540,8 @@ impl Step<'_> {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Read { request, at, .. } => self.on_placed(request, at),
+                Effect::Reply { request, ref reply }
+                    if self.host.changes.holds_back(request, reply, self.now.monotonic) => {}
                 Effect::Reply { request, .. } => {
                     self.host.reading.on_refused(request);
                     self.out.effects.push(effect);

@@ -110,7 +110,12 @@ impl Step<'_> {
         let (host, now) = (&mut *self.host, self.now.monotonic);
         for group in host.groups.values_mut() {
             let sums = group.sums.take_finished(group.node.evaluated());
-            for front in host.layout.fronts().iter().filter(|_| !sums.is_empty()) {
+            for front in host
+                .layout
+                .fronts()
+                .iter()
+                .filter(|_| !sums.is_empty() && group.node.is_member())
+            {
                 host.frames.add(
                     *front,
                     HostMessage::Sums(group.id, sums.clone()),

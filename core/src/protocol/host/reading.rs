@@ -51,6 +51,11 @@ impl Reading {
         self.placed.is_empty()
     }
 
+    /// Drops what fronts have asked of a replica that is gone. They ask another member.
+    pub(super) fn on_gone(&mut self, group: GroupId) {
+        self.asked.remove(&group);
+    }
+
     /// Drops a read that the root group has refused.
     pub(super) fn on_refused(&mut self, request: RequestId) {
         self.unplaced.remove(&request);

@@ -96,6 +96,10 @@ pub enum Task {
     Inquired(ReadId, Value),
     /// For the driver: a member has answered its [inquiry](HostInput::Inquire).
     Informed(RequestId, Value),
+    /// Begin an empty replica of the group.
+    Create,
+    /// Delete the replica durably, and return [`News::Deleted`].
+    Delete,
 }
 
 /// What the executor of one group reports.
@@ -120,6 +124,8 @@ pub enum News {
     Summed(Vec<PairSum>),
     /// The answer to a front's inquiry.
     Informed(ReadId, Value),
+    /// Nothing is left of the replica.
+    Deleted,
 }
 
 /// What a checker sees of a step of a host.
@@ -133,4 +139,7 @@ pub enum Seen<'a> {
     HostInput(NodeId, &'a HostInput),
     /// The host has ended a step.
     HostStep(NodeId, &'a HostEffects),
+    /// The node of a group has started again with nothing but its decrees, because its replica
+    /// begins or ends.
+    Anew(GroupId, &'a Node),
 }

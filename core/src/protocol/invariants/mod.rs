@@ -1,4 +1,4 @@
-//! The invariants I-1 to I-14 and I-20 to I-30, as an observer outside all nodes checks them.
+//! The invariants I-1 to I-14, I-20 to I-30 and I-39, as an observer outside all nodes checks them.
 //!
 //! A [`Watcher`] is told of every step of every node, of what the disks have really synced, and of
 //! crashes and restarts. It believes no node. It keeps its own account of three things: what was
@@ -91,6 +91,8 @@ pub enum Invariant {
     Inputs,
     /// I-30: a read sees all its groups at one timestamp, up to which each is final.
     OneSnapshot,
+    /// I-39: a member that has left deletes its replica only when the group can do without it.
+    Leaving,
 }
 
 impl fmt::Display for Invariant {
@@ -120,6 +122,7 @@ impl fmt::Display for Invariant {
             Self::Owner => "I-28 owner",
             Self::Inputs => "I-29 inputs",
             Self::OneSnapshot => "I-30 one snapshot",
+            Self::Leaving => "I-39 leaving",
         };
         f.write_str(name)
     }

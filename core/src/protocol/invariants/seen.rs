@@ -183,6 +183,9 @@ pub(super) struct Part {
     pub(super) has_resigned: bool,
     /// It has acknowledged something in this run.
     pub(super) has_acknowledged: bool,
+    /// It was a member in the epoch, and has since deleted its replica. What rested on its records
+    /// was checked before that.
+    pub(super) is_deleted: bool,
 }
 
 impl Part {
@@ -194,6 +197,7 @@ impl Part {
             is_resumed: false,
             has_resigned: false,
             has_acknowledged: false,
+            is_deleted: false,
         }
     }
 }
@@ -268,7 +272,7 @@ impl NodeSeen {
 
     /// Whether its disk, or the copy of it, may hold the first `count` records of a stream.
     pub(super) fn may_hold(&self, epoch: usize, stream: usize, count: usize) -> bool {
-        self.is_copied || self.parts[epoch].holdings[stream].durable >= count
+        self.is_copied || self.parts[epoch].is_deleted || self.parts[epoch].holdings[stream].durable >= count
     }
 
     pub(super) fn begin_epoch(&mut self, epoch: &EpochSeen) {

@@ -30,6 +30,7 @@ impl Watcher {
             | LogEntry::Outdated { .. }
             | LogEntry::Met(_)
             | LogEntry::Mismatch(_)
+            | LogEntry::Holds(_)
             | LogEntry::Promised { .. }
             | LogEntry::Of(..) => {}
         }
@@ -56,6 +57,7 @@ impl Watcher {
             | LogEntry::Outdated { .. }
             | LogEntry::Met(_)
             | LogEntry::Mismatch(_)
+            | LogEntry::Holds(_)
             | LogEntry::Promised { .. }
             | LogEntry::Of(..) => {}
         }

@@ -55,7 +55,7 @@ impl GroupState {
         if self.quarantine.is_none() {
             let (evaluated, row) = (self.evaluated(), self.period.own_row());
             row.flushed = row.flushed.max(flushed.min(evaluated));
-            self.period.drop_through(evaluated, 0);
+            self.period.drop_through(self.droppable(), 0);
             self.make_room();
         }
     }

@@ -98,11 +98,9 @@ impl GroupState {
 
     /// Removes the declarations of nodes that this node no longer talks to.
     pub(super) fn forget_declarations(&mut self, process: &mut Process) {
-        // The peers of a process with groups are fixed.
-        if self.hosted.is_none() {
-            process
-                .declarations
-                .retain(talked_to(self.period.membership(), &self.guests, None));
+        if self.hosted.is_none() || self.membership().placement.seating().is_some() {
+            let is_kept = talked_to(self.period.membership(), &self.guests, self.hosted.as_deref());
+            process.declarations.retain(is_kept);
         }
     }
 
@@ -285,8 +283,8 @@ fn talked_to(
     guests: &BTreeMap<NodeId, Monotonic>,
     hosted: Option<&Hosted>,
 ) -> impl Fn(NodeId) -> bool {
-    move |node| match hosted {
-        Some(hosted) => hosted.peers.binary_search(&node).is_ok(),
-        None => membership.is_member(node) || membership.is_coordinator(node) || guests.contains_key(&node),
+    move |node| {
+        let is_peer = hosted.is_some_and(|hosted| hosted.peers.binary_search(&node).is_ok());
+        is_peer || membership.is_member(node) || membership.is_coordinator(node) || guests.contains_key(&node)
     }
 }

@@ -447,7 +447,8 @@ impl GroupState {
         let is_known =
             membership.is_member(from) || membership.is_coordinator(from) || self.history.former.contains(&from);
         let is_learning = !membership.is_member(self.config.id) && !self.history.former.contains(&self.config.id);
-        if is_known || is_learning {
+        // The root group has judged who belongs to the cluster.
+        if is_known || is_learning || !self.leads() {
             return Some(decree);
         }
         let (members, needed) = (membership.members.len(), majority(membership.members.len()));
@@ -476,8 +477,7 @@ impl GroupState {
         if decree.start <= self.watermark() {
             return Err("I-6: it starts below this node's watermark");
         }
-        let returns = |member: &NodeId| !self.membership().is_member(*member) && self.history.former.contains(member);
-        match decree.members.iter().any(returns) {
+        match decree.members.iter().any(|member| self.is_used_up(*member)) {
             true => Err("it lists a removed member, whose node id cannot be reused"),
             false => Ok(()),
         }
@@ -491,9 +491,10 @@ impl GroupState {
         }
     }
 
-    /// Whether a member that has left had the number of `node`.
+    /// Whether a member that has left had the number of `node`. Identity is a matter of the root
+    /// group, so a node may return to any other.
     pub(super) fn is_used_up(&self, node: NodeId) -> bool {
-        !self.membership().is_member(node) && self.history.former.contains(&node)
+        self.leads() && !self.membership().is_member(node) && self.history.former.contains(&node)
     }
 
     /// The nodes that take nothing from this node and whose refusal counts, and why. These are the

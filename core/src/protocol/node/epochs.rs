@@ -181,7 +181,9 @@ impl GroupState {
             }
             Message::Outbid(outbid) => self.succession.on_outbid(&outbid),
             Message::Decided(decided) => {
-                if let Some(decree) = self.heard_decree(from, decided) {
+                if let Some(decree) = self.heard_decree(from, decided)
+                    && !self.must_first_store(&decree)
+                {
                     self.install(process, now, decree);
                 }
             }
@@ -305,6 +307,10 @@ impl GroupState {
 
     /// Carries on the change that was requested here.
     pub(super) fn reconfigure(&mut self, process: &Process, now: Now, effects: &mut Vec<Effect>) {
+        if !self.leads() {
+            let aim = self.aim_of_plan(process, now.monotonic);
+            return self.succession.aim(aim, now.monotonic);
+        }
         if self.check_learners_code(process, now.monotonic, effects) {
             return;
         }
@@ -479,7 +485,7 @@ impl GroupState {
 
     /// Removes the epochs that are evaluated here and flushed by every member.
     pub(super) fn forget_ended(&mut self) {
-        self.forget_ended_through(self.evaluated().min(self.period.watermark().flushed_by_all()));
+        self.forget_ended_through(self.droppable().min(self.period.watermark().flushed_by_all()));
     }
 
     /// Logs which members the last decree removed from the coordinators, and why.

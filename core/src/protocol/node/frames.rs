@@ -28,7 +28,7 @@ impl GroupState {
     /// Puts a message into the next frame to `peer`, which leaves soon.
     pub(super) fn say(&mut self, peer: NodeId, message: Message) {
         if peer != self.config.id && !self.schedule.contains(peer) {
-            if self.hosted.is_some() {
+            if !self.may_be_guest(peer) {
                 return;
             }
             self.welcome(peer, self.last_step);
@@ -37,10 +37,16 @@ impl GroupState {
         self.schedule.hurry(peer);
     }
 
+    /// With groups, only the root group takes guests, and only if its members can change.
+    fn may_be_guest(&self, node: NodeId) -> bool {
+        self.hosted.as_ref().is_none_or(|hosted| {
+            self.membership().placement.seating().is_some() && hosted.peers.binary_search(&node).is_err()
+        })
+    }
+
     /// Talks for a while to a node that is no peer of the epoch.
     pub(super) fn welcome(&mut self, guest: NodeId, now: Monotonic) {
-        // The peers of a hosted node are fixed.
-        if self.hosted.is_some() || self.guests.len() >= GUESTS_MAX && !self.guests.contains_key(&guest) {
+        if !self.may_be_guest(guest) || self.guests.len() >= GUESTS_MAX && !self.guests.contains_key(&guest) {
             return;
         }
         self.guests.insert(guest, now.plus(self.config.profile.relay_for));

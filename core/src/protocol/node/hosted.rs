@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use super::super::config::Profile;
 use super::super::{Effect, LogEntry, Refusal, SyncMark};
+use super::moves::Moves;
 use super::stops::Stops;
-use super::{GroupState, Node, Process};
+use super::{GroupState, Node, Period, Process};
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::lattice::Row;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
@@ -25,6 +26,9 @@ const UNWANTED_FOR: Duration = Duration::from_millis(2);
 pub(super) struct Hosted {
     /// The nodes that get frames, in every epoch, ascending.
     pub(super) peers: Vec<NodeId>,
+    /// Whether the process has a replica of the group: as a member, as a learner, or until a
+    /// replacement is complete.
+    pub(super) stores: bool,
     /// The last timestamp that was drawn here for other groups.
     pub(super) stamped: Hlc,
     /// The root watermark, above which nothing is evaluated. None in the root group.
@@ -33,7 +37,9 @@ pub(super) struct Hosted {
     pub(super) void: Vec<Hlc>,
     /// How far promises are durable. None where they need not be.
     pub(super) promises: Option<Promises>,
+    keeps_promises: bool,
     pub(super) stops: Stops,
+    pub(super) moves: Moves,
 }
 
 /// The promises in the log of a member of the root group. They stand for records in other groups,
@@ -61,23 +67,48 @@ impl Promises {
 /// Every hosted node.
 impl Node {
     /// Makes this the node of `group` at a host, before its first step.
-    pub(crate) fn join_host(&mut self, group: GroupId, peers: impl IntoIterator<Item = NodeId>) {
-        let peers: BTreeSet<_> = peers.into_iter().filter(|peer| *peer != self.state.config.id).collect();
-        let (peers, is_root) = (Vec::from_iter(peers), group == GroupId::ROOT);
-        match is_root {
-            true => self
-                .state
-                .succession
-                .detector()
-                .listen_to(&mut self.process.liveness, &peers),
-            false => self.state.succession.detector().join_process(),
+    pub(crate) fn join_host(&mut self, group: GroupId, peers: impl IntoIterator<Item = NodeId>, stores: bool) {
+        let is_root = group == GroupId::ROOT;
+        if !is_root {
+            self.state.succession.detector().join_process();
         }
         self.state.hosted = Some(Box::new(Hosted {
-            peers,
+            stores,
             limit: (!is_root).then_some(Hlc::ZERO),
             ..Hosted::default()
         }));
+        self.set_peers(peers);
         self.state.begin_hosted_epoch(&mut self.process);
+    }
+
+    /// Sets the nodes that get frames from now on.
+    pub(crate) fn set_peers(&mut self, peers: impl IntoIterator<Item = NodeId>) {
+        let state = &mut self.state;
+        let peers: BTreeSet<_> = peers.into_iter().filter(|peer| *peer != state.config.id).collect();
+        let peers = Vec::from_iter(peers);
+        for gone in std::mem::replace(&mut state.hosted().peers, peers.clone()) {
+            if !peers.contains(&gone) {
+                state.schedule.remove(gone);
+                state.outbox.retain(|(to, _)| *to != gone);
+            }
+        }
+        state.guests.retain(|guest, _| !peers.contains(guest));
+        peers.iter().for_each(|peer| state.schedule.add(*peer));
+        if state.leads() {
+            state
+                .succession
+                .detector()
+                .listen_to(&mut self.process.liveness, &peers);
+        }
+    }
+
+    /// Sets the length of a tick from now on.
+    pub(crate) fn set_tick(&mut self, tick: Duration) {
+        let state = &mut self.state;
+        if state.profile.active_tick != tick {
+            (state.profile.active_tick, state.config.profile.active_tick) = (tick, tick);
+            state.schedule.restart();
+        }
     }
 
     /// The time constants that hold now.
@@ -102,8 +133,14 @@ impl GroupState {
         let Some(hosted) = &mut self.hosted else { return };
         hosted.peers.iter().for_each(|peer| self.schedule.add(*peer));
         process.started = process.started.max(start);
-        hosted.promises = hosted.promises.take().map(|_| Promises::default());
-        if !is_member {
+        hosted.promises = (hosted.keeps_promises && is_member).then(Promises::default);
+        if hosted.stores {
+            self.ended
+                .iter_mut()
+                .chain([&mut self.period])
+                .for_each(Period::store_all);
+        } else {
+            assert!(!is_member, "I-13: {self:?} is a member without a replica");
             // A majority of the members holds every ended epoch up to its cut.
             self.ended.clear();
             self.period.store_nothing();
@@ -121,7 +158,7 @@ impl GroupState {
 
     /// Whether records go into the log. A host leaves out those of groups that it does not store.
     pub(crate) fn logs_records(&self) -> bool {
-        self.hosted.is_none() || self.is_member()
+        self.hosted.as_ref().is_none_or(|hosted| hosted.stores)
     }
 
     /// Whether this node coordinates and may issue now.
@@ -144,6 +181,7 @@ impl GroupState {
 impl Node {
     /// Makes this node acknowledge promises only when they are durable.
     pub(crate) fn keep_promises(&mut self) {
+        self.state.hosted().keeps_promises = true;
         self.state.hosted().promises = self.is_member().then(Promises::default);
     }
 
@@ -267,9 +305,10 @@ impl Node {
         }
     }
 
-    /// Adds an entry of another group to what this step writes.
-    pub(crate) fn write(&mut self, entry: LogEntry) {
+    /// Adds an entry of another group to what this step writes. Returns the mark of that.
+    pub(crate) fn write(&mut self, entry: LogEntry) -> SyncMark {
         self.state.log.push(entry);
+        self.process.mark
     }
 }
 
@@ -286,7 +325,7 @@ impl Node {
     /// Whether a step would do something, if the root watermark is at `limit` and these peers get
     /// a frame.
     pub(crate) fn is_moved_by(&self, limit: Hlc, peers: &[NodeId], now: Monotonic) -> bool {
-        let waits = |known: Hlc| self.is_member() && known < self.watermark() || self.state.schedule.is_alone();
+        let waits = |known: Hlc| self.logs_records() && known < self.watermark() || self.state.schedule.is_alone();
         self.state.limit().is_some_and(|known| known < limit && waits(known))
             || peers
                 .iter()
@@ -342,7 +381,7 @@ impl GroupState {
             self.promise(process, now);
         }
         self.end_step(process, raw, now, effects);
-        if !self.is_member() && !self.due.is_empty() {
+        if !self.logs_records() && !self.due.is_empty() {
             // A member that is further behind asks the other members.
             self.period
                 .drop_oldest(usize::MAX, self.watermark().minus(self.profile.suspect_after));

@@ -23,6 +23,7 @@ mod frames;
 mod hosted;
 mod identity;
 mod inspection;
+mod moves;
 mod period;
 mod process;
 mod requests;
@@ -44,6 +45,7 @@ pub use counters::Counters;
 use door::History;
 use epochs::HeldBack;
 use hosted::Hosted;
+pub(crate) use moves::Plan;
 use period::{Appended, Period};
 pub(crate) use process::Process;
 pub(crate) use requests::check_size;
@@ -396,6 +398,7 @@ impl GroupState {
             // A relay may return this node's own row. The node never learns that from others.
             return;
         }
+        self.note_learner(&row, now.monotonic);
         if !self.membership().is_member(row.node) && !self.membership().is_coordinator(row.node) {
             self.counters.not_for_us += 1;
             self.reconfiguration.on_learner(row.node, row.evaluated, now.monotonic);
@@ -411,7 +414,9 @@ impl GroupState {
             self.succession
                 .on_seen(&mut process.liveness, row.node, now.monotonic, &self.config.profile);
         }
-        let is_digest_new = known.is_none_or(|known| row.digest > known.digest);
+        // A learner that coordinates has a digest, but no vote.
+        let is_digest_new =
+            known.is_none_or(|known| row.digest > known.digest) && self.membership().is_member(row.node);
         let is_wanted_new = row.wanted > known.map_or(Hlc::ZERO, |known| known.wanted);
         let own = self.period.watermark().matrix().row(self.config.id);
         if is_wanted_new && own.is_some_and(|own| own.position(row.node) >= row.wanted) {
@@ -490,7 +495,7 @@ impl GroupState {
         self.traces.end(self.config.id, &evaluated.settlements, now.monotonic);
         let records = evaluated.settlements.len();
         self.answer_settled(evaluated.settlements, effects);
-        self.period.drop_through(self.evaluation.evaluated(), records);
+        self.period.drop_through(self.droppable(), records);
         self.abandon_if_blocked(effects);
         self.forget_ended();
         self.make_room();
@@ -628,7 +633,7 @@ impl GroupState {
         }
         let node = self.config.id;
         tracing::error!(%node, ?divergence, "quarantined: this replica diverged from the majority and has stopped serving; replace it (`plimsoll \
-             member replace`)");
+             member replace`), or with groups rebuild it (`plimsoll group rebuild`)");
         self.abandon(&Doubt::Quarantined { node }, &Refusal::Quarantined { node }, effects);
         effects.push(Effect::Quarantine(divergence.clone()));
         self.quarantine = Some(divergence);

@@ -167,6 +167,14 @@ impl Period {
         self.own_row();
     }
 
+    /// Makes this node hold every stream, although it may be a coordinator and no member.
+    pub(super) fn store_all(&mut self) {
+        self.stores = true;
+        for coordinator in self.streams.keys().filter(|node| *node != self.own || self.is_resumed) {
+            self.lags.add(coordinator, Lag::default());
+        }
+    }
+
     /// Whether this node has restarted in the epoch. It then issues nothing more in it.
     pub(super) fn is_resumed(&self) -> bool {
         self.is_resumed

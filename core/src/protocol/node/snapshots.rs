@@ -109,11 +109,15 @@ impl GroupState {
 
     /// Does what is due in the transfer of a snapshot to this node.
     pub(super) fn proceed_with_transfer(&mut self, process: &Process, now: Now, effects: &mut Vec<Effect>) {
-        if self.quarantine.is_some() || !self.transfer.is_pending() {
+        if !self.takes_snapshots() || !self.transfer.is_pending() {
             return;
         }
         let others = self.other_members();
-        let above = self.evaluated();
+        // A replica that has diverged may have wrong results of everything that it was handed.
+        let above = match self.quarantine {
+            Some(_) => self.evaluation.bound_out(),
+            None => self.evaluated(),
+        };
         while let Some(step) = self
             .transfer
             .on_time(above, &others, now.monotonic, &self.config.profile)
@@ -153,6 +157,7 @@ impl GroupState {
         tracing::info!(%node, %bound, "resuming from a snapshot");
         self.transfer.on_restored(bound);
         self.evaluation.on_restored(bound);
+        self.end_rebuild();
         process.declarations.on_blocked(None);
         self.counters.snapshots_installed += 1;
         self.forget_ended_through(bound);
@@ -192,6 +197,11 @@ impl GroupState {
         self.counters.bytes_dropped_for_room += (before - self.records_bytes_kept()) as u64;
     }
 
+    /// Records above this bound are kept, even if every member has flushed them.
+    pub(super) fn droppable(&self) -> Hlc {
+        self.evaluated().min(self.needed_by_learners().unwrap_or(Hlc::MAX))
+    }
+
     /// How far the versions of this node are known to be durable.
     pub(super) fn flushed(&self) -> Hlc {
         let row = self.period.watermark().matrix().row(self.config.id);
@@ -208,8 +218,11 @@ impl GroupState {
         {}
     }
 
+    /// The other nodes that hold the data, ascending.
     pub(super) fn other_members(&self) -> Vec<NodeId> {
-        let members = self.membership().members.iter().copied();
-        members.filter(|member| *member != self.config.id).collect()
+        let members = self.membership().members.iter().copied().chain(self.leaver());
+        let mut others: Vec<_> = members.filter(|member| *member != self.config.id).collect();
+        others.sort_unstable();
+        others
     }
 }

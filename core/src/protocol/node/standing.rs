@@ -150,7 +150,7 @@ impl fmt::Display for Standing {
             ),
             Self::Quarantined => f.write_str(
                 "quarantined: its state diverged from the majority; replace it with a node that has a new id \
-                 (`plimsoll member replace`)",
+                 (`plimsoll member replace`), or with groups rebuild its replica (`plimsoll group rebuild`)",
             ),
             Self::Disputed { with } => write!(
                 f,

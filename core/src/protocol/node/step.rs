@@ -128,7 +128,7 @@ impl GroupState {
     pub(crate) fn wake_at(&self, process: &Process) -> Monotonic {
         let profile = &self.config.profile;
         let (mut retry_at, mut promise_at) = (Monotonic::NEVER, Monotonic::NEVER);
-        if self.quarantine.is_none() {
+        if self.takes_snapshots() {
             retry_at = self.evaluation.retry_at().min(self.transfer.wake_at(profile));
         }
         let succession_at = match self.is_settled_in(process, self.last_step) {

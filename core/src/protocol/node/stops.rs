@@ -50,6 +50,11 @@ impl Stops {
         }
     }
 
+    /// Forgets where this node's group has stopped.
+    pub(super) fn clear(&mut self) {
+        self.own = None;
+    }
+
     /// Whether a group here has stopped before `record`.
     pub(super) fn has(&self, record: Timestamp) -> bool {
         self.all.contains_key(&record)

@@ -570,6 +570,10 @@ impl Succession {
     /// on. There are four reasons to end it: other nodes are alive than its coordinators, it is
     /// fenced, a coordinator has restarted in it, or another epoch was requested here.
     fn wish(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Option<Goal> {
+        let alive = || {
+            self.detector
+                .wish(liveness, &self.ending, self.is_fenced(), now, profile)
+        };
         if let Some(Aim {
             members,
             placement,
@@ -582,7 +586,11 @@ impl Succession {
             let is_able = |member: &NodeId| {
                 !self.ending.is_member(*member) || self.is_live(liveness, *member, now, profile) && is_fit(*member)
             };
-            let mut able: BTreeSet<NodeId> = members.iter().copied().filter(is_able).collect();
+            let mut able: BTreeSet<NodeId> = match self.detector.is_borrowed() {
+                // The coordinators of a group that owns keys need not be its members.
+                true => BTreeSet::from_iter(alive().unwrap_or_else(|| self.ending.coordinators.clone())),
+                false => members.iter().copied().filter(is_able).collect(),
+            };
             if able.is_empty() {
                 // Every decree must name a coordinator.
                 able.extend(&members);
@@ -595,11 +603,8 @@ impl Succession {
                 skip,
             });
         }
-        let wish = self
-            .detector
-            .wish(liveness, &self.ending, self.is_fenced(), now, profile);
         let must_end = self.is_fenced() || self.has_stranded || self.is_resumed && self.ending.is_coordinator(self.own);
-        let coordinators = wish.or_else(|| must_end.then(|| self.ending.coordinators.clone()))?;
+        let coordinators = alive().or_else(|| must_end.then(|| self.ending.coordinators.clone()))?;
         let members = self.ending.members.clone();
         Some(Goal {
             members,
@@ -615,7 +620,8 @@ impl Succession {
     /// apart.
     fn back_off(&mut self, liveness: &Liveness, coordinators: &[NodeId], profile: &Profile) -> Duration {
         let turn = profile.suspect_after / 2;
-        if self.attempts == 0 && (self.is_resumed || self.aim.is_some()) {
+        // All members of a group that owns keys have the same aim.
+        if self.attempts == 0 && (self.is_resumed || self.aim.is_some() && !self.detector.is_borrowed()) {
             return Duration::ZERO;
         }
         let rank = self.detector.rank(liveness, &self.ending, coordinators, profile) as u32;

@@ -35,10 +35,20 @@ pub(super) fn lay_out(scenario: &Scenario, topology: &Topology, problems: &mut P
     if problems.0.len() > before {
         return None;
     }
-    let mut layout = layout_of(groups, topology)
+    let mut layout = layout_of(groups, &scenario.first_members(), topology)
         .map_err(|error| problems.add("world.groups", error.to_string()))
         .ok()?;
-    let nodes = (0..topology.node_count()).map(|node| topology.id_of(node));
+    if !scenario.spares().is_empty() || !scenario.faults.change.is_empty() {
+        match layout.in_zones() {
+            Some(zoned) => layout = zoned,
+            None => problems.add(
+                "world.groups",
+                "members can change only with zones: make all nodes fronts, and give each the same position in the \
+                 lists of all its groups",
+            ),
+        }
+    }
+    let nodes = scenario.first_members().into_iter().map(NodeId::new);
     for idle in nodes.filter(|node| layout.held_by(*node).is_empty() && !layout.fronts().contains(node)) {
         problems.add(
             "world.groups",
@@ -51,15 +61,15 @@ pub(super) fn lay_out(scenario: &Scenario, topology: &Topology, problems: &mut P
     Some(layout)
 }
 
-fn layout_of(groups: &GroupsConfig, topology: &Topology) -> Result<Layout, GroupsError> {
+fn layout_of(groups: &GroupsConfig, all: &[u32], topology: &Topology) -> Result<Layout, GroupsError> {
     let placed = groups
         .place
         .iter()
         .flat_map(|keys| ranges_of(keys.from..keys.until).map(|range| Rule::in_group(range, keys.group)));
     let map = GroupMap::new(groups.count, placed.chain(groups.rules.iter().cloned()))?;
-    let all: Vec<u32> = (1..=topology.node_count() as u32).collect();
+    let all = all.to_vec();
     let fronts = if groups.fronts.is_empty() { &all } else { &groups.fronts };
-    let is_dealt = |number: &u32| fronts.len() == all.len() || !fronts.contains(number);
+    let is_dealt = |number: &u32| all.contains(number) && (fronts.len() == all.len() || !fronts.contains(number));
     let of_region = |region| {
         topology
             .nodes_in(region)
@@ -130,16 +140,18 @@ fn check_spans(scenario: &Scenario, groups: &GroupsConfig, problems: &mut Proble
 }
 
 fn check_supported(scenario: &Scenario, problems: &mut Problems) {
-    const FIXED: &str = "members and coordinators are fixed";
     let faults = &scenario.faults;
     for (key, is_used, why) in [
-        ("world.node", !scenario.spares().is_empty(), "no spare node can join"),
         (
             "workload.kind",
             scenario.workload.parts().iter().any(|(_, part)| part.kind.is_open()),
             "there are no open transactions",
         ),
-        ("faults.change", !faults.change.is_empty(), FIXED),
+        (
+            "faults.change",
+            faults.change.iter().any(|change| change.coordinators.is_some()),
+            "every front coordinates",
+        ),
         (
             "faults.lose_disk",
             faults.lose_disk.iter().any(|loss| loss.begins_anew),

@@ -206,11 +206,13 @@ impl Host {
                     running.changes -= 1;
                 }
             }
-            Caller::Skip | Caller::Placement => {
+            Caller::Skip | Caller::Placement | Caller::Move => {
                 let is_done = matches!(answer, Answer::Reply(Reply::Changed { .. }));
                 let kind = match (caller, is_done) {
                     (Caller::Skip, true) => "skip",
                     (Caller::Skip, false) => "skip-refused",
+                    (Caller::Move, true) => "move",
+                    (Caller::Move, false) => "move-unfinished",
                     (_, true) => "placement",
                     (_, false) => "placement-refused",
                 };

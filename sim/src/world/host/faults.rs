@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use plimsoll::driver::{Budget, Call, Driver, Gate, Input};
+use plimsoll::groups::Layout;
 use plimsoll::id::{Epoch, GenesisId, GroupId, NodeId, StorageId};
 use plimsoll::protocol::config::{Membership, NodeConfig};
 use plimsoll::protocol::host::Restart;
@@ -256,8 +257,13 @@ impl Host {
             return false;
         };
         running.changes += 1;
+        let change = match running.driver.host() {
+            Some(host) => among_groups(change, host.layout()),
+            None => change,
+        };
         let caller = match change {
             Change::Place(_) => Caller::Placement,
+            Change::Move { .. } => Caller::Move,
             _ => Caller::Change,
         };
         let call = Input::Call(caller, Call::Change(change));
@@ -368,6 +374,7 @@ impl Host {
             now,
         };
         let driver = Driver::new(config, shape, Some(restart), POLICY, Arc::clone(&gate));
+        self.trails.retain(|group, _| flushed.contains_key(group));
         self.trails
             .iter_mut()
             .for_each(|(group, trail)| trail.cut(flushed[group]));
@@ -407,5 +414,21 @@ impl Host {
             }
             Trouble::Broken(what) => self.breach(Rule::Storage, what),
         }
+    }
+}
+
+/// What a scenario's change means with groups: nodes are dealt to the zones by their numbers, and
+/// one that is a member already takes over the first group of the other.
+fn among_groups(change: Change, layout: &Layout) -> Change {
+    match (change, layout.seating()) {
+        (Change::Join(joins), Some(seating)) => Change::JoinZone {
+            joins,
+            zone: (joins.number() - 1) % seating.zone_count() + 1,
+        },
+        (Change::Replace { leaves, joins }, _) if layout.fronts().contains(&joins) => Change::Move {
+            group: layout.held_by(leaves).iter().next().unwrap_or(GroupId::new(1)),
+            to: vec![joins],
+        },
+        (change, _) => change,
     }
 }

@@ -78,6 +78,10 @@ impl Host {
         }
         let Report::Groups(news) = report else { return };
         for (group, news) in news {
+            if let News::Deleted = news {
+                self.trails.remove(group);
+                self.storage.on_deleted(*group);
+            }
             let News::Ended(settlements) = news else { continue };
             let trail = &mut self.trails.entry(*group).or_default().evaluated;
             // A record that deletes contributions ends as skipped, and is no transaction.

@@ -134,6 +134,7 @@ impl Host {
     /// a copy it tells only the transactions.
     pub(super) fn tell_durable(&self, entries: &[LogEntry], outside: &mut Outside) {
         if !self.has_lost_disk || self.has_copy {
+            outside.durability.on_decrees(entries);
             for (part, _, record) in records(entries) {
                 outside.durability.on_record(self.place, part, &record.transaction);
             }

@@ -90,6 +90,8 @@ impl Load {
                 host::Task::Node(Effect::AddChunk { bytes }) => load.snapshot_bytes += bytes.len(),
                 host::Task::Node(_)
                 | host::Task::Recall
+                | host::Task::Create
+                | host::Task::Delete
                 | host::Task::Dump { .. }
                 | host::Task::Inquired(..)
                 | host::Task::Informed(..) => {}

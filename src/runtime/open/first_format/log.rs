@@ -5,7 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::super::failure::OpenError;
-use super::super::storage::{embedding, folder_when_free};
+use super::super::folders::folder_when_free;
+use super::super::storage::embedding;
 use crate::encoding::{Decode, Encode};
 use crate::id::{Epoch, NodeId};
 use crate::protocol::decree::{Ballot, Decree};

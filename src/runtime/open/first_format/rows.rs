@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::super::storage::folder_when_free;
+use super::super::folders::folder_when_free;
 use super::thunks;
 use crate::codec::{Dialect, marked_as_first_format};
 use crate::key::{Direction, Key, KeyRange, Value};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use super::super::failure::OpenError;
-use super::super::storage::{folder_when_free, group_folder};
+use super::super::folders::folder_when_free;
+use super::super::group_folders::group_folder;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 

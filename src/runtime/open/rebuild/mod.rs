@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::{fs, thread};
 
 use super::failure::OpenError;
+use super::folders;
 use super::storage;
 use super::thunks::Thunks;
 use crate::id::{GroupId, NodeId};
@@ -164,7 +165,7 @@ impl Rebuild {
         // Opening makes an empty folder private, which it would not do with files in it.
         outer
             .iter()
-            .try_for_each(|folder| storage::folder_when_free(folder).map(drop))?;
+            .try_for_each(|folder| folders::folder_when_free(folder).map(drop))?;
         let scratch = outer[0].join(SCRATCH);
         let gather = || replay::gather(&sources, &scratch, &registry, self.typed.as_deref());
         let gathered = thread::scope(|scope| {
@@ -175,7 +176,7 @@ impl Rebuild {
         });
         let copied = gathered.and_then(|gathered| {
             for folder in folders {
-                Seed(gathered.bounds.clone()).save(&storage::folder_when_free(folder)?)?;
+                Seed(gathered.bounds.clone()).save(&folders::folder_when_free(folder)?)?;
                 files::copy_versions(&gathered.folder, folder, sources.kept().groups)?;
             }
             Ok(gathered)

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::super::failure::OpenError;
-use super::super::storage::{folder_when_free, group_folder};
+use super::super::folders::folder_when_free;
+use super::super::group_folders::group_folder;
 use super::super::{first_format, machine};
 use super::files::copy_versions;
 use super::source::Sources;

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::super::failure::OpenError;
-use super::super::storage::{embedding, folder_when_free, has_replica, replicas_in};
+use super::super::folders::{folder_when_free, has_replica};
+use super::super::storage::{embedding, replicas_in};
 use super::super::{first_format, machine};
 use crate::id::{GroupId, NodeId};
 use crate::protocol::{LogEntry, Recovered};

@@ -6,9 +6,8 @@ use super::super::Invariant;
 use super::Look;
 use crate::codec;
 use crate::groups::{Contribution, Forget, Given, Values};
-use crate::id::{GroupId, NodeId};
+use crate::id::GroupId;
 use crate::query::Query;
-use crate::quorum::majority;
 use crate::time::{Hlc, Timestamp};
 
 impl Look<'_> {
@@ -68,14 +67,9 @@ impl Look<'_> {
     /// Invariant I-29: a majority of every group has flushed past what is deleted.
     pub(super) fn on_forget(&mut self, Forget(upto): Forget) {
         for group in self.groups.layout.map().all().iter() {
-            let (watcher, members) = (self.watcher(group), self.groups.layout.members(group));
-            let has_flushed = |member: &&NodeId| {
-                let seen = watcher.seen(**member);
-                seen.flushed.max(seen.lost) >= upto || seen.is_copied
-            };
-            let count = members.iter().filter(has_flushed).count();
-            self.require(count >= majority(members.len()), Invariant::Inputs, || {
-                format!("has contributions up to {upto} deleted, and {count} members of {group} have flushed so far")
+            let has_flushed = self.watcher(group).has_majority_flushed(0, upto);
+            self.require(has_flushed, Invariant::Inputs, || {
+                format!("has contributions up to {upto} deleted, and no majority of {group} has flushed so far")
             });
         }
     }

@@ -5,6 +5,7 @@
 //! exist. I-26 is I-7 within each group. Tests: `sim/tests/groups.rs`, with every planted bug.
 
 mod exchange;
+mod moves;
 mod tenure;
 mod verdicts;
 
@@ -122,6 +123,7 @@ impl Watcher {
                 self.in_group(group, |watcher| watcher.on_step(node, effects));
                 self.look(node.id(), |look| look.on_step(group, node, effects));
             }
+            Seen::Anew(group, node) => self.in_group(group, |watcher| watcher.on_begun_anew(node)),
             Seen::HostStep(node, out) => self.look(node, |look| look.on_host_step(out)),
         }
     }
@@ -130,6 +132,9 @@ impl Watcher {
     pub(super) fn on_synced_in_groups(&mut self, node: NodeId, entry: &LogEntry) {
         use std::slice::from_ref;
         match entry {
+            LogEntry::Of(group, entry) if **entry == LogEntry::Holds(false) => {
+                self.in_group(*group, |watcher| watcher.on_deleted(node));
+            }
             LogEntry::Of(group, entry) => self.in_group(*group, |watcher| watcher.on_durable(node, from_ref(entry))),
             LogEntry::Ceiling(_) => self.in_groups(|watcher| watcher.on_durable(node, from_ref(entry))),
             LogEntry::Promised { epoch, positions } => self.look(node, |look| look.on_logged(*epoch, positions)),
@@ -208,6 +213,7 @@ impl Look<'_> {
             | News::Missing(_)
             | News::Forgotten(_)
             | News::Summed(_)
+            | News::Deleted
             | News::Informed(..) => {}
         }
     }

@@ -1,0 +1,199 @@
+//! Opens what a crash has left on a disk, and checks it against what was reported durable.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use plimsoll::driver::{LogWriter, Reader, Shape, Worker};
+use plimsoll::groups::{GroupId, GroupSet};
+use plimsoll::protocol::config::Membership;
+use plimsoll::protocol::{LogEntry, Recovered};
+use plimsoll::replica::{DiskState, Identity, Repair, ReplicaLog, repair};
+use plimsoll::store::StoreError;
+use plimsoll::store::disk;
+use plimsoll::store::segments::SegmentLog;
+use plimsoll::thunk::Registry;
+use plimsoll::time::Hlc;
+
+use super::super::journal::Results;
+use super::super::section::{Section, Sections};
+use super::{Bounds, POLICY, RUN_BYTES, SEGMENTS, STATE, Storage, Stores};
+
+/// The name of a repair in the counts of faults.
+const VERSIONS_DROPPED: &str = "disk-versions-dropped";
+
+/// What was found on a disk.
+pub(in crate::world) struct Found {
+    pub(in crate::world) stores: Stores,
+    pub(in crate::world) recovered: Recovered,
+    /// Entries that are durable although the log had not reported that.
+    pub(in crate::world) unsaid: Vec<LogEntry>,
+    /// The bound of a snapshot that is installed although that was not reported.
+    pub(in crate::world) installed: Bounds,
+    /// Whether the versions were damaged and must be evaluated again.
+    pub(in crate::world) are_versions_lost: bool,
+    /// Whether the log has taken a flipped bit in its last sync for a torn write. The disk is then
+    /// as good as an older copy of itself.
+    pub(in crate::world) is_older: bool,
+}
+
+/// Why a node does not start with its disk.
+pub(in crate::world) enum Trouble {
+    /// An error that may pass: no space, or an error of the disk.
+    Passing,
+    /// Bits of its disk are damaged, so the node may not go on as the same member.
+    Damaged,
+    /// An error that must never happen.
+    Broken(String),
+}
+
+impl Storage {
+    /// Opens what is on the disk, as a real node does. Checks that everything is there that was
+    /// reported durable. The journal takes over the `inherited` results.
+    pub(in crate::world) fn open(&mut self, inherited: Results) -> Result<Found, Trouble> {
+        let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.clone());
+        self.open_identity(&*disk)?;
+        let dropped = self.happened.get(VERSIONS_DROPPED).copied();
+        let mut states = self.open_states(&disk)?;
+        let are_versions_lost = self.happened.get(VERSIONS_DROPPED).copied() > dropped;
+        let segments = SegmentLog::open(Arc::clone(&disk), self.id, SEGMENTS, &mut |_, _| {});
+        let (segments, _) = segments.map_err(|error| self.judge(error))?;
+        let opened = ReplicaLog::open(segments, RUN_BYTES, &mut |_| {});
+        let (log, mut recovered) = opened.map_err(|error| self.judge(error))?;
+        for (group, state) in &states {
+            state
+                .check_reach(log.needs_versions(*group))
+                .map_err(|error| Trouble::Broken(error.to_string()))?;
+        }
+        let is_older = self.logged.forget_last_sync(log.log());
+        let unsaid = self.logged.compare(log.log(), self.pruning).map_err(Trouble::Broken)?;
+        self.logged.add(unsaid.clone(), log.log());
+        let mut installed = std::mem::take(&mut self.installing);
+        installed.retain(|group, bound| self.flushed(*group) == *bound);
+        self.flushing = None;
+        self.pruning = None;
+        let notes = self.notes.open(
+            states.values().map(DiskState::flushed).min().unwrap_or_default(),
+            inherited,
+        );
+        notes.complete(&mut recovered);
+        let root = states.remove(&GroupId::ROOT).expect("it was opened first");
+        let mut worker = Worker::noting(self.node, root, POLICY, notes);
+        if let Some(layout) = self.layout.clone() {
+            let grouped = worker.with_groups(&layout, states);
+            let moving = grouped.and_then(|worker| worker.moving(Box::new(Sections(disk, STATE))));
+            worker = moving.map_err(|error| self.judge(error))?;
+        }
+        if let Some(budget) = self.budget {
+            self.disk.tell_space();
+            worker = worker.within(budget);
+        }
+        Ok(Found {
+            installed,
+            are_versions_lost,
+            is_older,
+            stores: Stores {
+                log: LogWriter::new(log),
+                reader: Reader::beside(&worker),
+                worker,
+            },
+            recovered,
+            unsaid,
+        })
+    }
+
+    /// The shape of the cluster, which began with these members unless it has groups.
+    pub(in crate::world) fn shape(&self, first: &Membership) -> Shape {
+        self.layout
+            .clone()
+            .map_or_else(|| Shape::Whole(first.clone()), Shape::Groups)
+    }
+
+    fn open_identity(&self, disk: &dyn disk::Disk) -> Result<(), Trouble> {
+        let expected = Identity {
+            cluster: self.cluster,
+            node: self.node,
+            storage: self.id,
+        };
+        match Identity::load(disk).map_err(|error| self.judge(error))? {
+            None => expected.create(disk).map_err(|error| self.judge(error)),
+            Some(found) if found == expected => Ok(()),
+            Some(found) => Err(Trouble::Broken(format!("{found:?} has come of {expected:?}"))),
+        }
+    }
+
+    /// The groups that the node holds. Where they can move, its log says which.
+    fn held(&self) -> Result<GroupSet, Trouble> {
+        let Some(layout) = self.layout.as_ref().filter(|layout| layout.seating().is_some()) else {
+            return Ok(self
+                .layout
+                .iter()
+                .flat_map(|layout| layout.held_by(self.node).iter())
+                .collect());
+        };
+        let segments = SegmentLog::open(Arc::new(self.disk.clone()), self.id, SEGMENTS, &mut |_, _| {});
+        let opened = segments.and_then(|(segments, _)| ReplicaLog::open(segments, RUN_BYTES, &mut |_| {}));
+        Ok(opened.map_err(|error| self.judge(error))?.1.held(layout, self.node))
+    }
+
+    /// Opens the versions. If they are damaged and the log is complete, they are dropped and
+    /// evaluated again from the log.
+    fn open_states(&mut self, disk: &Arc<dyn disk::Disk>) -> Result<BTreeMap<GroupId, DiskState>, Trouble> {
+        let held = self.held()?;
+        let is_kept = |group: &GroupId, _: &mut Hlc| *group == GroupId::ROOT || held.contains(*group);
+        self.flushed.retain(is_kept);
+        self.installing.retain(is_kept);
+        let open = |registry: &Arc<Registry>| -> Result<BTreeMap<_, _>, _> {
+            let one = |group| {
+                Ok((
+                    group,
+                    DiskState::open(Section::of(disk, group), Arc::clone(registry), STATE)?,
+                ))
+            };
+            std::iter::once(GroupId::ROOT).chain(held.iter()).map(one).collect()
+        };
+        let mut states = open(&self.registry);
+        if self.is_rotten && (self.are_versions_damaged || matches!(states, Err(StoreError::Damaged { .. }))) {
+            drop(states);
+            let sections: Vec<_> = held.iter().map(|group| Section::of(disk, group)).collect();
+            match repair(disk, &sections, SEGMENTS, STATE.cache_bytes).map_err(|error| self.judge(error))? {
+                // The damage that was read before is in a part that is no longer in use.
+                Repair::Sound => {}
+                Repair::Dropped(_) => {
+                    self.flushed.clear();
+                    *self.happened.entry(VERSIONS_DROPPED).or_default() += 1;
+                }
+                Repair::Replace(_) => return Err(Trouble::Damaged),
+            }
+            self.are_versions_damaged = false;
+            states = open(&self.registry);
+        }
+        let states = states.map_err(|error| self.judge(error))?;
+        states
+            .iter()
+            .try_for_each(|(group, state)| self.check_flushed(*group, state.flushed()))?;
+        Ok(states)
+    }
+
+    /// Checks that the versions of a group were found at a bound that was durable.
+    fn check_flushed(&mut self, group: GroupId, bound: Hlc) -> Result<(), Trouble> {
+        let flushing = self.flushing.filter(|(of, _)| *of == group).map(|(_, bound)| bound);
+        let (flushed, under_way) = (self.flushed(group), [flushing, self.installing.get(&group).copied()]);
+        if bound != flushed && !under_way.contains(&Some(bound)) {
+            return Err(Trouble::Broken(format!(
+                "the versions of {group} stand at {bound}, where {flushed} or one of {under_way:?} was durable"
+            )));
+        }
+        self.flushed.insert(group, bound);
+        Ok(())
+    }
+
+    /// Only a fault of the disk excuses an error.
+    fn judge(&self, error: StoreError) -> Trouble {
+        match error {
+            StoreError::Damaged { .. } if self.is_rotten => Trouble::Damaged,
+            StoreError::Damaged { .. } => Trouble::Broken(error.to_string()),
+            _ if self.is_faulty => Trouble::Passing,
+            _ => Trouble::Broken(error.to_string()),
+        }
+    }
+}

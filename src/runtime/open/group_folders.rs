@@ -1,0 +1,92 @@
+//! The folders in which a replica has the versions of its groups, one for each.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::folders::{folder_when_free, has_replica};
+use crate::driver::GroupStores;
+use crate::groups::{GroupSet, Layout};
+use crate::id::{GroupId, NodeId};
+use crate::protocol::Recovered;
+use crate::replica::{DiskState, StateOptions};
+use crate::store::StoreError;
+use crate::store::disk::Disk;
+use crate::thunk::Registry;
+
+/// The open folders, by group.
+pub(super) type GroupDisks = BTreeMap<GroupId, Arc<dyn Disk>>;
+
+/// The folder in which the replica in `folder` has the versions of a group.
+pub(super) fn group_folder(folder: &Path, group: u32) -> PathBuf {
+    folder.join(format!("group-{group}"))
+}
+
+/// Opens the folders of these groups. A new replica gets them, and an old one must have them.
+pub(super) fn open(folder: &Path, groups: GroupSet) -> Result<GroupDisks, StoreError> {
+    open_or_create(folder, groups, |_| !has_replica(folder))
+}
+
+/// Opens the folders of the groups that `node` holds according to its log.
+pub(super) fn open_held(
+    folder: &Path,
+    (node, first): (NodeId, &Layout),
+    recovered: &Recovered,
+) -> Result<GroupDisks, StoreError> {
+    open_or_create(folder, recovered.held(first, node), |group| recovered.is_new(group))
+}
+
+fn open_or_create(folder: &Path, groups: GroupSet, is_new: impl Fn(GroupId) -> bool) -> Result<GroupDisks, StoreError> {
+    let open = |group: GroupId| {
+        let own = group_folder(folder, group.number());
+        if !is_new(group) && !own.exists() {
+            return Err(StoreError::Damaged {
+                file: own.display().to_string(),
+                place: "the whole directory".to_owned(),
+                reason: "it is missing, with the rows of its group".to_owned(),
+            });
+        }
+        Ok((group, Arc::new(folder_when_free(own)?) as Arc<dyn Disk>))
+    };
+    groups.iter().map(open).collect()
+}
+
+/// The memory of each of so many groups.
+pub(super) fn share(options: StateOptions, groups: usize) -> StateOptions {
+    StateOptions {
+        cache_bytes: options.cache_bytes / groups.max(1),
+        retained_bytes: options.retained_bytes / groups.max(1) as u64,
+        ..options
+    }
+}
+
+/// Makes and removes the folders of a node as groups move.
+#[derive(Debug)]
+pub(super) struct Moving {
+    pub(super) folder: PathBuf,
+    /// The node's own folder, which is open.
+    pub(super) disk: Arc<dyn Disk>,
+    /// For a group that moves here.
+    pub(super) options: StateOptions,
+}
+
+impl GroupStores<DiskState> for Moving {
+    fn create(&self, group: GroupId, registry: Arc<Registry>) -> Result<DiskState, StoreError> {
+        let disk = folder_when_free(group_folder(&self.folder, group.number()))?;
+        DiskState::open(Arc::new(disk), registry, self.options)
+    }
+
+    fn delete(&self, group: GroupId) -> Result<(), StoreError> {
+        let own = group_folder(&self.folder, group.number());
+        match fs::remove_dir_all(&own).and_then(|()| self.disk.sync()) {
+            Err(source) if source.kind() != ErrorKind::NotFound => Err(StoreError::Folder {
+                folder: own.display().to_string(),
+                action: "delete the directory",
+                source: Arc::new(source),
+            }),
+            _ => Ok(()),
+        }
+    }
+}

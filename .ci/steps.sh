@@ -4,6 +4,8 @@ target=${CARGO_TARGET_DIR:-target}
 # Nothing is built twice here, so what incremental builds keep would only fill the disk.
 export CARGO_INCREMENTAL=0
 times=()
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
 
 # step FUNCTION: runs it, and prints its time. The script ends if it fails.
 step() {
@@ -20,8 +22,21 @@ summary() {
     printf '%5d s  in all\n' "$SECONDS"
 }
 
-# Beyond the promised faults so many outcomes stay unknown that a checker may be unable to decide,
-# which is status 2. A violation is status 1.
-sweep_beyond_promises() {
-    "$target/release/plimsoll-sim" sweep swarm-exceed --seeds "$1" || test $? -eq 2
+# quietly NAME COMMAND...: shows the output only of a command that fails.
+quietly() {
+    if "${@:2}" >"$scratch/$1.out" 2>&1; then
+        echo "$1: passed"
+    else
+        cat "$scratch/$1.out"
+        echo "$1: FAILED"
+        return 1
+    fi
+}
+
+# run_scenarios PROGRAMS SEED SCENARIO...: runs each with the simulator in the directory PROGRAMS.
+run_scenarios() {
+    export -f quietly
+    # shellcheck disable=SC2016
+    printf '%s\n' "${@:3}" | scratch=$scratch sim=$1/plimsoll-sim seed=$2 xargs -L 1 -P "$(nproc)" \
+        bash -c 'quietly "$1-$seed" "$sim" run "$1" --seed "$seed" --json "$scratch/$1-$seed.json"' -
 }

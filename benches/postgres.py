@@ -144,7 +144,9 @@ def free_ports(kind: socket.SocketKind, nodes: Iterable[int] = NODES) -> dict[in
 class Plimsoll:
     """A cluster of `plimsoll serve` processes."""
 
-    def __init__(self, stack: ExitStack, program: str, count: int = 3, groups: int = 1) -> None:
+    def __init__(
+        self, stack: ExitStack, program: str, count: int = 3, groups: int = 1, options: Iterable[str] = ()
+    ) -> None:
         self.program, self.programs, numbers = program, Programs(stack), range(1, count + 1)
         divided = [f"--groups={groups}"] if groups > 1 else []
         self.programs.run(program, "certs", "all", f"--nodes={count}", "--out=credentials")
@@ -157,7 +159,7 @@ class Plimsoll:
         for n in numbers:
             own = [f"--folder=data/node-{n}", f"--credentials=credentials/node-{n}"]
             own += [f"--listen={at[n]}", f"--http=127.0.0.1:{http[n]}"]
-            self.programs.serve(program, "serve", *own, *peers, stop_with=signal.SIGKILL)
+            self.programs.serve(program, "serve", *own, *peers, *options, stop_with=signal.SIGKILL)
         put = [program, "put", "--cluster=credentials/client", *self.nodes, "ready", "yes"]
         self.programs.wait_until(lambda: self.programs.run(*put) is not None)
 

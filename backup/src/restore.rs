@@ -54,7 +54,7 @@ impl Archive {
     ///
     /// Until it has ended, other programs see a part of the data. If it is interrupted, run it
     /// again. The new database does not know which transactions took effect in the old one, so it
-    /// treats ids that were made before the restore as expired. One with groups does not.
+    /// treats ids that were made before the restore as expired.
     ///
     /// # Errors
     ///

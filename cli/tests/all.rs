@@ -17,6 +17,7 @@ mod history;
 mod http;
 mod log;
 mod members;
+mod moves;
 mod poison;
 mod recovery;
 mod repair;

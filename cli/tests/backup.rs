@@ -19,12 +19,12 @@ use tokio::time::{sleep, timeout};
 
 const KEYS: u64 = 2_500;
 
-fn key(number: u64) -> Key {
+pub(crate) fn key(number: u64) -> Key {
     Key::new(format!("k/{number:05}"))
 }
 
 /// Writes and deletes keys all over until it is stopped.
-async fn write(database: Plimsoll, first: u64) {
+pub(crate) async fn write(database: Plimsoll, first: u64) {
     let mut random = first;
     loop {
         random = random
@@ -45,9 +45,9 @@ async fn write(database: Plimsoll, first: u64) {
     }
 }
 
-type Changes = Vec<(Timestamp, Key, Option<Value>)>;
+pub(crate) type Changes = Vec<(Timestamp, Key, Option<Value>)>;
 
-fn state_at(changes: &Changes, at: Hlc) -> BTreeMap<Key, Value> {
+pub(crate) fn state_at(changes: &Changes, at: Hlc) -> BTreeMap<Key, Value> {
     let mut state = BTreeMap::new();
     for (_, key, value) in changes.iter().filter(|(timestamp, ..)| timestamp.hlc <= at) {
         match value {
@@ -59,7 +59,7 @@ fn state_at(changes: &Changes, at: Hlc) -> BTreeMap<Key, Value> {
 }
 
 /// Starts a command against these nodes.
-fn spawn(cluster: &Cluster, nodes: &[u32], arguments: &[&str]) -> Child {
+pub(crate) fn spawn(cluster: &Cluster, nodes: &[u32], arguments: &[&str]) -> Child {
     let nodes: Vec<String> = nodes
         .iter()
         .map(|node| format!("{node}={}", cluster.address(*node)))
@@ -88,6 +88,11 @@ async fn a_database_is_restored_as_it_was_at_any_moment_although_node_and_restor
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_groups_is_restored_into_one_with_other_groups() {
     back_up_and_restore(2, 3, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_gets_groups_by_a_restore() {
+    back_up_and_restore(1, 2, 1).await;
 }
 
 async fn back_up_and_restore(groups: u32, groups_after: u32, count: u64) {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 mod batch;
+mod grouped;
 mod overview;
 mod semantics;
 
@@ -80,7 +81,10 @@ impl Answer {
 
 impl Service {
     async fn new(access: Access) -> Self {
-        Self::of(Plimsoll::builder().thunk::<Greet>().open().await.unwrap(), access).await
+        match grouped::open().await {
+            Some(database) => Self::of(database, access).await,
+            None => Self::of(Plimsoll::builder().thunk::<Greet>().open().await.unwrap(), access).await,
+        }
     }
 
     async fn of(database: Plimsoll, access: Access) -> Self {
@@ -466,3 +470,12 @@ async fn operators_see_how_large_each_table_is_on_disk() {
     assert!(metrics.text().contains(name), "{}", metrics.text());
     service.database.shutdown().await;
 }
+
+grouped::also_with_groups!(
+    a_value_is_put_got_and_removed_as_it_is,
+    a_scan_goes_on_page_by_page_at_one_snapshot,
+    a_thunk_is_called_by_its_name_and_takes_effect_once_under_an_id,
+    several_operations_take_effect_as_one_or_not_at_all,
+    changes_come_as_events_and_go_on_behind_the_last_one,
+    a_token_with_a_name_is_counted_and_keeps_to_its_limits,
+);

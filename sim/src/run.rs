@@ -22,7 +22,7 @@ use plimsoll_workload::random::Seed;
 use plimsoll_workload::{Arrivals, build, counter_of, registry_for};
 
 use crate::bound::commit_ms;
-use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, Scripts, Spanning, Spread, scripts};
+use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, Scripts, Spanning, Spread, scripts_in};
 use crate::clock::START_UNIX_MS;
 use crate::report::{Report, RunFacts};
 use crate::scenario::{CutConfig, Planted, Problem, Scenario};
@@ -174,7 +174,7 @@ pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Res
     let scripts = match groups.zip(topology.layout()) {
         Some((groups, layout)) => build(&scenario.workload)
             .map(|workload| -> Box<dyn Scripts> { Box::new(Spanning::over(workload, layout, &groups.spans)) }),
-        None => scripts(&scenario.workload),
+        None => scripts_in(&scenario.workload, topology.layout()),
     };
     let scripts = scripts.map_err(|error| {
         vec![Problem {

@@ -14,6 +14,7 @@ mod groups;
 mod kit;
 mod kit_seats;
 mod kit_staged;
+mod moves;
 mod open;
 mod outages;
 mod pages;

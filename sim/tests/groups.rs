@@ -20,11 +20,11 @@ fn load(name: &str, settings: &str) -> Result<Scenario, ScenarioError> {
     )
 }
 
-fn finished(name: &str, settings: &str, seed: u64) -> Finished {
+pub(crate) fn finished(name: &str, settings: &str, seed: u64) -> Finished {
     run(name, &load(name, settings).unwrap(), seed, &mut |_| {}).unwrap()
 }
 
-fn passed(name: &str, settings: &str) -> Finished {
+pub(crate) fn passed(name: &str, settings: &str) -> Finished {
     let run = finished(name, settings, 1);
     assert_eq!(
         run.report.judgement(),
@@ -201,6 +201,8 @@ fn each_bug_between_groups_breaks_its_invariant() {
             GroupBug::OwnBounds => (swarm, "I-30"),
             // These show only where nodes have different code, as in the walks of the model.
             GroupBug::CrossZone | GroupBug::NoPairDigest => continue,
+            // See `tests/groups/evaluation.rs` of the library.
+            GroupBug::HomeByKey => continue,
             // See `moves.rs`.
             GroupBug::LearnerForgotten | GroupBug::EarlyDelete => continue,
         };

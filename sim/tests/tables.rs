@@ -165,9 +165,8 @@ fn check_timers(state: &State<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn sweep(seeds: Range<u64>) {
-    Kit::new()
-        .swarm_faults()
+fn sweep(kit: Kit, seeds: Range<u64>) {
+    kit.swarm_faults()
         .clients(3)
         .thunk::<Ring>()
         .setup(fill())
@@ -196,14 +195,20 @@ fn sweep(seeds: Range<u64>) {
 
 #[test]
 fn tables_and_jobs_hold_under_faults() {
-    sweep(0..6);
+    sweep(Kit::new(), 0..6);
+}
+
+#[test]
+fn tables_and_jobs_hold_under_faults_with_groups() {
+    sweep(Kit::new().groups(2), 0..4);
 }
 
 #[test]
 #[ignore = "1,000 seeds: with --release in some minutes"]
 fn a_thousand_seeds() {
     std::thread::scope(|scope| {
-        scope.spawn(|| sweep(0..500));
-        sweep(500..1_000);
+        scope.spawn(|| sweep(Kit::new(), 0..750));
+        sweep(Kit::new(), 750..1_000);
+        sweep(Kit::new().groups(3), 0..100);
     });
 }

@@ -25,7 +25,7 @@ use crate::loopback::{Cluster, PATIENCE};
 
 /// Writes the number of its build in both groups.
 #[derive(Serialize, Deserialize)]
-struct Mark<const BUILD: i64>;
+pub(super) struct Mark<const BUILD: i64>;
 
 impl<const BUILD: i64> Thunk for Mark<BUILD> {
     const NAME: &'static str = "mark";
@@ -52,7 +52,7 @@ fn cluster(name: &str, groups: u32, replicas: u32) -> Cluster {
     Cluster::begun(name, (groups * replicas + 1) as usize, groups * replicas, divided)
 }
 
-fn node(cluster: &Cluster, number: u32) -> NodeBuilder {
+pub(super) fn node(cluster: &Cluster, number: u32) -> NodeBuilder {
     let builder = cluster
         .node(number, cluster.credentials(Some(number)))
         .deadline(PATIENCE);
@@ -68,7 +68,7 @@ fn node(cluster: &Cluster, number: u32) -> NodeBuilder {
         .thunks::<discovery::Thunks>()
 }
 
-async fn open(cluster: &Cluster, numbers: impl IntoIterator<Item = u32>) -> Vec<Plimsoll> {
+pub(super) async fn open(cluster: &Cluster, numbers: impl IntoIterator<Item = u32>) -> Vec<Plimsoll> {
     join_all(
         numbers
             .into_iter()
@@ -78,7 +78,7 @@ async fn open(cluster: &Cluster, numbers: impl IntoIterator<Item = u32>) -> Vec<
 }
 
 /// A handle that knows one node, and nothing of groups.
-async fn client(cluster: &Cluster, number: u32) -> Plimsoll {
+pub(super) async fn client(cluster: &Cluster, number: u32) -> Plimsoll {
     let builder = Plimsoll::remote(cluster.credentials(None))
         .node(number, cluster.address(number))
         .deadline(PATIENCE);
@@ -91,11 +91,11 @@ async fn client(cluster: &Cluster, number: u32) -> Plimsoll {
         .unwrap()
 }
 
-async fn close(nodes: Vec<Plimsoll>) {
+pub(super) async fn close(nodes: Vec<Plimsoll>) {
     join_all(nodes.into_iter().map(async |node| node.shutdown().await)).await;
 }
 
-async fn until(what: &str, mut has_happened: impl AsyncFnMut() -> bool) {
+pub(super) async fn until(what: &str, mut has_happened: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !has_happened().await {
             sleep(Duration::from_millis(50)).await;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use plimsoll::client;
 use plimsoll::executor::{Participant, SerialExecutor};
-use plimsoll::groups::{GroupId, GroupMap, Layout, Route};
+use plimsoll::groups::{GroupBug, GroupId, GroupMap, Layout, Route};
 use plimsoll::handoff::Batch;
 use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
 use plimsoll::store::MemoryVersions;
-use plimsoll::thunk::{Registry, Reservations};
+use plimsoll::thunk::{Guarded, Guards, Registry, Reservations};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::{Outcome, Record, Settlement, ThunkId, Transaction};
 use rand::{RngExt, SeedableRng};
@@ -53,7 +53,11 @@ struct Groups {
 impl Groups {
     fn new() -> Self {
         let map = GroupMap::new(3, by_tens(3)).unwrap();
-        let layout = Arc::new(Layout::new(map, |_| vec![NodeId::new(1)]).unwrap());
+        Self::of(Layout::new(map, |_| vec![NodeId::new(1)]).unwrap())
+    }
+
+    fn of(layout: Layout) -> Self {
+        let layout = Arc::new(layout);
         let replica = |group| {
             (
                 Participant::new(group, Arc::clone(&layout)),
@@ -211,4 +215,31 @@ fn a_range_without_an_end_gives_no_group_the_keys_of_the_system() {
             "{outcome:?}"
         );
     }
+}
+
+#[test]
+fn two_starts_under_one_id_take_effect_once_although_they_write_in_different_groups() {
+    let commits = |bug: Option<GroupBug>| {
+        let nodes = [1, 2, 3].map(NodeId::new);
+        let mut layout = Layout::zoned(GroupMap::new(3, by_tens(3)).unwrap(), &nodes, 1).unwrap();
+        bug.into_iter().for_each(|bug| layout.plant(bug));
+        let mut groups = Groups::of(layout);
+        for (place, account) in [(1, 20), (2, 30)] {
+            let arguments = client::arguments(&pay(account, account + 1, 1)).unwrap();
+            let mut start = admitted(
+                7,
+                &Guarded::new(&ThunkId::of::<Pay>(), arguments, Guards::default(), None),
+            );
+            groups.layout.mark(&mut start);
+            groups.add(place, start, GroupId::ROOT);
+        }
+        (0..5).for_each(|_| groups.round(true, || true));
+        assert_eq!(groups.ended.len(), 2);
+        groups
+            .ended
+            .iter()
+            .filter(|ended| ended.record == ended.effective)
+            .count()
+    };
+    assert_eq!([commits(None), commits(Some(GroupBug::HomeByKey))], [1, 2]);
 }

@@ -11,6 +11,8 @@ mod database;
 mod discovery;
 mod evaluation;
 mod map;
+mod moves;
+mod open;
 
 use plimsoll::groups::Rule;
 use plimsoll::prelude::*;

@@ -92,12 +92,9 @@ async fn a_client_deletes_only_within_its_scope_and_groups_refuse() {
     assert_eq!(count(&database, "").await, 5);
 
     let grouped = Plimsoll::builder().groups(2).open().await.unwrap();
-    let refused = grouped.submit(&deleting("orders/")).await;
-    assert!(
-        matches!(
-            refused,
-            Err(SubmitError::Refused(plimsoll::Refusal::NotWithGroups { .. }))
-        ),
-        "{refused:?}"
-    );
+    let keys = (0..20).flat_map(|number| [format!("orders/{number}"), format!("people/{number}")]);
+    let entries = keys.map(|key| (key.as_str().into(), "x".into())).collect();
+    grouped.submit(&plimsoll::thunk::Put { entries }).await.unwrap();
+    grouped.submit(&deleting("orders/")).await.unwrap();
+    assert_eq!([count(&grouped, "").await, count(&grouped, "people/").await], [20, 20]);
 }

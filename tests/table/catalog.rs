@@ -373,3 +373,13 @@ async fn a_derived_row_keeps_the_indexes_that_its_fields_declare() {
     assert_eq!(all(&database, BY_EMAIL).await, [("oslo".to_owned(), ())]);
     database.shutdown().await;
 }
+
+super::also_with_groups!(
+    an_index_is_built_over_old_rows_through_a_crash_then_changed_and_dropped,
+    a_unique_index_over_duplicates_names_them_and_cannot_be_read_until_they_are_gone,
+    no_typed_write_bypasses_an_index_and_the_check_finds_a_raw_one,
+    without_a_catalog_entries_follow_the_rule_of_each_write,
+    an_unsafe_change_is_refused_even_for_an_empty_table_and_changes_nothing,
+    a_migration_passes_each_row_once_and_goes_on_where_it_has_failed,
+    a_derived_row_keeps_the_indexes_that_its_fields_declare,
+);

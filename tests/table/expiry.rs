@@ -135,23 +135,6 @@ async fn rows_that_are_renewed_extended_or_never_end_are_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_groups_a_sweep_asks_the_row_and_passes_one_of_another_type() {
-    let database = with_thunks().groups(2).open().await.unwrap();
-    let start = now(&database).await;
-    database.submit(&grant(1..4, "old", start.minus(HOUR))).await.unwrap();
-    database
-        .submit(&Table::<u64, bool>::new("leases").putting(1, &true).unwrap())
-        .await
-        .unwrap();
-    database.submit(&sweep(true)).await.unwrap();
-    assert_eq!(database.scan(LEASES.all(), 9).await.unwrap().len(), 3);
-    assert_eq!(all(&database, ENDS).await.len(), 2);
-    database.submit(&grant(1..2, "new", start.minus(HOUR))).await.unwrap();
-    assert_eq!(database.submit(&sweep(false)).await.unwrap().output, 1);
-    database.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_stage_runs_again_if_a_row_that_it_saw_expires_before_its_commit() {
     for groups in [1, 2] {
         let database = with_thunks().groups(groups).open().await.unwrap();
@@ -192,3 +175,10 @@ async fn expired_rows_cost_a_scan_nothing() {
     assert_eq!(entries.next().await.unwrap().unwrap().0, LEASES.key(9_000));
     database.shutdown().await;
 }
+
+super::also_with_groups!(
+    an_expired_row_is_gone_for_all_readers_and_is_collected_in_an_idle_database,
+    the_unique_key_of_an_expired_row_is_free_at_once_and_survives_its_collection,
+    rows_that_are_renewed_extended_or_never_end_are_kept,
+    expired_rows_cost_a_scan_nothing,
+);

@@ -177,8 +177,8 @@ async fn rows_that_are_older_than_an_index_get_their_entries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_groups_a_row_that_has_ended_is_not_seen_and_is_left_to_a_sweep() {
-    let builder = Plimsoll::builder().groups(2).thunks::<(SaveFor, Seen, Sweep)>();
+async fn with_groups_a_row_that_has_ended_is_not_seen() {
+    let builder = Plimsoll::builder().groups(2).thunks::<(SaveFor, Seen)>();
     let database = builder.open().await.unwrap();
     for (id, lasts_ms) in [(1, -60_000), (2, 600_000), (3, -1), (4, -60_000), (5, 600_000)] {
         database.submit(&save_for(id, lasts_ms)).await.unwrap();
@@ -191,20 +191,5 @@ async fn with_groups_a_row_that_has_ended_is_not_seen_and_is_left_to_a_sweep() {
         .await
         .unwrap();
     assert_eq!(first.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [2, 5]);
-    let stored = database
-        .rows(ReadMode::Strict, PLAIN, Scan::forward(PLAIN.all(), 9))
-        .await
-        .unwrap();
-    assert_eq!(stored.len(), 5);
-    assert_eq!(database.submit(&sweep(1)).await.unwrap().output, 1);
-    // What has ended in the last moments may be left to the next time.
-    let swept = database.submit(&sweep(9)).await.unwrap().output;
-    assert!((1..=2).contains(&swept), "{swept} rows");
-    let stored = database
-        .rows(ReadMode::Strict, PLAIN, Scan::forward(PLAIN.all(), 9))
-        .await
-        .unwrap();
-    let left = stored.iter().map(|(id, _)| *id).filter(|id| *id != 3);
-    assert_eq!(left.collect::<Vec<_>>(), [2, 5]);
     database.shutdown().await;
 }

@@ -18,6 +18,7 @@ mod rows;
 mod schedule;
 mod staged;
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use plimsoll::prelude::*;
@@ -27,9 +28,30 @@ use serde::de::DeserializeOwned;
 const STRICT: ReadMode = ReadMode::Strict;
 const HOUR: Duration = Duration::from_secs(3_600);
 
+thread_local! {
+    /// How many groups the databases of the present test have.
+    static GROUPS: Cell<u32> = const { Cell::new(1) };
+}
+
+/// Runs these tests of a module again with three groups.
+macro_rules! also_with_groups {
+    ($($test:ident),* $(,)?) => {
+        mod with_groups {$(
+            #[test]
+            fn $test() {
+                super::super::GROUPS.set(3);
+                super::$test();
+            }
+        )*}
+    };
+}
+use also_with_groups;
+
 /// A builder whose calls outlast a loaded machine.
 fn builder() -> plimsoll::runtime::Builder {
-    Plimsoll::builder().deadline(Duration::from_secs(60))
+    Plimsoll::builder()
+        .groups(GROUPS.get())
+        .deadline(Duration::from_secs(60))
 }
 
 /// Waits until something that the database does by itself has happened.

@@ -254,3 +254,5 @@ async fn a_hundred_seeds() {
         run(seed).await;
     }
 }
+
+super::also_with_groups!(every_reader_agrees_with_the_model,);

@@ -222,3 +222,12 @@ async fn a_job_that_a_raw_write_has_removed_holds_up_no_other() {
     assert!(database.row(STRICT, RUNS, 2).await.unwrap().is_some());
     database.shutdown().await;
 }
+
+super::also_with_groups!(
+    a_job_exists_only_if_its_transaction_commits_and_nobody_cancels_it,
+    jobs_run_once_through_stopped_replicas_and_crashes,
+    a_job_that_aborts_or_panics_has_no_effect_and_is_listed_until_it_is_cancelled,
+    a_recurring_job_keeps_its_time_outlives_failures_and_can_end_itself,
+    a_job_waits_for_its_thunk_and_for_the_end_of_a_restore,
+    a_job_that_a_raw_write_has_removed_holds_up_no_other,
+);

@@ -148,6 +148,13 @@ impl Cluster {
         self.start_with(node, members, settings, &says).await;
     }
 
+    /// Starts a node that joins a cluster with groups, or one of its first members.
+    pub(crate) async fn start_calmly(&mut self, node: u32, members: &[u32]) {
+        let says = format!("n{node} serves at {}", self.address(node));
+        self.start_with(node, members, "profile = 'wan'\ntick = '25ms'", &says)
+            .await;
+    }
+
     /// Starts a node that learns from this member, which another process runs.
     pub(crate) async fn start_learner(&mut self, node: u32, member: u32) {
         self.has_begun = true;
@@ -227,7 +234,7 @@ impl Cluster {
     /// Runs a command against these nodes: an administrator's with the credentials of one, others
     /// with those of a writer.
     pub(crate) async fn ask(&self, nodes: &[u32], arguments: &[&str]) -> Output {
-        let who = if matches!(arguments[0], "member" | "skip") {
+        let who = if matches!(arguments, ["member" | "skip", ..] | ["group", "move" | "rebuild", ..]) {
             "admin"
         } else {
             "client"

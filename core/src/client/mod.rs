@@ -158,7 +158,8 @@ fn wrap(
 ) -> Result<Option<Transaction>, NotSubmitted> {
     // A cluster with a member of the release before must refuse rows with an annex, as it does the
     // wrapper.
-    let is_plain = || keys == Keys::Declared && !codec::holds_annex(arguments.as_bytes());
+    let is_plain =
+        || keys == Keys::Declared && !registry.finds_keys(thunk) && !codec::holds_annex(arguments.as_bytes());
     if !registry.wraps() || thunk.name.starts_with(RESERVED_PREFIX) && is_plain() {
         return Ok(None);
     }

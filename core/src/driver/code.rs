@@ -2,13 +2,13 @@
 //! that are no longer needed, and the suspects of a divergence.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::encoding::{Decode, Encode};
 use crate::handoff::Batch;
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 use crate::names::tracing;
 use crate::thunk::job::Outlook;
 use crate::thunk::{Level, RESERVED_PREFIX, Registry};
@@ -49,10 +49,9 @@ pub(super) struct Findings {
     /// Whether the cluster has the level of this release.
     is_current: AtomicBool,
     suspects: Mutex<BTreeSet<ThunkId>>,
-    /// The inverted bits of the time at which the next job is due, so that 0 means never.
-    next_job: AtomicU64,
-    /// The thunks for which jobs wait.
-    needed: Mutex<BTreeSet<ThunkId>>,
+    /// The schedule of each group here that has one, and whether there is any.
+    outlooks: Mutex<BTreeMap<GroupId, Outlook>>,
+    has_outlook: AtomicBool,
 }
 
 impl Findings {
@@ -64,17 +63,32 @@ impl Findings {
         self.is_current.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn next_job(&self) -> Option<Hlc> {
-        Some(Hlc::from_bits(!self.next_job.load(Ordering::Relaxed))).filter(|due| *due != Hlc::MAX)
+    /// When the next job of each group is due.
+    pub(super) fn next_jobs(&self) -> Vec<(GroupId, Hlc)> {
+        if !self.has_outlook.load(Ordering::Relaxed) {
+            return Vec::new();
+        }
+        let outlooks = self.outlooks();
+        outlooks
+            .iter()
+            .filter_map(|(group, outlook)| Some((*group, outlook.next?)))
+            .collect()
     }
 
-    pub(super) fn set_outlook(&self, Outlook { next, needed }: Outlook) {
-        self.next_job.store(!next.unwrap_or(Hlc::MAX).bits(), Ordering::Relaxed);
-        *self.needed() = needed;
+    pub(super) fn set_outlook(&self, group: GroupId, outlook: Outlook) {
+        let mut outlooks = self.outlooks();
+        outlooks.insert(group, outlook);
+        outlooks.retain(|_, outlook| *outlook != Outlook::default());
+        self.has_outlook.store(!outlooks.is_empty(), Ordering::Relaxed);
     }
 
-    fn needed(&self) -> MutexGuard<'_, BTreeSet<ThunkId>> {
-        self.needed.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Whether a job here waits for this thunk.
+    fn needs(&self, thunk: &ThunkId) -> bool {
+        self.outlooks().values().any(|outlook| outlook.needed.contains(thunk))
+    }
+
+    fn outlooks(&self) -> MutexGuard<'_, BTreeMap<GroupId, Outlook>> {
+        self.outlooks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn suspects(&self) -> MutexGuard<'_, BTreeSet<ThunkId>> {
@@ -156,7 +170,7 @@ impl CodeWatch {
             .superseded
             .iter()
             .filter(|(_, (at, moment))| *at <= floor && now.since(*moment) >= UNUSED_MIN)
-            .filter(|(thunk, _)| !self.findings.needed().contains(thunk));
+            .filter(|(thunk, _)| !self.findings.needs(thunk));
         CodeStatus {
             node,
             release: env!("CARGO_PKG_VERSION").to_owned(),

@@ -7,6 +7,8 @@
 //! and records from there on are [speculated](super::speculation). It does not matter for the
 //! result which thread evaluates a record, and when.
 
+mod errands;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -14,8 +16,8 @@ use std::time::Duration;
 use super::speculation::{Speculation, Speculations};
 use super::sync::{Condvar, Mutex, MutexGuard};
 use crate::executor::{BatchRun, Computed, Journal, Schedule, Turn, lacking, merged};
-use crate::handoff::{Batch, Reach};
-use crate::id::{GroupId, NodeId};
+use crate::handoff::Batch;
+use crate::id::NodeId;
 use crate::key::{Direction, Key, KeyRange};
 use crate::limits::AHEAD_BYTES_MAX;
 use crate::query::Query;
@@ -76,6 +78,7 @@ struct Line {
     aside: Option<Timestamp>,
     schedule: Schedule,
     speculations: Speculations,
+    errands: errands::Errands,
     /// The records that were added to the schedule last, until a task takes them along.
     unfetched: Vec<Arc<Record>>,
     /// How often a schedule was thrown away. A result for an earlier schedule is useless.
@@ -217,19 +220,6 @@ impl Pipeline {
         line.is_closed = is_careful;
         self.call(&line);
         is_careful || is_doomed
-    }
-
-    /// The worker runs the thunk of a record in a group, among others up to `upto`. The batches of
-    /// groups do not pass through the pipeline.
-    pub(super) fn begin_in(&self, group: GroupId, at: Timestamp, upto: Hlc) {
-        self.notes().begin_record((at, group), upto);
-        self.line().turn = Some(at);
-    }
-
-    /// The worker is about to report what these groups have evaluated.
-    pub(super) fn end_groups(&self, evaluated: impl Iterator<Item = (GroupId, Reach)>) {
-        self.line().turn = None;
-        self.notes().end_groups(evaluated);
     }
 
     /// The worker comes to the next record of its batch. Everything below it was taken in. Returns
@@ -384,6 +374,10 @@ impl Pipeline {
     pub(super) fn await_task(&self) -> Option<Task<'_>> {
         let mut line = self.line();
         while !line.has_ended {
+            line = self.run_errands(line, false);
+            if line.has_ended {
+                break;
+            }
             if line.wants_help()
                 && let Some((at, record)) = line.take_for_helper()
             {

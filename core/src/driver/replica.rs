@@ -50,7 +50,6 @@ use crate::protocol::{self, Query, Reply, SyncMark};
 use crate::replica::ReplicaState;
 use crate::store::TableSizes;
 use crate::store::versions::Flush;
-use crate::thunk::job::Run;
 use crate::thunk::{Level, Registry};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Outcome, Settlement, ThunkId, Transaction};
@@ -192,11 +191,11 @@ enum Waiting<C> {
     Read(C, Option<Monotonic>),
     DryRun(C, Transaction),
     /// A dry run over groups elsewhere. While it runs, the reader has the trial.
-    Trial(C, Option<Box<Trial>>),
+    Trial(gathering::Asker<C>, Option<Box<Trial>>),
     /// The record that raises the level, which has no caller.
     Raise,
     /// The run of a job, or another transaction of the same round.
-    Job(Option<Run>),
+    Job(Option<Box<jobs::Attempt>>),
     /// A request whose caller was sent to another replica.
     Abandoned,
 }
@@ -334,10 +333,10 @@ impl<C: Caller> Driver<C> {
     ) {
         self.step_core(observer, now, input, effects);
         self.tend_room(observer, now, effects);
-        self.tend_groups(observer, now, effects);
         self.tend_vitals(now, effects);
         self.raise_level(observer, now, effects);
         self.tend_jobs(observer, now, effects);
+        self.tend_groups(observer, now, effects);
         self.look_for_disputes(effects);
         // This happens before the effects are carried out. So a caller that is told of a commit
         // finds it in every snapshot that is read here.
@@ -366,7 +365,7 @@ impl<C: Caller> Driver<C> {
             tracing::warn!(%node, ?id, ?thunk, ?lasts, "a transaction is taking long to evaluate and blocks those that may read its writes");
         }
         if let Input::Report(Report::Groups(news)) = input {
-            return self.step_host(observer, now, HostInput::News(news), effects);
+            return self.on_news(observer, now, news, effects);
         }
         let Some(input) = self.take_in(observer, now, input, effects) else {
             return;
@@ -536,7 +535,7 @@ impl<C: Caller> Driver<C> {
             Report::Groups(_) => unreachable!("the host has taken it"),
             Report::Closed => None,
             Report::Trial(request, trial) => {
-                self.on_trial(request, trial, effects);
+                self.on_trial(request, trial, now, effects);
                 None
             }
             Report::Agenda(agenda) => {
@@ -635,10 +634,11 @@ impl<C: Caller> Driver<C> {
                     let answer = self.end_of(ticket, reply, now);
                     Effect::Answer(caller, answer)
                 }
-                Some(Waiting::Change(caller) | Waiting::Read(caller, _) | Waiting::DryRun(caller, _) | Waiting::Trial(caller, _)) => {
+                Some(Waiting::Change(caller) | Waiting::Read(caller, _) | Waiting::DryRun(caller, _)) => {
                     Effect::Answer(caller, Answer::Reply(reply))
                 }
-                Some(Waiting::Job(run)) => return self.jobs.on_reply(run, reply, now.monotonic),
+                Some(Waiting::Trial(asker, _)) => return self.end_trial(asker, Answer::Reply(reply), now, effects),
+                Some(Waiting::Job(attempt)) => return self.jobs.on_reply(attempt, reply, now.monotonic),
                 Some(Waiting::Abandoned) => return,
                 Some(Waiting::Raise) => {
                     self.raise_at = now.monotonic.plus(levels::RAISE_AGAIN);

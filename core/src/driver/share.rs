@@ -75,7 +75,7 @@ impl Intent {
         if *thunk.name == *Reserve::NAME {
             if let Ok(reserve) = decode_value::<Reserve>(arguments) {
                 let lasts = Duration::from_millis(reserve.lasts_ms).min(RESERVATION_MAX);
-                match reserve.keys.is_empty() && reserve.ranges.is_empty() {
+                match reserve.is_release() {
                     true => releases = Some(reserve.holder),
                     false => reserves = Some((reserve.holder, lasts)),
                 }

@@ -150,7 +150,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
 
     /// Whether clients see a stored value.
     fn is_live(&self, found: &Versioned) -> bool {
-        !has_expired(&found.value, self.at) || self.shared.has_groups()
+        !has_expired(&found.value, self.at)
     }
 
     /// Reads keys and ranges, as far as there is room in one slice. If the result ends where it

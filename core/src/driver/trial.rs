@@ -1,4 +1,4 @@
-//! A dry run at a front that does not hold all groups.
+//! A dry run at a front that does not hold all groups, or for a job.
 //!
 //! The thunk runs over what was fetched so far. The front then fetches what it has missed, at the
 //! same snapshot, and runs it again. Only a run that misses nothing counts.
@@ -9,10 +9,12 @@ use std::ops::Bound;
 
 use super::call::{Page, Tried};
 use crate::executor::DryRun;
-use crate::key::{Direction, Key, KeyRange};
+use crate::id::GroupId;
+use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES, EVALUATION_COST_MAX, KEY_BYTES_MAX};
 use crate::protocol::Refusal;
 use crate::query::{Query, Scan};
+use crate::thunk::marks::copy_of;
 use crate::thunk::{Portion, Registry, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Transaction, Versioned};
@@ -35,6 +37,8 @@ const MISSES_MAX: usize = CONTRIBUTION_BYTES_MAX / (2 * KEY_BYTES_MAX + ENTRY_BY
 pub struct Trial {
     pub(super) at: Hlc,
     transaction: Transaction,
+    /// The group whose copy of the catalog is read.
+    near: GroupId,
     rows: BTreeMap<Key, Versioned>,
     /// The keys and the ranges of which every row is here.
     keys: BTreeSet<Key>,
@@ -48,12 +52,13 @@ pub struct Trial {
 
 impl Trial {
     /// A trial that misses the declared keys.
-    pub(super) fn new(at: Hlc, transaction: Transaction) -> Box<Self> {
+    pub(super) fn new(at: Hlc, transaction: Transaction, near: GroupId) -> Box<Self> {
         let declared = transaction.footprint.reads.iter().chain(&transaction.footprint.writes);
         Box::new(Self {
             missed: RefCell::new(Query::keys(declared.take(MISSES_MAX).cloned())),
             at,
             transaction,
+            near,
             rows: BTreeMap::new(),
             keys: BTreeSet::new(),
             ranges: Vec::new(),
@@ -156,6 +161,10 @@ impl View for Trial {
 
     fn is_abandoned(&self) -> bool {
         self.missed.borrow().parts() >= if self.runs < EXACT_RUNS { 1 } else { MISSES_MAX }
+    }
+
+    fn catalog(&self, key: &Key) -> Option<Value> {
+        self.get(&copy_of(self.near, key)).map(|found| found.value)
     }
 
     fn has_groups(&self) -> bool {

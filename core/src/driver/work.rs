@@ -61,7 +61,7 @@ pub enum Work {
     /// Begin a flush unless one is under way, and report [`Report::Pressure`] now and after it.
     Relieve,
     /// Report the first jobs that are due before this time.
-    Agenda(Hlc),
+    Agenda(Hlc, Vec<GroupId>),
 }
 
 /// A question for a reader.

@@ -215,16 +215,12 @@ impl<S: ReplicaState> Worker<S> {
                 done.push(Done::Report(Report::ChunkTaken(taken)));
             }
             Work::Restore(bound) => {
-                self.shared.write().restore(bound)?;
-                assert_eq!(self.evaluated(), bound, "a snapshot is installed at its bound");
-                self.stands_before = None;
+                self.restore(bound)?;
                 self.news = News::Restored;
                 self.gauge.on_flushed();
-                self.limit_changes();
+                self.on_restored();
                 self.look_for_level();
-                self.schedule_seen = None;
                 self.look_at_schedule();
-                self.note_table_sizes();
                 done.push(Done::Report(Report::Restored(bound)));
             }
             Work::DiscardChunks => self.shared.write().discard()?,
@@ -254,7 +250,7 @@ impl<S: ReplicaState> Worker<S> {
                 self.gauge.on_asked();
                 self.news = News::Urged;
             }
-            Work::Agenda(time) => done.push(Done::Report(Report::Agenda(self.agenda(time)))),
+            Work::Agenda(time, groups) => done.push(Done::Report(Report::Agenda(self.agenda(time, &groups)))),
             Work::Suspect { group, between } => {
                 let recent = self.parts.get(&group).map_or(&self.recent, |part| &part.worker.recent);
                 *self.findings.suspects() = recent.thunks_between(between);
@@ -266,6 +262,20 @@ impl<S: ReplicaState> Worker<S> {
             }
         }
         Ok(())
+    }
+
+    /// Installs the snapshot whose pieces have arrived.
+    fn restore(&mut self, bound: Hlc) -> Result<(), StoreError> {
+        self.shared.write().restore(bound)?;
+        assert_eq!(self.evaluated(), bound, "a snapshot is installed at its bound");
+        (self.stands_before, self.schedule_seen) = (None, None);
+        Ok(())
+    }
+
+    /// Brings what belongs to the whole process into line with a new state of any group.
+    fn on_restored(&self) {
+        self.limit_changes();
+        self.note_table_sizes();
     }
 
     /// Evaluates a batch. The state is shared while a thunk runs, and locked only while the writes

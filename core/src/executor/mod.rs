@@ -29,6 +29,7 @@ pub use chunk::{Chunk, ChunkCursor};
 pub use exchange::{SnapshotIntake, SnapshotSource, UnreadPiece};
 pub use journal::{Journal, JournalCursor, JournalPage, WeakJournal};
 pub use leases::Lease;
+pub(crate) use participant::Errand;
 pub use participant::Participant;
 pub use resolve::{Known, Status};
 pub use schedule::{Schedule, Turn, merged};

@@ -38,6 +38,22 @@ pub struct Schedule {
     written: BTreeMap<Key, Vec<Timestamp>>,
     /// Bytes of the writes of these records.
     bytes: usize,
+    /// The last open record, if it is not evaluated, and the last order, if it is not applied.
+    open: Option<Timestamp>,
+    order: Option<Timestamp>,
+}
+
+/// What a record of a group may touch there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// What its footprint declares.
+    Declared,
+    /// Only the outcome of its id.
+    Keyless,
+    /// Any key. It waits for all earlier writers, and all later records with keys wait for it.
+    Open,
+    /// The catalog, the schedule or the executor itself. All later records wait until it is applied.
+    Order,
 }
 
 #[derive(Debug)]
@@ -87,6 +103,11 @@ impl Schedule {
         !self.ready.is_empty()
     }
 
+    /// The records that can be evaluated now, ascending.
+    pub(super) fn ready(&self) -> impl Iterator<Item = Timestamp> {
+        self.ready.iter().copied()
+    }
+
     /// Whether the record at `at` is being evaluated.
     pub fn is_running(&self, at: Timestamp) -> bool {
         matches!(self.stage(at), Some(Stage::Running))
@@ -105,16 +126,35 @@ impl Schedule {
     /// Adds the record that follows the last one. It must not be an open transaction, whose writes
     /// are not known.
     pub fn add(&mut self, at: Timestamp, record: Arc<Record>) {
+        self.add_as(at, record, Role::Declared);
+    }
+
+    pub(super) fn add_as(&mut self, at: Timestamp, record: Arc<Record>, role: Role) {
         assert!(self.last().is_none_or(|last| last < at), "{at} is added out of order");
         let transaction = &record.transaction;
-        let Footprint { reads, ranges, writes } = &transaction.footprint;
+        let none = Footprint::new();
+        let Footprint { reads, ranges, writes } = if role == Role::Keyless {
+            &none
+        } else {
+            &transaction.footprint
+        };
         let of_keys = reads.iter().chain(writes).filter_map(|key| self.writers.get(key));
         let of_ranges = ranges.iter().flat_map(|range| within(&self.writers, range));
-        let writers: BTreeSet<Timestamp> = of_keys.chain(of_ranges.map(|(_, writer)| writer)).copied().collect();
+        let mut writers: BTreeSet<Timestamp> = of_keys.chain(of_ranges.map(|(_, writer)| writer)).copied().collect();
         let namesakes: BTreeSet<Timestamp> = names(transaction)
             .filter_map(|id| self.namesakes.insert(id, at))
             .filter(|before| *before != at)
+            .chain(self.order)
             .collect();
+        writers.extend(self.open.filter(|_| role != Role::Keyless));
+        match role {
+            Role::Open => {
+                writers.extend(std::mem::take(&mut self.writers).into_values());
+                self.open = Some(at);
+            }
+            Role::Order => self.order = Some(at),
+            Role::Declared | Role::Keyless => {}
+        }
         for key in writes {
             self.writers.insert(key.clone(), at);
         }
@@ -213,6 +253,7 @@ impl Schedule {
             // The worker has evaluated it in its turn.
             self.forget_writer(passed, &record);
         }
+        self.order.take_if(|order| *order == passed);
         for id in names(&record.transaction) {
             if let Entry::Occupied(last) = self.namesakes.entry(id)
                 && *last.get() == passed
@@ -250,7 +291,9 @@ impl Schedule {
     pub fn is_settled(&self, query: &Query) -> bool {
         let is_written = |key| self.writers.contains_key(key);
         let is_any_written = |scan: &Scan| within(&self.writers, &scan.range).next().is_some();
-        !query.keys.iter().any(is_written) && !query.ranges.iter().any(is_any_written)
+        self.open.or(self.order).is_none()
+            && !query.keys.iter().any(is_written)
+            && !query.ranges.iter().any(is_any_written)
     }
 
     /// Each of these waits for one record less.
@@ -265,6 +308,7 @@ impl Schedule {
     }
 
     fn forget_writer(&mut self, at: Timestamp, record: &Record) {
+        self.open.take_if(|open| *open == at);
         for key in &record.transaction.footprint.writes {
             if self.writers.get(key) == Some(&at) {
                 self.writers.remove(key);

@@ -300,8 +300,8 @@ impl<V: Versions> SerialExecutor<V> {
             self.cancel(target, at, settlement.id);
         }
         self.digest.fold(&settlement, &writes);
-        if let Some((key, Some(value))) = writes.last_key_value() {
-            self.obey(at, key, value);
+        for (key, value) in writes.iter().rev().take_while(|(key, _)| key.is_system()) {
+            value.iter().for_each(|value| self.obey(at, key, value));
         }
         let prefix = OWN_PREFIX.as_bytes();
         let mut last_keys = writes.keys().rev().map(Key::as_bytes).take_while(|key| *key >= prefix);

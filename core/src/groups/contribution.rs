@@ -21,7 +21,8 @@ pub enum Contribution {
     TooLarge,
     /// The home has an outcome for the id, or refuses its age. The record has no effect.
     Repeated,
-    /// The transaction resolves another id. This is the outcome that the group has for that id.
+    /// The transaction resolves another id, and this is the outcome that the group has for that id.
+    /// Or it is open in the group, and this is its own outcome.
     Target(Option<Ended>),
 }
 

@@ -16,6 +16,8 @@ use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
 use crate::query::Query;
 use crate::table::{name_in, range_of};
+use crate::thunk::{Order, job, marks};
+use crate::transaction::Footprint;
 
 /// Why groups cannot be made like this.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,7 +85,8 @@ struct Span {
 
 impl GroupMap {
     /// A map over the groups 1 to `count`. Where rules overlap, the later one counts. Keys that no
-    /// rule covers are hashed. The keys of the system belong to the first group.
+    /// rule covers are hashed. The keys of the system belong to the first group, unless they name
+    /// another one.
     ///
     /// # Errors
     ///
@@ -134,7 +137,36 @@ impl GroupMap {
 
     /// The group that owns `key`.
     pub fn owner(&self, key: &Key) -> GroupId {
+        if key.is_system() {
+            return marks::group_of(key)
+                .filter(|group| self.all.contains(*group))
+                .unwrap_or(GroupId::FIRST);
+        }
+        let shard = job::placed_by(key);
+        let key = shard.as_ref().unwrap_or(key);
         self.from(key)[0].owner(key)
+    }
+
+    /// Whether a transaction that is open in `group` may touch `key`.
+    #[doc(hidden)]
+    pub fn is_in(&self, group: GroupId, key: &Key) -> bool {
+        self.owner(key) == group && !marks::is_copied(key)
+    }
+
+    /// The same for all keys of a range.
+    #[doc(hidden)]
+    pub fn is_all_in(&self, group: GroupId, range: &KeyRange) -> bool {
+        self.owners(range).without(group).is_empty()
+    }
+
+    /// The groups that own a key of a footprint.
+    pub(crate) fn touched_by(&self, Footprint { reads, ranges, writes }: &Footprint) -> GroupSet {
+        let keys = reads.iter().chain(writes).filter(|key| !Order::is_under(key));
+        let of_keys = keys.map(|key| self.owner(key)).collect();
+        ranges
+            .iter()
+            .map(|range| self.owners(range))
+            .fold(of_keys, GroupSet::and)
     }
 
     /// The groups that may own a key that a scan of `range` finds.

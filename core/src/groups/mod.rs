@@ -8,6 +8,7 @@ mod contribution;
 mod forget;
 mod layout;
 mod map;
+mod marking;
 mod pairs;
 mod planted;
 mod route;

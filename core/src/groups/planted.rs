@@ -38,6 +38,8 @@ pub enum GroupBug {
     LearnerForgotten,
     /// A node deletes its replica as soon as it is no member of the group.
     EarlyDelete,
+    /// The home of a transaction without declared keys follows from the keys that it has found.
+    HomeByKey,
 }
 
 impl GroupBug {

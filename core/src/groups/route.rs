@@ -4,7 +4,8 @@
 use super::map::GroupMap;
 use super::set::GroupSet;
 use crate::id::GroupId;
-use crate::thunk::Resolve;
+use crate::thunk::marks::Mark;
+use crate::thunk::{Order, Resolve};
 use crate::transaction::{Footprint, Transaction};
 
 /// The parts that groups have in one transaction.
@@ -30,19 +31,33 @@ impl Route {
             };
         }
         let Footprint { reads, ranges, writes } = &transaction.footprint;
-        // Two starts of a staged transaction share their ids and may write different keys. Both
-        // touch the key of the reservations, so that key gives them one home (I-27).
-        let system = writes
-            .last()
-            .into_iter()
-            .chain(reads.last())
-            .find(|key| key.is_system());
-        let home = system
-            .or(writes.first())
-            .or(reads.first())
-            .or(ranges.first().map(|range| range.start()));
-        let home = home.map_or(GroupId::FIRST, |key| map.owner(key));
-        let evaluators = writes.iter().map(|key| map.owner(key)).collect::<GroupSet>().with(home);
+        let (mut home, mut evaluators) = (None, GroupSet::default());
+        for mark in Mark::among(reads) {
+            match mark {
+                Mark::Home(_) => home = Some(map.owner(&mark.key())),
+                Mark::Open(group) => evaluators = evaluators.with(group),
+                Mark::Everywhere => evaluators = map.all(),
+                Mark::Reservations(_) | Mark::UsesId => {}
+            }
+        }
+        // A guarded record of the release before has no mark. It touches the key of the
+        // reservations, which gives all starts under one id one home (I-27).
+        let home = home.unwrap_or_else(|| {
+            let system = writes
+                .last()
+                .into_iter()
+                .chain(reads.last())
+                .find(|key| key.is_system());
+            let least = writes
+                .first()
+                .or(reads.first())
+                .or(ranges.first().map(|range| range.start()));
+            system.or(least).map_or(GroupId::FIRST, |key| map.owner(key))
+        });
+        let written = writes.iter().filter(|key| !Order::is_under(key));
+        let evaluators = written
+            .map(|key| map.owner(key))
+            .fold(evaluators.with(home), GroupSet::with);
         let of_keys = reads.iter().map(|key| map.owner(key)).fold(evaluators, GroupSet::with);
         let participants = ranges
             .iter()
@@ -53,6 +68,15 @@ impl Route {
             evaluators,
             home,
         }
+    }
+
+    /// The group in which a transaction is open. That group alone runs its thunk, and tells the
+    /// outcome to the home.
+    pub(crate) fn open_in(transaction: &Transaction) -> Option<GroupId> {
+        Mark::among(&transaction.footprint.reads).find_map(|mark| match mark {
+            Mark::Open(group) => Some(group),
+            _ => None,
+        })
     }
 
     /// Whether more than one group takes part.

@@ -392,6 +392,10 @@ pub enum HostMessage {
     Mismatches(Vec<Mismatch>),
     /// "A node is copying this group, and may need the contributions above this bound."
     Keeps(GroupId, Hlc),
+    /// From a member of the group: the receiver's costly transactions have touched so many bytes.
+    Prices(GroupId, Vec<(Timestamp, u64)>),
+    /// The sender has stopped before this record, whose thunk these groups run (I-31).
+    Stopped(Timestamp, Vec<GroupId>),
 }
 
 /// One read of one front.

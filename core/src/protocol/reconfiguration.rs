@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use super::Refusal;
 use super::config::{Membership, Profile};
+use super::decree::Decree;
 use super::placement::Placement;
 use crate::groups::SeatingError;
 use crate::id::{Epoch, GroupId, NodeId, RequestId};
@@ -111,7 +112,10 @@ impl fmt::Display for Change {
             Self::Skip(record) => write!(f, "skip of the transaction at {record}"),
             Self::Place(placement) => write!(f, "choice of the coordinators ({placement})"),
             Self::JoinZone { joins, zone } => write!(f, "join of {joins} in zone {zone}"),
-            Self::Move { group, to } => write!(f, "move of group {} to {}", group.number(), super::listed(to)),
+            Self::Move { group, to } => {
+                let to: Vec<String> = to.iter().map(ToString::to_string).collect();
+                write!(f, "move of group {} to {}", group.number(), to.join(", "))
+            }
             Self::Rebuild(group) => write!(f, "rebuild of a replica of group {}", group.number()),
         }
     }
@@ -332,14 +336,15 @@ impl Reconfiguration {
         }
     }
 
-    /// The requested placement, if the pending change is one, and the epoch in which it was
-    /// requested.
-    pub(crate) fn places(&self) -> Option<(&Placement, Epoch)> {
-        let pending = self.pending.as_ref()?;
-        match &pending.change {
-            Change::Place(placement) => Some((placement, pending.epoch)),
-            _ => None,
-        }
+    /// Whether one of these decrees has made the pending choice of coordinators, or the pending move.
+    pub(crate) fn is_made_by(&self, decrees: &[Decree]) -> bool {
+        let Some(pending) = &self.pending else { return false };
+        let mut later = decrees.iter().rev().take_while(|decree| decree.epoch > pending.epoch);
+        later.any(|decree| match (&pending.change, decree.placement.seating()) {
+            (Change::Place(placement), _) => decree.placement == *placement,
+            (Change::Move { group, to }, Some(seating)) => to.iter().all(|node| seating.wanted(*group).contains(node)),
+            _ => false,
+        })
     }
 
     /// Ends the pending change, because it was made. Later decrees may have changed the same again.

@@ -119,6 +119,11 @@ impl Stream {
         self.durable
     }
 
+    /// Whether any record has been dropped.
+    pub(crate) fn has_dropped(&self) -> bool {
+        self.dropped_weight > 0
+    }
+
     /// Records at or below it may have been dropped.
     pub(crate) fn dropped(&self) -> Hlc {
         self.dropped

@@ -109,7 +109,7 @@ pub fn keys_of(table: &str) -> [Key; 4] {
 
 /// The indexes that writes must maintain; `None` unless the table is registered with some.
 pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Option<Vec<IndexState>> {
-    let stored = (evaluation.unindexed.get() != table).then(|| peek(evaluation, &INDEXES.key(table)))?;
+    let stored = (evaluation.unindexed.get() != table).then(|| evaluation.catalog(&INDEXES.key(table)))?;
     if stored.is_none() {
         evaluation.unindexed.set(table);
     }
@@ -117,10 +117,5 @@ pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Op
 }
 
 pub(super) fn is_registered(evaluation: &Evaluation<'_>, table: &str) -> bool {
-    peek(evaluation, &TABLES.key(table)).is_some()
-}
-
-/// No footprint declares the catalog, and a group has only the keys that one does.
-fn peek(evaluation: &Evaluation<'_>, key: &Key) -> Option<Value> {
-    (!evaluation.has_groups()).then(|| evaluation.peek(key))?
+    evaluation.catalog(&TABLES.key(table)).is_some()
 }

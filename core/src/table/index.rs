@@ -143,9 +143,9 @@ impl<K: TableKey, V> IndexedTable<K, V> {
     /// is the table that holds their ends. Returns how many ends it has dealt with: if that is
     /// `limit`, there may be more. A row that has not ended by the present rule stays.
     ///
-    /// The database collects expired rows by itself. Only a database with groups needs this, and
-    /// rows of an earlier release in a table that is not registered. Call it in a thunk [without
-    /// declared keys](crate::thunk::Thunk::FINDS_KEYS).
+    /// The database collects expired rows by itself. Only rows of an earlier release need this, in
+    /// a table that is not registered. Call it in a thunk [without declared
+    /// keys](crate::thunk::Thunk::FINDS_KEYS).
     ///
     /// # Errors
     ///

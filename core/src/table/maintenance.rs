@@ -52,16 +52,16 @@ impl Maintenance for Definition {
             stored => self.declare(evaluation, stored)?,
         };
         self.save_indexes(evaluation, &state)?;
-        let until = evaluation.cost() + BATCH_COST;
+        let mut until = evaluation.cost() + BATCH_COST;
         while state.building.is_some() && evaluation.cost() < until {
-            self.build(evaluation, &mut state)?;
+            self.advance(Self::build, evaluation, (&mut state, &mut until))?;
         }
         self.save_indexes(evaluation, &state)?;
         // A step that fails must not keep the database from opening, unless it has no row to fail
         // on.
         let may_migrate = is_batch || evaluation.scan(&range_of(self.name), 1, Direction::Forward)?.is_empty();
         while may_migrate && !state.is_settled() && evaluation.cost() < until {
-            self.migrate(evaluation, &mut state)?;
+            self.advance(Self::migrate, evaluation, (&mut state, &mut until))?;
         }
         let (job, next) = (catalog::job_of(self.name), evaluation.now().hlc.plus(PAUSE));
         match state.is_settled() {
@@ -76,6 +76,24 @@ impl Maintenance for Definition {
 }
 
 impl Definition {
+    /// Takes one step. With groups, the batch ends at a row that needs other keys than in the dry
+    /// run, so a table that is written all the time is built too.
+    fn advance(
+        &self,
+        step: fn(&Self, &mut Evaluation<'_>, &mut TableState) -> Result<(), Abort>,
+        evaluation: &mut Evaluation<'_>,
+        (state, until): (&mut TableState, &mut u64),
+    ) -> Result<(), Abort> {
+        if !evaluation.has_discovered() {
+            return step(self, evaluation, state);
+        }
+        let before = state.clone();
+        if !evaluation.unless_missed(|evaluation| step(self, evaluation, state))? {
+            (*state, *until) = (before, 0);
+        }
+        Ok(())
+    }
+
     /// Compares the definition with the catalog, and with the rows at both ends of the table.
     fn declare(&self, evaluation: &mut Evaluation<'_>, stored: Option<TableState>) -> Result<TableState, Abort> {
         let is_known = stored.as_ref().is_some_and(|stored| self.is_entered_as(stored));

@@ -146,7 +146,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     fn replaced(&self, evaluation: &mut Evaluation<'_>, row: &Key) -> Result<Option<Value>, Abort> {
         match self.has_rule() {
             true => evaluation.get(row),
-            false => Ok(evaluation.may_write(row).then(|| evaluation.peek(row)).flatten()),
+            false => evaluation.replaced(row),
         }
     }
 

@@ -106,9 +106,7 @@ impl Writer<'_> {
         let annexed = value.as_ref().and_then(|value| Annexed::of(value.as_bytes()));
         // A row without an annex cannot say when it expires, and its entries must not go without
         // it.
-        let expiry = entries
-            .end()
-            .filter(|_| has_end && annexed.is_some() && !evaluation.has_groups());
+        let expiry = entries.end().filter(|_| has_end && annexed.is_some());
         let write = Write {
             row,
             before,
@@ -282,7 +280,7 @@ fn still_has(
     entry: &Key,
     rule: Option<&Rule<'_>>,
 ) -> Result<bool, Abort> {
-    let Some(rule) = rule.filter(|_| evaluation.may_write(owner) && !evaluation.has_groups()) else {
+    let Some(rule) = rule.filter(|_| evaluation.may_write(owner) || evaluation.has_discovered()) else {
         return Ok(true);
     };
     let has = |row: Value| rule(owner, &row).map_or(true, |entries| entries.all.contains_key(entry));

@@ -13,12 +13,14 @@ use uuid::Uuid;
 
 use super::cost::Metered;
 use super::invocation::{Invocation, Rules};
+use super::job::JobId;
+use super::marks::Mark;
 use super::unwind::catch;
 use super::view::Portion;
 use super::writes::Writes;
 use super::{Operator, OperatorError, Thunk, View};
 use crate::codec::{self, DecodeError, EncodeError};
-use crate::id::TransactionId;
+use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::time::Timestamp;
@@ -42,6 +44,8 @@ pub struct Evaluation<'a> {
     /// earlier write of this transaction if there was one.
     undo: Vec<(Key, Option<Option<Value>>)>,
     rng: Option<Xoshiro256PlusPlus>,
+    /// Whether the thunk has looked at the id, or at what is derived from it.
+    uses_id: Cell<bool>,
     /// How many jobs were scheduled so far.
     jobs: u32,
     /// What the tables remember during this evaluation.
@@ -63,8 +67,8 @@ pub(super) enum Access<'a> {
     Declared(&'a Footprint),
     /// The same, but a scan that reaches its limit needs only the part of its range that it passes.
     Discovered(&'a Footprint),
-    /// Any key of users in these ranges.
-    Within(&'a [KeyRange]),
+    /// Any key of users in these ranges, and in this group if there is one.
+    Within(&'a [KeyRange], Option<GroupId>),
     /// Any key of users. What is touched is added to this footprint.
     Noted(Footprint),
 }
@@ -102,6 +106,7 @@ impl<'a> Evaluation<'a> {
             calls: 0,
             undo: Vec::new(),
             rng: None,
+            uses_id: Cell::new(false),
             jobs: 0,
             tables: None,
             unindexed: Cell::new(""),
@@ -117,6 +122,7 @@ impl<'a> Evaluation<'a> {
 
     /// The transaction's id, as its caller knows it.
     pub fn id(&self) -> TransactionId {
+        self.uses_id.set(true);
         self.id
     }
 
@@ -131,6 +137,7 @@ impl<'a> Evaluation<'a> {
     /// The generator is part of the format: xoshiro256++, with its state filled by SplitMix64 from
     /// the 64 bits of XXH3 over the id's sixteen bytes, little-endian.
     pub fn rng(&mut self) -> &mut Xoshiro256PlusPlus {
+        self.uses_id.set(true);
         self.rng.get_or_insert_with(|| {
             let seed = xxhash_rust::xxh3::xxh3_64(&self.id.as_u128().to_le_bytes());
             Xoshiro256PlusPlus::seed_from_u64(seed)
@@ -372,7 +379,7 @@ impl<'a> Evaluation<'a> {
     pub(crate) fn may_write(&self, key: &Key) -> bool {
         match &self.access {
             Access::Declared(footprint) | Access::Discovered(footprint) => footprint.may_write(key),
-            Access::Within(ranges) => ranges.iter().any(|allowed| allowed.contains(key)),
+            Access::Within(ranges, _) => ranges.iter().any(|allowed| allowed.contains(key)),
             Access::Noted(_) => true,
         }
     }
@@ -382,8 +389,47 @@ impl<'a> Evaluation<'a> {
         self.view.view.has_groups()
     }
 
+    /// The group in which the transaction is open.
+    fn group(&self) -> Option<GroupId> {
+        match self.access {
+            Access::Within(_, group) => group,
+            _ => None,
+        }
+    }
+
+    /// Whether the thunk may read any key, at worst at the price of another attempt.
+    pub(crate) fn has_discovered(&self) -> bool {
+        matches!(self.access, Access::Discovered(_))
+    }
+
+    /// Does something, unless it needs a key that was not discovered. Then its writes are undone,
+    /// the transaction goes on, and this returns `false`.
+    pub(crate) fn unless_missed(&mut self, work: impl FnOnce(&mut Self) -> Result<(), Abort>) -> Result<bool, Abort> {
+        let (savepoint, calls, was_sound) = (self.undo.len(), self.calls, self.fault.is_none());
+        self.calls = calls + 1;
+        let result = work(self);
+        self.calls = calls;
+        let is_miss = |fault: &mut Abort| was_sound && matches!(fault, Abort::Undeclared { .. });
+        let has_missed = self.fault.take_if(is_miss).is_some();
+        if has_missed {
+            self.roll_back(savepoint);
+        }
+        if calls == 0 {
+            self.undo.clear();
+        }
+        if has_missed { Ok(false) } else { result.map(|()| true) }
+    }
+
+    /// A row of the catalog, at no cost. All later transactions wait for its writers.
+    pub(crate) fn catalog(&self, key: &Key) -> Option<Value> {
+        self.writes
+            .get(key)
+            .cloned()
+            .unwrap_or_else(|| self.view.view.catalog(key))
+    }
+
     /// The value at `key`, at no cost and whatever the thunk has declared. So `key` must be one
-    /// that it may write, or one whose writers all later transactions wait for.
+    /// that it may write.
     pub(crate) fn peek(&self, key: &Key) -> Option<Value> {
         match self.writes.get(key) {
             Some(written) => written.clone().filter(|value| !self.hides(value)),
@@ -392,6 +438,15 @@ impl<'a> Evaluation<'a> {
                 None => self.view.view.get(key).map(|found| found.value),
             },
         }
+    }
+
+    /// The value that a write of `key` would replace, at no cost; `None` if it is not allowed.
+    pub(crate) fn replaced(&mut self, key: &Key) -> Result<Option<Value>, Abort> {
+        // The value may keep the thunk from the write, and groups show only the keys that were found.
+        if self.has_groups() && !self.is_bare() {
+            self.check(Touch::Writes(key))?;
+        }
+        Ok(self.may_write(key).then(|| self.peek(key)).flatten())
     }
 
     /// Does something that sees expired values too.
@@ -404,7 +459,7 @@ impl<'a> Evaluation<'a> {
     }
 
     fn hides(&self, value: &Value) -> bool {
-        codec::has_expired(value, self.now.hlc) && self.view.view.with_expired().is_some() && !self.has_groups()
+        codec::has_expired(value, self.now.hlc) && self.view.view.with_expired().is_some()
     }
 
     /// Fails unless this is an open transaction, or the dry run of one.
@@ -414,16 +469,22 @@ impl<'a> Evaluation<'a> {
         }
         let text = format!(
             "thunk {} {doing}, which only an open transaction can: it must declare no keys, and the database must \
-             have no groups and no member or client of an earlier release",
+             have no member or client of an earlier release",
             self.thunk
         );
         Err(self.fail(Abort::Malformed(text)))
     }
 
-    /// Counts one more scheduled job, and returns how many there were before.
-    pub(super) fn count_job(&mut self) -> u32 {
+    /// The id of the next job. If the transaction is open in a group, the job lies there too.
+    pub(super) fn next_job_id(&mut self) -> JobId {
+        let drawn = JobId::drawn(self.id, self.jobs);
         self.jobs += 1;
-        self.jobs - 1
+        let is_here = |id: &JobId| {
+            self.group()
+                .is_none_or(|group| self.view.view.is_in(group, &id.job_key()))
+        };
+        self.uses_id.set(true);
+        drawn.in_all_shards().find(is_here).unwrap_or(drawn)
     }
 
     /// The keys that were noted, if any. A written key is not also listed as read.
@@ -433,7 +494,10 @@ impl<'a> Evaluation<'a> {
         };
         let mut found = std::mem::take(found);
         found.reads.retain(|key| found.writes.binary_search(key).is_err());
-        found
+        match self.uses_id.get() && self.has_groups() && !self.is_bare() {
+            true => found.read(Mark::UsesId.key()),
+            false => found,
+        }
     }
 
     /// Ends the evaluation, and returns the writes.
@@ -469,7 +533,7 @@ impl<'a> Evaluation<'a> {
         let is_allowed = match &mut self.access {
             Access::Declared(footprint) | Access::Discovered(footprint) => touch.is_declared_by(footprint),
             _ if key.is_system() => return Err(self.fail(system_key(&self.thunk, key))),
-            Access::Within(ranges) => match touch {
+            Access::Within(ranges, _) => match touch {
                 Touch::Scans(range) => range.is_empty() || ranges.iter().any(|allowed| allowed.covers(range)),
                 Touch::Reads(_) | Touch::Writes(_) => ranges.iter().any(|allowed| allowed.contains(key)),
             },
@@ -487,6 +551,8 @@ impl<'a> Evaluation<'a> {
                 access: touch.verb().into(),
                 key: key.clone(),
             }))
+        } else if self.group().is_some_and(|group| !touch.is_in(group, self.view.view)) {
+            Err(self.fail(Abort::KeyMissed { key: key.clone() }))
         } else if bytes > KEY_BYTES_MAX && matches!(touch, Touch::Writes(_)) {
             // Declared keys were measured before the transaction was submitted.
             Err(self.fail(Abort::TooLarge {
@@ -501,6 +567,11 @@ impl<'a> Evaluation<'a> {
 
     fn write(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         self.check(Touch::Writes(key))?;
+        self.write_unchecked(key, value)
+    }
+
+    /// Writes a key that goes with one that the thunk may write, and lies in the same group.
+    pub(super) fn write_unchecked(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         let bytes = value.as_ref().map_or(0, |value| value.as_bytes().len());
         self.charge(ACCESS_COST + key.as_bytes().len() + bytes)?;
         let before = self.writes.insert(key.clone(), value);
@@ -545,6 +616,13 @@ impl<'a> Touch<'a> {
             Self::Reads(key) => footprint.may_read(key),
             Self::Scans(range) => footprint.may_scan(range),
             Self::Writes(key) => footprint.may_write(key),
+        }
+    }
+
+    fn is_in(self, group: GroupId, view: &dyn View) -> bool {
+        match self {
+            Self::Reads(key) | Self::Writes(key) => view.is_in(group, key),
+            Self::Scans(range) => view.is_all_in(group, range),
         }
     }
 

@@ -30,8 +30,12 @@ pub(crate) const JOBS: &str = "~plimsoll.jobs";
 pub(crate) const FAILURES: &str = "~plimsoll.failures";
 /// An empty entry for each job, by time and id.
 const DUE: &str = "~plimsoll.due";
-/// The number of jobs of each thunk, by version and name.
+/// The number of jobs of each thunk, by version, name and shard.
 const NEEDED: &str = "~plimsoll.needed";
+
+/// Jobs fall into so many shards, by the last byte of their ids. Every key of a job ends with that
+/// byte or with the shard, so groups can keep its rows together.
+const SHARDS: u8 = 64;
 
 /// How much of the queue of expiries one transaction collects.
 const COLLECTED_AT_ONCE: Portion = Portion {
@@ -46,6 +50,18 @@ fn key_in(table: &str, parts: &[&[u8]]) -> Key {
 /// The bytes of a key of `table` behind its name.
 fn behind<'a>(table: &str, key: &'a Key) -> &'a [u8] {
     &key.as_bytes()[table.len() + 1..]
+}
+
+/// The key by which a row of the schedule is placed; `None` for any other key.
+pub(crate) fn placed_by(key: &Key) -> Option<Key> {
+    let bytes = key.as_bytes();
+    let is_in = |table: &&str| {
+        bytes
+            .strip_prefix(table.as_bytes())
+            .is_some_and(|rest| rest.first() == Some(&0))
+    };
+    let is_of_job = bytes.starts_with(OWN_PREFIX.as_bytes()) && [JOBS, FAILURES, DUE, NEEDED].iter().any(is_in);
+    is_of_job.then(|| key_in(JOBS, &[&[bytes[bytes.len() - 1] % SHARDS]]))
 }
 
 /// Identifies a scheduled transaction.
@@ -63,6 +79,11 @@ impl JobId {
     pub(super) fn drawn(by: TransactionId, number: u32) -> Self {
         let seed = [&b"t"[..], &by.as_u128().to_le_bytes(), &number.to_le_bytes()];
         Self(xxh3_128(&seed.concat()))
+    }
+
+    /// This id, and its likes in the other shards.
+    pub(super) fn in_all_shards(self) -> impl Iterator<Item = Self> {
+        (0..SHARDS).map(move |shard| Self(self.0 ^ u128::from(shard)))
     }
 
     pub(crate) fn job_key(self) -> Key {
@@ -124,9 +145,16 @@ impl Job {
         })
     }
 
-    /// The key that counts the jobs of this thunk.
-    pub(super) fn needed_key(&self) -> Key {
-        key_in(NEEDED, &[&self.version.to_be_bytes(), self.name.as_bytes()])
+    /// The key that counts the jobs of this thunk in the shard of `id`.
+    pub(crate) fn needed_key(&self, id: JobId) -> Key {
+        key_in(
+            NEEDED,
+            &[
+                &self.version.to_be_bytes(),
+                self.name.as_bytes(),
+                &[id.0 as u8 % SHARDS],
+            ],
+        )
     }
 }
 
@@ -184,7 +212,7 @@ impl Run {
 fn counted_by(key: &Key) -> Option<ThunkId> {
     let (version, name) = behind(NEEDED, key).split_first_chunk()?;
     Some(ThunkId {
-        name: str::from_utf8(name).ok()?.into(),
+        name: str::from_utf8(name.split_last()?.1).ok()?.into(),
         version: u32::from_be_bytes(*version),
     })
 }
@@ -202,14 +230,20 @@ pub struct Summary {
 impl Summary {
     /// The ranges to read, each with the number of entries that are needed at most.
     pub fn ranges() -> [(KeyRange, usize); 2] {
-        [(NEEDED, 1_000), (DUE, 1)].map(|(table, limit)| (KeyRange::prefix(key_in(table, &[])), limit))
+        [(NEEDED, 250 * usize::from(SHARDS)), (DUE, 1)]
+            .map(|(table, limit)| (KeyRange::prefix(key_in(table, &[])), limit))
     }
 
     /// Adds an entry of those ranges.
     pub fn add(&mut self, key: &Key, value: &Value) {
         match key.as_bytes().starts_with(DUE.as_bytes()) {
             true => self.next_due = Run::of_key(key).map(|run| run.due),
-            false => self.waiting.extend(counted_by(key).zip(decode_value(value).ok())),
+            false => {
+                if let Some((thunk, count)) = counted_by(key).zip(decode_value::<u64>(value).ok()) {
+                    let all = self.waiting.entry(thunk).or_default();
+                    *all = all.saturating_add(count);
+                }
+            }
         }
     }
 }
@@ -247,8 +281,8 @@ impl Outlook {
 #[derive(Debug, Default)]
 pub struct Agenda {
     pub(crate) runs: Vec<(Run, Option<Job>)>,
-    /// Keys that have expired, and the last of their places in the queue.
-    pub(crate) expired: Option<(Vec<Key>, Key)>,
+    /// For each group, keys that have expired, and the last of their places in the queue.
+    pub(crate) expired: Vec<(Vec<Key>, Key)>,
 }
 
 impl Agenda {
@@ -271,7 +305,7 @@ impl Agenda {
         let keys = places.iter().map(|(_, key)| Key::new(key.value.as_bytes())).collect();
         Self {
             runs: jobs,
-            expired: places.pop().map(|(last, _)| (keys, last)),
+            expired: Vec::from_iter(places.pop().map(|(last, _)| (keys, last))),
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use super::view::{Portion, View};
 use crate::codec::has_expired;
-use crate::key::{Direction, Key, KeyRange};
+use crate::id::GroupId;
+use crate::key::{Direction, Key, KeyRange, Value};
 use crate::time::Hlc;
 use crate::transaction::Versioned;
 
@@ -10,14 +11,14 @@ use crate::transaction::Versioned;
 const PAST_EXPIRED: usize = 256;
 
 /// What transactions see. Expired values cost them nothing, since those are about to be collected.
-pub(super) struct Live<'a> {
-    pub(super) stored: &'a dyn View,
-    pub(super) now: Hlc,
+pub(crate) struct Live<'a> {
+    pub(crate) stored: &'a dyn View,
+    pub(crate) now: Hlc,
 }
 
 impl Live<'_> {
     fn is_live(&self, found: &Versioned) -> bool {
-        !has_expired(&found.value, self.now) || self.has_groups()
+        !has_expired(&found.value, self.now)
     }
 }
 
@@ -52,6 +53,18 @@ impl View for Live<'_> {
 
     fn has_groups(&self) -> bool {
         self.stored.has_groups()
+    }
+
+    fn is_in(&self, group: GroupId, key: &Key) -> bool {
+        self.stored.is_in(group, key)
+    }
+
+    fn is_all_in(&self, group: GroupId, range: &KeyRange) -> bool {
+        self.stored.is_all_in(group, range)
+    }
+
+    fn catalog(&self, key: &Key) -> Option<Value> {
+        self.stored.catalog(key)
     }
 
     fn with_expired(&self) -> Option<&dyn View> {

@@ -29,6 +29,7 @@ mod invocation;
 pub(crate) mod job;
 mod level;
 mod live;
+pub(crate) mod marks;
 mod operator;
 mod registry;
 mod required;
@@ -62,6 +63,7 @@ pub use guards::{Guards, Seen};
 pub use job::Agenda;
 pub use level::Level;
 pub(crate) use level::Raise;
+pub(crate) use live::Live;
 pub use operator::{Operator, OperatorError};
 /// The traits with the methods of [`Evaluation::rng`]. Their version is fixed, and so are their
 /// results.

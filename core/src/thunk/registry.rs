@@ -5,6 +5,7 @@ mod wrapped;
 
 pub(crate) use tables::Maintenance;
 
+use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -37,7 +38,8 @@ pub struct Registry {
     /// Ascending. Each evaluation looks for its thunk, which is quicker by hash than by order.
     thunks: IndexMap<ThunkId, Arc<dyn Code>, RandomState>,
     evaluates_twice: bool,
-    discovers_keys: bool,
+    /// The layout of a database with groups, of which only handles make use.
+    layout: Option<Arc<dyn Any + Send + Sync>>,
     /// Whether the wrapper is among the thunks, which nearly every transaction asks.
     wraps: bool,
     /// The registered tables, whose maintenance is among the thunks.
@@ -225,12 +227,12 @@ impl Registry {
         self
     }
 
-    /// Sets whether handles with this registry use key discovery in place of open transactions.
-    /// Groups need that, because a footprint says which of them take part.
-    #[doc(hidden)]
-    pub fn discover_keys(&mut self, discovers_keys: bool) -> &mut Self {
-        self.discovers_keys = discovers_keys;
-        self
+    pub(crate) fn set_layout(&mut self, layout: Arc<dyn Any + Send + Sync>) {
+        self.layout = Some(layout);
+    }
+
+    pub(crate) fn layout(&self) -> Option<&(dyn Any + Send + Sync)> {
+        self.layout.as_deref()
     }
 
     /// Removes the [wrapper](Wrapped) and its level, as in a release that lacks them.
@@ -249,9 +251,9 @@ impl Registry {
         self.wraps
     }
 
-    /// Whether thunks without declared keys are submitted as open transactions.
+    /// Whether thunks without declared keys are submitted without a dry run.
     pub(crate) fn opens(&self) -> bool {
-        !self.discovers_keys && self.wraps()
+        self.layout.is_none() && self.wraps()
     }
 
     /// The registered thunks, ascending.
@@ -379,6 +381,7 @@ impl Registry {
         let wrapped = Wrapped::of(thunk, arguments).filter(|wrapped| !wrapped.yields());
         let invocation = match &wrapped {
             Some(wrapped) => Invocation {
+                id: wrapped.retry.map_or(transaction.id, |retry| retry.id),
                 thunk: &wrapped.thunk,
                 arguments: &wrapped.arguments,
                 ..Invocation::of(transaction, now, Rules::Wrapped)

@@ -1,6 +1,6 @@
 //! The code that a transaction needs on the nodes that evaluate it.
 
-use super::{Collect, Guarded, Keys, RunFailed, Wrapped};
+use super::{Collect, Guarded, RunFailed, Wrapped};
 use crate::key::Value;
 use crate::transaction::{ThunkId, Transaction};
 
@@ -31,8 +31,7 @@ pub fn unwrapped(thunk: &ThunkId, arguments: &Value) -> (ThunkId, Value) {
 pub fn is_submitted_by_nodes(transaction: &Transaction) -> bool {
     let wrapped = Wrapped::of(&transaction.thunk, &transaction.arguments);
     let own = [ThunkId::of::<RunFailed>(), ThunkId::of::<Collect>()];
-    wrapped.is_some_and(|wrapped| matches!(wrapped.keys, Keys::Scheduled(_)))
-        || own.contains(&transaction.submitted_thunk())
+    wrapped.is_some_and(|wrapped| wrapped.keys.run().is_some()) || own.contains(&transaction.submitted_thunk())
 }
 
 impl Transaction {

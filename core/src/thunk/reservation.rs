@@ -1,8 +1,8 @@
 //! Reservations: on data that many clients write, a staged transaction that was stale waits for its
 //! turn. The one that has waited longest goes first.
 //!
-//! All reservations are in one value under a key of the system. So one read finds all of them, and
-//! none is left behind, because each write of the value drops those that have expired. See
+//! All reservations of a group are in one value under a key of the system. So one read finds them,
+//! and none is left behind, because each write of the value drops those that have expired. See
 //! `docs/internals/protocol.md#staged-transactions`.
 //!
 //! Seniority decides the order. It is the timestamp of a transaction's first reservation, so it
@@ -13,13 +13,16 @@
 //! it. Transactions with declared keys do not look at reservations: they never fail because of
 //! them, and may make a staged transaction stale again. Tests: here, and `tests/staged/`.
 
+use std::collections::BTreeSet;
+
 use crate::encoding::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use super::cost::Metered;
+use super::marks::Mark;
 use super::{Evaluation, Thunk};
 use crate::codec;
-use crate::id::TransactionId;
+use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::limits::{RESERVATION_BYTES_MAX, RESERVATION_MAX, RESERVATIONS_MAX};
 use crate::time::{Hlc, Timestamp};
@@ -66,32 +69,82 @@ impl Thunk for Reserve {
     type Output = Timestamp;
 
     fn footprint(&self) -> Footprint {
-        Footprint::new().write(Reservations::key())
+        Footprint::new().write_all(self.lists())
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Timestamp, Abort> {
-        let now = evaluation.now();
-        let stored = evaluation.get(&Reservations::key())?;
-        let mut reservations = Reservations::decode(stored.as_ref(), now.hlc)?;
-        let since = reservations.own(self.holder).map_or(now, |own| own.since);
-        let turn_ends = reservations.turn_ends(self.holder);
-        reservations.release(self.holder);
-        if !self.keys.is_empty() || !self.ranges.is_empty() {
-            let lasts = std::time::Duration::from_millis(self.lasts_ms).min(RESERVATION_MAX);
-            let until = now.hlc.plus(lasts);
-            reservations.add(Reservation {
-                since,
-                holder: self.holder,
-                until: turn_ends.map_or(until, |ends| until.min(ends)),
-                keys: self.keys.clone(),
-                ranges: self.ranges.clone(),
-            })?;
+        let (now, mut lists) = (evaluation.now(), Vec::new());
+        for key in self.lists() {
+            let stored = evaluation.get(&key)?;
+            lists.push((key, Reservations::decode(stored.as_ref(), now.hlc)?));
         }
-        match reservations.encode() {
-            Some(value) => evaluation.put(&Reservations::key(), value)?,
-            None => evaluation.delete(&Reservations::key())?,
+        let all = Reservations::merged(lists.iter().map(|(_, list)| list.clone()));
+        let since = all.own(self.holder).map_or(now, |own| own.since);
+        let until = now
+            .hlc
+            .plus(std::time::Duration::from_millis(self.lasts_ms).min(RESERVATION_MAX));
+        let reservation = Reservation {
+            since,
+            holder: self.holder,
+            until: all.turn_ends(self.holder).map_or(until, |ends| until.min(ends)),
+            keys: self
+                .keys
+                .iter()
+                .filter(|key| group_named(key).is_none())
+                .cloned()
+                .collect(),
+            ranges: self.ranges.clone(),
+        };
+        for (key, mut list) in lists {
+            list.release(self.holder);
+            if !self.is_release() {
+                list.add(reservation.clone())?;
+            }
+            match list.encode() {
+                Some(value) => evaluation.put(&key, value)?,
+                None => evaluation.delete(&key)?,
+            }
         }
         Ok(since)
+    }
+}
+
+/// With groups, each keeps the reservations of its own keys. Marks among the keys of a [`Reserve`]
+/// say which groups it is for.
+fn group_named(key: &Key) -> Option<GroupId> {
+    match Mark::of(key)? {
+        Mark::Reservations(group) => Some(group),
+        _ => None,
+    }
+}
+
+impl Reserve {
+    /// The keys of the lists that it changes.
+    fn lists(&self) -> BTreeSet<Key> {
+        let mut lists: BTreeSet<_> = self
+            .keys
+            .iter()
+            .filter_map(group_named)
+            .map(Reservations::key_in)
+            .collect();
+        if lists.is_empty() {
+            lists.insert(Reservations::key());
+        }
+        lists
+    }
+
+    /// Whether it only ends a reservation.
+    pub(crate) fn is_release(&self) -> bool {
+        self.ranges.is_empty() && self.keys.iter().all(|key| group_named(key).is_some())
+    }
+
+    /// What ends this reservation.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn release(mut self) -> Self {
+        self.keys.retain(|key| group_named(key).is_some());
+        (self.ranges, self.lasts_ms) = (Vec::new(), 0);
+        self
     }
 }
 
@@ -99,6 +152,33 @@ impl Reservations {
     /// The key under which all reservations are stored.
     pub fn key() -> Key {
         Key::new([&SYSTEM_PREFIX[..], b"reservations"].concat())
+    }
+
+    /// The key of a group's reservations.
+    pub(crate) fn key_in(group: GroupId) -> Key {
+        match group {
+            GroupId::FIRST => Self::key(),
+            _ => Mark::Reservations(group).key(),
+        }
+    }
+
+    /// Whether reservations are stored under `key`.
+    pub(crate) fn is_under(key: &Key) -> bool {
+        key.as_bytes().strip_prefix(&SYSTEM_PREFIX) == Some(b"reservations") || group_named(key).is_some()
+    }
+
+    /// Whether any client may name this key of the system, since it holds no rows.
+    #[doc(hidden)]
+    pub fn is_open_to_all(key: &Key) -> bool {
+        Self::is_under(key) || Mark::of(key).is_some()
+    }
+
+    /// The reservations of several groups.
+    pub(crate) fn merged(lists: impl Iterator<Item = Self>) -> Self {
+        let mut all: Vec<_> = lists.flat_map(|list| list.all).collect();
+        all.sort_by_key(Reservation::seniority);
+        all.dedup_by_key(|reservation| reservation.holder);
+        Self { all }
     }
 
     /// Decodes the value under [`Reservations::key`], and keeps the reservations that hold at

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::job::{Failure, Job, JobId, Run};
 use super::{Evaluation, Thunk};
 use crate::codec::{self, EncodeError};
-use crate::key::Value;
+use crate::key::{Key, Value};
 use crate::limits::JOB_ARGUMENTS_BYTES_MAX;
 use crate::time::Hlc;
 use crate::transaction::{Abort, ThunkId};
@@ -33,7 +33,7 @@ impl Evaluation<'_> {
     pub fn schedule<T: Thunk>(&mut self, at: Hlc, thunk: &T) -> Result<JobId, Abort> {
         self.check_open("schedules a job")?;
         let job = job_of(ThunkId::of::<T>(), thunk, at, None)?;
-        let id = JobId::drawn(self.id(), self.count_job());
+        let id = self.next_job_id();
         self.put_job(id, &job)?;
         Ok(id)
     }
@@ -127,18 +127,18 @@ impl Evaluation<'_> {
 
     fn put_job(&mut self, id: JobId, job: &Job) -> Result<(), Abort> {
         self.put_as(&id.job_key(), job)?;
-        self.put(&Run { due: job.due, id }.key(), Value::default())?;
-        self.count_needed(job, 1)
+        // The time may differ from that in a dry run.
+        self.write_unchecked(&Run { due: job.due, id }.key(), Some(Value::default()))?;
+        self.count_needed(job.needed_key(id), 1)
     }
 
     fn remove_job(&mut self, id: JobId, job: &Job) -> Result<(), Abort> {
         self.delete(&id.job_key())?;
-        self.delete(&Run { due: job.due, id }.key())?;
-        self.count_needed(job, -1)
+        self.write_unchecked(&Run { due: job.due, id }.key(), None)?;
+        self.count_needed(job.needed_key(id), -1)
     }
 
-    fn count_needed(&mut self, job: &Job, change: i64) -> Result<(), Abort> {
-        let key = job.needed_key();
+    fn count_needed(&mut self, key: Key, change: i64) -> Result<(), Abort> {
         let count = self
             .get(&key)?
             .and_then(|count| codec::decode_value::<u64>(&count).ok());

@@ -1,6 +1,7 @@
 //! The snapshots that thunks read.
 
-use crate::key::{Direction, Key, KeyRange};
+use crate::id::GroupId;
+use crate::key::{Direction, Key, KeyRange, Value};
 use crate::transaction::Versioned;
 
 /// A snapshot that a thunk reads.
@@ -19,10 +20,28 @@ pub trait View {
         false
     }
 
-    /// Whether the database has groups. It then has no catalog, and collects nothing that expires.
+    /// Whether the database has groups.
     #[doc(hidden)]
     fn has_groups(&self) -> bool {
         false
+    }
+
+    /// Whether a transaction that is open in `group` may touch `key`.
+    #[doc(hidden)]
+    fn is_in(&self, _group: GroupId, _key: &Key) -> bool {
+        true
+    }
+
+    /// The same for all keys of a range.
+    #[doc(hidden)]
+    fn is_all_in(&self, _group: GroupId, _range: &KeyRange) -> bool {
+        true
+    }
+
+    /// A row of the catalog, which no footprint declares.
+    #[doc(hidden)]
+    fn catalog(&self, key: &Key) -> Option<Value> {
+        self.get(key).map(|found| found.value)
     }
 
     /// The same snapshot with the values that have expired, if this one hides them.

@@ -15,7 +15,7 @@ use super::job::Run;
 use super::{Evaluation, Guards, Thunk};
 use crate::codec::{self, DecodeError};
 use crate::encoding::{Decode, Encode};
-use crate::id::TransactionId;
+use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, KeyRange, Value};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Content, Footprint, ThunkId, Transaction};
@@ -51,6 +51,40 @@ pub(crate) enum Keys {
     Discovered(Footprint),
     /// Any key of users, if this run of a job is due.
     Scheduled(Run),
+    /// Any key of one group. Another key ends the attempt with [`Abort::KeyMissed`].
+    InGroup {
+        group: GroupId,
+        /// The scope of its client, if that has one.
+        scope: Option<Vec<KeyRange>>,
+        /// The run of a job that must be due.
+        run: Option<Run>,
+    },
+    /// The same as [`Keys::Discovered`], if this run of a job is due.
+    DiscoveredRun(Footprint, Run),
+}
+
+impl Keys {
+    pub(crate) fn in_group(group: GroupId, run: Option<Run>) -> Self {
+        let scope = None;
+        Self::InGroup { group, scope, run }
+    }
+
+    /// The keys that a dry run has found.
+    pub(super) fn discovered(&self) -> Option<&Footprint> {
+        match self {
+            Self::Discovered(found) | Self::DiscoveredRun(found, _) => Some(found),
+            _ => None,
+        }
+    }
+
+    /// The run of a job that must be due.
+    pub(crate) fn run(&self) -> Option<Run> {
+        match *self {
+            Self::Scheduled(run) | Self::DiscoveredRun(_, run) => Some(run),
+            Self::InGroup { run, .. } => run,
+            _ => None,
+        }
+    }
 }
 
 /// What the stages before the thunk came to.
@@ -105,6 +139,24 @@ impl Wrapped {
         }
     }
 
+    /// The wrapper of a dry run, or with the keys that it has `found` that of the transaction. For
+    /// simulated clients.
+    pub fn discovering(thunk: ThunkId, arguments: Value, found: Option<Footprint>) -> Self {
+        let keys = found.map_or(Keys::Declared, |mut found| {
+            found.reads.retain(|key| !key.is_system());
+            Keys::Discovered(found)
+        });
+        Self::new(thunk, arguments, keys)
+    }
+
+    /// The same dry run, whose thunk sees `id`. For simulated clients, whose dry runs have no ids.
+    #[must_use]
+    pub fn seeing(self, id: TransactionId) -> Self {
+        let (number, since) = (0, Timestamp::last_at(Hlc::ZERO));
+        let retry = Some(Retry { id, number, since });
+        Self { retry, ..self }
+    }
+
     /// The name and version of the wrapper.
     pub fn id() -> ThunkId {
         ThunkId::of::<Declaration>()
@@ -144,17 +196,35 @@ impl Wrapped {
     /// Whether this is an open transaction, whose footprint does not say what it may write.
     pub fn is_open(transaction: &Transaction) -> bool {
         let Transaction { thunk, arguments, .. } = transaction;
-        let is_open = |wrapped: Self| matches!(wrapped.keys, Keys::Open | Keys::OpenWithin(_) | Keys::Scheduled(_));
+        let is_open = |wrapped: Self| wrapped.keys != Keys::Declared && wrapped.keys.discovered().is_none();
         Self::is(thunk)
             && Plain::parse(arguments).map_or_else(|| Self::decode(arguments).is_ok_and(is_open), |plain| plain.is_open)
     }
 
+    /// The wrapper of a transaction, unless that has the short encoding.
+    pub(crate) fn of_long(Transaction { thunk, arguments, .. }: &Transaction) -> Option<Self> {
+        (Self::is(thunk) && Plain::parse(arguments).is_none()).then(|| Self::decode(arguments).ok())?
+    }
+
     /// The wrapper of a transaction that is a later attempt; `None` for all others.
-    pub(crate) fn of_retry(Transaction { thunk, arguments, .. }: &Transaction) -> Option<Self> {
-        let may_be = Self::is(thunk) && Plain::parse(arguments).is_none();
-        may_be
-            .then(|| Self::decode(arguments).ok())?
-            .filter(|wrapped| wrapped.retry.is_some())
+    pub(crate) fn of_retry(transaction: &Transaction) -> Option<Self> {
+        Self::of_long(transaction).filter(|wrapped| wrapped.retry.is_some())
+    }
+
+    /// The group in which it is open.
+    pub(crate) fn group(&self) -> Option<GroupId> {
+        match self.keys {
+            Keys::InGroup { group, .. } => Some(group),
+            _ => None,
+        }
+    }
+
+    /// `footprint` with what the stages have read.
+    pub(crate) fn with_guards(&self, footprint: Footprint) -> Footprint {
+        match &self.stages {
+            Some(stages) => stages.guards.added_to(footprint),
+            None => footprint,
+        }
     }
 
     /// Whether stages came before the thunk.
@@ -178,8 +248,16 @@ impl Wrapped {
     pub fn confined(self, prefixes: &[Key]) -> Option<Self> {
         let scope = prefixes.iter().cloned().map(KeyRange::prefix);
         let ranges = match &self.keys {
-            Keys::Open => scope.collect(),
-            Keys::OpenWithin(before) => {
+            Keys::Open
+            | Keys::InGroup {
+                scope: None, run: None, ..
+            } => scope.collect(),
+            Keys::OpenWithin(before)
+            | Keys::InGroup {
+                scope: Some(before),
+                run: None,
+                ..
+            } => {
                 // Two prefixes either share no key, or one has all keys of the other.
                 let narrower = |one: &KeyRange, other: &KeyRange| match one.covers(other) {
                     true => Some(other.clone()),
@@ -188,9 +266,16 @@ impl Wrapped {
                 let shared = |prefix| before.iter().filter_map(move |range| narrower(range, &prefix));
                 scope.flat_map(shared).collect()
             }
-            Keys::Declared | Keys::Discovered(_) | Keys::Scheduled(_) => return None,
+            _ => return None,
         };
-        let keys = Keys::OpenWithin(ranges);
+        let keys = match self.group() {
+            Some(group) => Keys::InGroup {
+                group,
+                scope: Some(ranges),
+                run: None,
+            },
+            None => Keys::OpenWithin(ranges),
+        };
         Some(Self { keys, ..self })
     }
 

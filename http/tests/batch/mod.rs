@@ -100,3 +100,10 @@ async fn a_token_keeps_to_its_role_and_its_limits_in_a_batch() {
     let reader = "Authorization: Bearer fedcba9876543210\r\n";
     assert_eq!(service.asked("POST", "/v1/batch", reader, b"{}").await.status, 403);
 }
+
+super::grouped::also_with_groups!(
+    each_transaction_has_the_result_of_its_own_request_and_an_id_counts_once,
+    a_batch_that_is_refused_as_a_whole_has_no_effect,
+    outputs_beyond_the_size_of_a_page_are_left_out_and_can_be_fetched,
+    a_token_keeps_to_its_role_and_its_limits_in_a_batch,
+);

@@ -452,3 +452,13 @@ async fn add_refuses_a_typed_row_and_takes_any_raw_eight_bytes_as_a_number() {
     assert_eq!(add(&json!("text")).await.status, 200);
     assert_eq!(service.get("/v1/kv/text").await.text(), "22345678");
 }
+
+super::grouped::also_with_groups!(
+    a_conditional_write_takes_effect_only_if_its_condition_holds,
+    an_id_counts_with_or_without_quotes_and_an_expired_one_has_an_unknown_outcome,
+    every_error_is_json_that_names_the_cause,
+    a_key_of_any_bytes_has_a_url,
+    a_scan_runs_in_either_direction_in_pages_that_are_cut_by_bytes,
+    a_dry_run_shows_what_would_happen_and_changes_nothing,
+    add_refuses_a_typed_row_and_takes_any_raw_eight_bytes_as_a_number,
+);

@@ -10,7 +10,7 @@ use plimsoll::protocol::ReadMode;
 use plimsoll::thunk::Registry;
 use plimsoll_workload::random::Stream;
 use plimsoll_workload::ring::turn;
-use plimsoll_workload::{Choice, ChoiceError, Workload, WorkloadConfig, WorkloadKind, build, choice, registry_for};
+use plimsoll_workload::{Choice, ChoiceError, Workload, WorkloadConfig, WorkloadKind, build, choice};
 
 use super::script::{Script, Scripts};
 use super::staged::{Noted, StagedScript, new_id, staging_of};
@@ -26,7 +26,7 @@ pub(super) struct Cycle {
 impl Cycle {
     /// Returns an error if a parameter of the distribution is outside its range, or if there are
     /// too few places for three different ones.
-    pub(super) fn new(config: &WorkloadConfig) -> Result<Self, ChoiceError> {
+    pub(super) fn new(config: &WorkloadConfig, registry: Registry) -> Result<Self, ChoiceError> {
         let choice = choice(config)?;
         if choice.size() < 3 {
             return Err(ChoiceError {
@@ -42,7 +42,7 @@ impl Cycle {
         };
         Ok(Self {
             reads: build(&counters)?,
-            registry: Arc::new(registry_for(config)),
+            registry: Arc::new(registry),
             choice,
             staging: staging_of(config),
         })

@@ -32,8 +32,11 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use plimsoll::groups::Layout;
 use plimsoll_workload::random::Seed;
+use plimsoll_workload::registry_for;
 use plimsoll_workload::{ChoiceError, WorkloadConfig, WorkloadKind, build};
+use std::sync::Arc;
 
 use crate::port::{Action, ClientResponse, Clients};
 pub use doubt::Doubts;
@@ -60,16 +63,28 @@ const START_SPREAD_US: u64 = 10_000;
 ///
 /// A parameter of the distribution is outside its range, or there are too few keys.
 pub fn scripts(config: &WorkloadConfig) -> Result<Box<dyn Scripts>, ChoiceError> {
+    scripts_in(config, None)
+}
+
+/// The same for clients that know the groups of their cluster.
+pub(crate) fn scripts_in(
+    config: &WorkloadConfig,
+    layout: Option<&Arc<Layout>>,
+) -> Result<Box<dyn Scripts>, ChoiceError> {
+    let mut registry = registry_for(config);
+    if let Some(layout) = layout {
+        layout.divide(&mut registry);
+    }
     if !config.also.is_empty() {
         let mut blend = blend::Blend::default();
         for (share, part) in config.parts() {
-            blend.add(share, scripts(&part)?);
+            blend.add(share, scripts_in(&part, layout)?);
         }
         return Ok(Box::new(blend));
     }
     Ok(match config.kind {
-        WorkloadKind::Cycle => Box::new(cycle::Cycle::new(config)?),
-        kind if kind.is_open() => Box::new(open::OpenScripts::new(config)?),
+        WorkloadKind::Cycle => Box::new(cycle::Cycle::new(config, registry)?),
+        kind if kind.is_open() => Box::new(open::OpenScripts::new(config, registry)?),
         _ => Box::new(build(config)?),
     })
 }

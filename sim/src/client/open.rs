@@ -8,7 +8,7 @@ use plimsoll::protocol::ReadMode;
 use plimsoll::thunk::Registry;
 use plimsoll_workload::open::{count_items, push_declared, push_open, staged_push};
 use plimsoll_workload::random::Stream;
-use plimsoll_workload::{Choice, ChoiceError, Work, Workload, WorkloadConfig, WorkloadKind, build, choice, registry};
+use plimsoll_workload::{Choice, ChoiceError, Work, Workload, WorkloadConfig, WorkloadKind, build, choice};
 
 use super::script::{Script, Scripts};
 use super::staged::{Noted, StagedScript, new_id, staging_of};
@@ -27,13 +27,13 @@ pub(super) struct OpenScripts {
 
 impl OpenScripts {
     /// Returns an error if a parameter of the distribution is outside its range.
-    pub(super) fn new(config: &WorkloadConfig) -> Result<Self, ChoiceError> {
+    pub(super) fn new(config: &WorkloadConfig, registry: Registry) -> Result<Self, ChoiceError> {
         let is_mixed = config.kind == WorkloadKind::Mixed;
         let kind = if is_mixed { WorkloadKind::Queue } else { config.kind };
         Ok(Self {
             workload: build(&WorkloadConfig { kind, ..config.clone() })?,
             mixed: is_mixed.then(|| choice(config)).transpose()?,
-            registry: Arc::new(registry()),
+            registry: Arc::new(registry),
             staging: staging_of(config),
         })
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use plimsoll::client::staged::{self, Ask as Asked, AskId, End as StagedEnd, Ended, Mailbox, Stage, Staging, Told};
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
-use plimsoll::thunk::{Registry, Reserve, Thunk};
+use plimsoll::thunk::{Registry, Reserve, Thunk, Wrapped};
 use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::Stream;
@@ -168,7 +168,16 @@ impl StagedScript {
         let ask = match asked {
             Asked::Read(mode, query) => Ask::Read { mode, query },
             Asked::Pause(time) => Ask::Pause(time),
-            Asked::Find(mode, Transaction { thunk, arguments, .. }) => Ask::Find { mode, thunk, arguments },
+            Asked::Find(
+                mode,
+                Transaction {
+                    id, thunk, arguments, ..
+                },
+            ) => {
+                let wrapped = Wrapped::of(&thunk, &arguments);
+                let arguments = wrapped.map_or(arguments, |wrapped| wrapped.seeing(id).encode());
+                Ask::Find { mode, thunk, arguments }
+            }
             Asked::Submit(transaction) => {
                 self.invoked = self.noted.steps().invoked;
                 Ask::Submit {

@@ -6,11 +6,10 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use plimsoll::client::arguments as arguments_of;
 use plimsoll::id::TransactionId;
 use plimsoll::protocol::ReadMode;
-use plimsoll::thunk::{Guarded, Guards};
-use plimsoll::transaction::{Outcome, Settlement, ThunkId};
+use plimsoll::thunk::Wrapped;
+use plimsoll::transaction::{Outcome, Settlement};
 use plimsoll_workload::random::Stream;
 
 use super::scripts::Drawn;
@@ -80,8 +79,8 @@ impl Prepared {
         let body = match drawn.finds_keys {
             true => RequestBody::Find {
                 mode: ReadMode::Strict,
-                thunk,
-                arguments,
+                thunk: Wrapped::id(),
+                arguments: Wrapped::discovering(thunk, arguments, None).seeing(id).encode(),
             },
             false => RequestBody::Submit { id, thunk, arguments },
         };
@@ -111,9 +110,8 @@ impl Prepared {
         match body {
             ResponseBody::Found(found) if drawn.finds_keys => {
                 let arguments = std::mem::take(&mut drawn.arguments);
-                let guarded = Guarded::new(&drawn.thunk, arguments, Guards::default(), None).touching(found);
-                drawn.arguments = arguments_of(&guarded).expect("keys and what was encoded have an encoding");
-                (drawn.thunk, drawn.finds_keys) = (ThunkId::of::<Guarded>(), false);
+                drawn.arguments = Wrapped::discovering(drawn.thunk.clone(), arguments, Some(found)).encode();
+                (drawn.thunk, drawn.finds_keys) = (Wrapped::id(), false);
                 self.go_on(now_us, actions);
             }
             ResponseBody::Settled(Settlement { id: of, .. }) if of != *id => {}

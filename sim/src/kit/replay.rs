@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::client::admit;
 use plimsoll::codec::has_expired;
-use plimsoll::groups::{GroupId, GroupMap, Route};
+use plimsoll::groups::{GroupId, Layout, Route};
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::{Effects, Registry, View as _, unwrapped};
@@ -76,7 +76,7 @@ pub(super) struct Replay<'a> {
     pub(super) seen: &'a Seen,
     pub(super) replicas: &'a [ReplicaTrace],
     /// The owners of the keys, if there are groups.
-    pub(super) map: Option<&'a GroupMap>,
+    pub(super) layout: Option<&'a Layout>,
 }
 
 impl Replay<'_> {
@@ -155,11 +155,12 @@ impl Replay<'_> {
 
     /// The group whose replicas tell of a transaction; `None` without groups.
     fn home(&self, id: TransactionId) -> Option<GroupId> {
-        let (map, Submitted::Thunk { thunk, arguments }) = (self.map?, self.seen.submitted.get(&id)?) else {
+        let (layout, Submitted::Thunk { thunk, arguments }) = (self.layout?, self.seen.submitted.get(&id)?) else {
             return Some(GroupId::FIRST);
         };
-        let transaction = admit(self.registry, id, thunk.clone(), arguments.clone()).ok()?;
-        Some(Route::of(&transaction, map).home)
+        let mut transaction = admit(self.registry, id, thunk.clone(), arguments.clone()).ok()?;
+        layout.mark(&mut transaction);
+        Some(Route::of(&transaction, layout.map()).home)
     }
 
     fn unplaced(&self, records: &BTreeMap<Timestamp, TransactionId>) -> usize {
@@ -212,14 +213,17 @@ impl Replay<'_> {
             }
             Some(Submitted::Thunk { thunk, arguments }) => {
                 let admitted = admit(self.registry, id, thunk.clone(), arguments.clone());
-                let evaluated = admitted.map_err(|error| error.to_string()).and_then(|transaction| {
+                let evaluated = admitted.map_err(|error| error.to_string()).and_then(|mut transaction| {
+                    if let Some(layout) = self.layout {
+                        layout.mark(&mut transaction);
+                    }
                     let evaluated = self.registry.evaluate(
                         &transaction,
                         at,
                         &Watched {
                             view: replayed,
                             reads,
-                            has_groups: self.map.is_some(),
+                            map: self.layout.map(Layout::map),
                         },
                     );
                     evaluated.map_err(|error| error.to_string())

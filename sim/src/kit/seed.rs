@@ -91,7 +91,9 @@ impl Kit {
     ) -> Result<SeedRun, Vec<Problem>> {
         let topology = scenario.check()?;
         let mut registry = self.kinds.registry();
-        registry.discover_keys(topology.layout().is_some());
+        if let Some(layout) = topology.layout() {
+            layout.divide(&mut registry);
+        }
         let registry = Arc::new(registry);
         let seen = Rc::new(RefCell::new(Seen::default()));
         let scripts = KitScripts {
@@ -141,7 +143,7 @@ impl Kit {
             kinds: &self.kinds,
             seen: &seen,
             replicas: &run.replicas,
-            map: topology.layout().map(|layout| layout.map()),
+            layout: topology.layout().map(|layout| &**layout),
         };
         let (outcomes, by_invariant) = self.judge(&replay);
         verdicts.extend(of_replay(&outcomes));

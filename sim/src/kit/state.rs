@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use plimsoll::codec;
+use plimsoll::groups::{GroupId, GroupMap};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::thunk::{Direction, Portion, View};
 use plimsoll::time::{Hlc, Timestamp};
@@ -148,12 +149,20 @@ pub(super) type Reads = BTreeMap<Key, Option<Value>>;
 pub(super) struct Watched<'a> {
     pub(super) view: &'a Replayed,
     pub(super) reads: &'a RefCell<Reads>,
-    pub(super) has_groups: bool,
+    pub(super) map: Option<&'a GroupMap>,
 }
 
 impl View for Watched<'_> {
     fn has_groups(&self) -> bool {
-        self.has_groups
+        self.map.is_some()
+    }
+
+    fn is_in(&self, group: GroupId, key: &Key) -> bool {
+        self.map.is_none_or(|map| map.is_in(group, key))
+    }
+
+    fn is_all_in(&self, group: GroupId, range: &KeyRange) -> bool {
+        self.map.is_none_or(|map| map.is_all_in(group, range))
     }
 
     fn get(&self, key: &Key) -> Option<Versioned> {

@@ -26,7 +26,7 @@ pub struct GroupsConfig {
     pub spans: Vec<f64>,
 }
 
-/// Accounts, registers and lists that one group owns.
+/// Accounts, registers, lists and queues that one group owns.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlacedKeys {

@@ -5,7 +5,7 @@ use plimsoll_workload::random::Stream;
 use plimsoll_workload::{FurtherWorkload, WorkloadKind};
 
 use crate::delays::Delays;
-use crate::scenario::{DelayTable, NodePlace, ProfileBase, Scenario};
+use crate::scenario::{DelayTable, NodePlace, PlacedKeys, ProfileBase, Scenario};
 
 /// Nodes that may join.
 const SPARES: usize = 2;
@@ -58,8 +58,17 @@ pub(super) fn draw(scenario: &mut Scenario, random: &mut Stream) {
 /// Gives some seeds open, declared and staged transactions on a few queues, beside those on lists.
 pub(super) fn draw_open(scenario: &mut Scenario, random: &mut Stream) {
     let workload = &mut scenario.workload;
-    if scenario.world.groups.is_none() && workload.kind == WorkloadKind::ListAppend && random.chance(0.4) {
+    if workload.kind == WorkloadKind::ListAppend && random.chance(0.4) {
         workload.kind = WorkloadKind::Mixed;
+        if let Some(groups) = &mut scenario.world.groups {
+            // Transactions are open in the group of each of these queues. The others are hashed.
+            let place = |from| PlacedKeys {
+                from,
+                until: from + 1,
+                group: from as u32 % groups.count + 1,
+            };
+            groups.place.extend([0, 1, 3, 4].map(place));
+        }
     }
     if workload.kind == WorkloadKind::Mixed {
         workload.also = vec![FurtherWorkload {

@@ -91,6 +91,12 @@ pub(crate) fn register(registry: &mut Registry) -> Result<(), RegistryError> {
     Ok(())
 }
 
+/// The keys of a queue: its counters, and its items.
+pub fn ranges_of_queue(queue: u64) -> [KeyRange; 2] {
+    let counters = KeyRange::new(counter_key(pushed(queue)), counter_key(pushed(queue + 1)));
+    [counters, items_of(pushed(queue))]
+}
+
 /// The counter of the items that were pushed to a queue. It is the sequence of their numbers.
 fn pushed(queue: u64) -> u64 {
     QUEUES + 2 * queue

@@ -153,7 +153,7 @@ fn check_touched<'a>(
     mut ranges: impl Iterator<Item = &'a KeyRange>,
 ) -> Result<(), Refusal> {
     let Some(client) = caller.client() else { return Ok(()) };
-    if let Some(key) = keys.find(|key| !client.scope.has_key(key) && **key != Reservations::key()) {
+    if let Some(key) = keys.find(|key| !client.scope.has_key(key) && !Reservations::is_open_to_all(key)) {
         return Err(out_of_scope(caller, format!("key {key}")));
     }
     match ranges.find(|range| !client.scope.has_range(range)) {

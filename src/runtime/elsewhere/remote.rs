@@ -82,9 +82,14 @@ impl Common {
         self.layout.get()?.as_ref()
     }
 
+    /// Whether a node has said if there are groups.
+    pub(crate) fn knows_layout(&self) -> bool {
+        self.layout.get().is_some()
+    }
+
     fn on_layout(&self, layout: Option<Layout>) {
-        if let (Some(code), Some(_)) = (&self.code, &layout) {
-            code.on_groups();
+        if let (Some(code), Some(layout)) = (&self.code, &layout) {
+            code.on_groups(&Arc::new(layout.clone()));
         }
         if let Some(layout) = self.layout.get_or_init(|| layout) {
             let first = |group| (group, Epoch::FIRST, layout.members(group));

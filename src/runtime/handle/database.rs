@@ -138,7 +138,7 @@ impl Plimsoll {
         let Settled {
             mut settlement,
             is_sole,
-        } = self.settle_thunk(self.next_id(), called).await?;
+        } = self.settle_thunk(None, called).await?;
         let is_mistimed = matches!(
             &settlement.outcome,
             Outcome::Aborted(Abort::Expired { .. } | Abort::FromFuture { .. })
@@ -146,7 +146,7 @@ impl Plimsoll {
         if is_mistimed && is_sole {
             // The id was made here, and no earlier attempt can have had an effect. So this
             // machine's clock is far from the database's time, which is known now.
-            settlement = Box::pin(self.settle_thunk(self.next_id(), called)).await?.settlement;
+            settlement = Box::pin(self.settle_thunk(None, called)).await?.settlement;
         }
         committed::<T>(&settlement)
     }
@@ -174,7 +174,7 @@ impl Plimsoll {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
         let called = (&ThunkId::of::<T>(), &client::arguments(thunk)?);
-        committed::<T>(&self.settle_thunk(id, called).await?.settlement)
+        committed::<T>(&self.settle_thunk(Some(id), called).await?.settlement)
     }
 
     /// Submits a transaction whose thunk is known by name, with encoded arguments: for gateways and
@@ -191,18 +191,18 @@ impl Plimsoll {
         arguments: Value,
     ) -> Result<Settlement, SubmitError> {
         self.shared.check_room().map_err(SubmitError::Refused)?;
-        Ok(self.settle_thunk(id, (&thunk, &arguments)).await?.settlement)
+        Ok(self.settle_thunk(Some(id), (&thunk, &arguments)).await?.settlement)
     }
 
     /// Settles a thunk without stages: in the wrapper if the cluster takes that, and otherwise as
-    /// the release before would.
+    /// the release before would. Without a `given` id it makes one.
     async fn settle_thunk(
         &self,
-        id: TransactionId,
+        given: Option<TransactionId>,
         (thunk, arguments): (&ThunkId, &Value),
     ) -> Result<Settled, SubmitError> {
         let (registry, began) = (self.registry(), Instant::now());
-        let mut first = None;
+        let (id, mut first) = (given.unwrap_or_else(|| self.next_id()), None);
         if self.shared.may_wrap()
             && let Some(transaction) = client::admit_wrapped(&registry, id, thunk, arguments)?
         {
@@ -222,8 +222,9 @@ impl Plimsoll {
             return self.race_for(transaction).await;
         }
         // Each call copies its future several times, so the rarer ways are kept out of it.
+        let is_free = given.is_none() && first.is_none();
         let settlement =
-            Box::pin(self.settle_in_attempts(id, (thunk.clone(), arguments.clone()), first, began)).await?;
+            Box::pin(self.settle_in_attempts((id, is_free), (thunk.clone(), arguments.clone()), first, began)).await?;
         let is_sole = false;
         Ok(Settled { settlement, is_sole })
     }

@@ -31,7 +31,9 @@ impl Plimsoll {
     /// The nodes that would answer a transaction soonest, in a cluster with groups.
     pub(super) fn home_members(&self, transaction: &Transaction) -> Option<Arc<[NodeId]>> {
         let network = self.shared.network.as_ref()?;
-        network.members(Route::of(transaction, network.layout()?.map()).home)
+        let (layout, mut marked) = (network.layout()?, transaction.clone());
+        layout.mark(&mut marked);
+        network.members(Route::of(&marked, layout.map()).home)
     }
 
     /// Moves a group to other nodes, while it serves. Each of `to` must be a member of the cluster,

@@ -71,6 +71,11 @@ pub(crate) trait Network: Send + Sync {
         None
     }
 
+    /// Whether the handle knows if there are groups.
+    fn knows_layout(&self) -> bool {
+        true
+    }
+
     /// The present members of a group of that layout, which names the first ones.
     fn members(&self, _: GroupId) -> Option<Arc<[NodeId]>> {
         None

@@ -14,7 +14,7 @@ use crate::codec::decode_value;
 use crate::executor::{Known, SnapshotError, content_of};
 use crate::id::TransactionId;
 use crate::key::Value;
-use crate::protocol::Refusal;
+use crate::protocol::{Query, ReadMode};
 use crate::thunk::{Reserve, Thunk, Wrapped};
 use crate::transaction::{Abort, Content, Footprint, Outcome, Settlement, ThunkId, Transaction};
 
@@ -41,7 +41,7 @@ impl Plimsoll {
         T: Thunk,
         F: AsyncFn(Stage) -> Result<T, Abort>,
     {
-        self.staged_as(self.next_id(), Staging::default(), stages).await
+        self.run_stages(None, Staging::default(), stages).await
     }
 
     /// Runs a staged transaction: what it reads decides what it reads next and what it writes.
@@ -81,18 +81,42 @@ impl Plimsoll {
         T: Thunk,
         F: AsyncFn(Stage) -> Result<T, Abort>,
     {
+        self.run_stages(Some(id), staging, stages).await
+    }
+
+    /// Runs stages under the `given` id, or under a new one.
+    async fn run_stages<T: Thunk>(
+        &self,
+        given: Option<TransactionId>,
+        staging: Staging,
+        stages: impl AsyncFn(Stage) -> Result<T, Abort>,
+    ) -> Result<StagedCommitted<T::Output>, StagedError> {
         check_runtime().map_err(|error| StagedError::Submit(error.into()))?;
+        if self
+            .shared()
+            .network
+            .as_ref()
+            .is_some_and(|network| !network.knows_layout())
+        {
+            self.read(ReadMode::Snapshot, Query::default())
+                .await
+                .map_err(StagedError::Read)?;
+        }
+        let id = given.unwrap_or_else(|| self.next_id());
         let (mailbox, stages) = staged::start(self.registry(), id, self.next_id(), staging, stages);
+        if given.is_none() {
+            mailbox.free_id();
+        }
         let driver = Driver::new(self, mailbox, None);
         told::<T>(self.drive(id, driver, pin!(stages), Instant::now()).await?)
     }
 
     /// Settles a thunk without declared keys that one attempt does not settle: it has yielded to a
     /// reservation, or its keys must be discovered. `first` is the end of the first attempt, if the
-    /// call that `began` then has made one.
+    /// call that `began` then has made one. An id that `is_free` may be replaced.
     pub(super) async fn settle_in_attempts(
         &self,
-        id: TransactionId,
+        (id, is_free): (TransactionId, bool),
         called: (ThunkId, Value),
         first: Option<Settlement>,
         began: Instant,
@@ -100,8 +124,12 @@ impl Plimsoll {
         check_runtime()?;
         let (registry, staging) = (self.registry(), Staging::default());
         let (mailbox, alone) = staged::start_alone(registry, id, self.next_id(), staging, called);
+        if is_free {
+            mailbox.free_id();
+        }
+        let chosen = mailbox.clone();
         let unknown = |deadline| SubmitError::Unknown {
-            id,
+            id: chosen.id().unwrap_or(id),
             why: Uncertain::Deadline(deadline),
         };
         let ended = self
@@ -132,11 +160,13 @@ impl Plimsoll {
         began: Instant,
     ) -> Result<Ended, StagedError> {
         let deadline = self.deadline();
+        let driven = timeout(deadline.saturating_sub(began.elapsed()), driver.drive(stages)).await;
+        let id = driver.mailbox.id().unwrap_or(id);
         let unknown = |why| Err(StagedError::Submit(SubmitError::Unknown { id, why }));
-        match timeout(deadline.saturating_sub(began.elapsed()), driver.drive(stages)).await {
+        match driven {
             Ok(Ok(mut ended)) => {
                 // The stages have released their reservation themselves.
-                driver.holder = None;
+                driver.release = None;
                 if let End::Settled(settlement) = &mut ended.end {
                     settlement.id = id;
                 }
@@ -163,8 +193,8 @@ struct Driver {
     first: Option<Settlement>,
     /// The content of the end in the wrapper, once the stages have asked to submit that.
     wrapped: Option<Content>,
-    /// The holder of a reservation that may exist.
-    holder: Option<TransactionId>,
+    /// What ends a reservation that may exist.
+    release: Option<Reserve>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -183,7 +213,7 @@ impl Driver {
             submitting: None,
             first,
             wrapped: None,
-            holder: None,
+            release: None,
         }
     }
 
@@ -226,7 +256,7 @@ impl Driver {
                 return Box::pin(std::future::ready(Ok(Told::Settled(first))));
             }
             if *thunk == ThunkId::of::<Reserve>() {
-                self.holder = decode_value::<Reserve>(arguments).ok().map(|reserve| reserve.holder);
+                self.release = decode_value(arguments).ok().map(Reserve::release);
                 self.submitting = Some(Submitting::Reservation);
             } else {
                 self.wrapped = self
@@ -243,7 +273,7 @@ impl Driver {
 /// dropped them or they have failed. Others would wait until it expires.
 impl Drop for Driver {
     fn drop(&mut self) {
-        let (Some(holder), Ok(runtime)) = (self.holder, tokio::runtime::Handle::try_current()) else {
+        let (Some(release), Ok(runtime)) = (self.release.take(), tokio::runtime::Handle::try_current()) else {
             return;
         };
         let is_reserving = self.submitting == Some(Submitting::Reservation);
@@ -253,12 +283,6 @@ impl Drop for Driver {
             if let Some((_, reserving)) = reserving {
                 let _ = reserving.await;
             }
-            let release = Reserve {
-                holder,
-                keys: Vec::new(),
-                ranges: Vec::new(),
-                lasts_ms: 0,
-            };
             // If this fails too, the reservation expires.
             let _ = database.submit(&release).await;
         });
@@ -273,11 +297,6 @@ async fn submit(database: &Plimsoll, transaction: Transaction, wrapped: Option<C
     }
     let mut settlement = match database.settle(transaction).await {
         Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => return Ok(Told::NoWrapper),
-        // The stages began before the handle knew of the groups. Without the wrapper they discover
-        // keys.
-        Err(SubmitError::Refused(Refusal::NotWithGroups { .. })) if is_wrapped && database.layout().is_some() => {
-            return Ok(Told::NoWrapper);
-        }
         settled => settled?,
     };
     // An earlier start may have used the id for the same transaction while the wrapper was taken.

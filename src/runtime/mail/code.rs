@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
+use crate::groups::Layout;
 use crate::thunk::{Registry, RegistryError, Thunk};
 
 /// The registry of the replicas and handles of one database in this process.
@@ -18,8 +19,10 @@ impl Code {
     }
 
     /// Notes that the database has groups, which must know the keys of a transaction beforehand.
-    pub(crate) fn on_groups(&self) {
-        Arc::make_mut(&mut self.0.write().unwrap_or_else(PoisonError::into_inner)).discover_keys(true);
+    pub(crate) fn on_groups(&self, layout: &Arc<Layout>) {
+        layout.divide(Arc::make_mut(
+            &mut self.0.write().unwrap_or_else(PoisonError::into_inner),
+        ));
     }
 
     pub(crate) fn register<T: Thunk>(&self) -> Result<(), RegistryError> {

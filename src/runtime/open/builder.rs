@@ -245,9 +245,8 @@ impl Builder {
             _ => Shape::Groups(Arc::new(layout)),
         };
         let code = Code::new(self.thunks.into_registry()?);
-        if self.groups > 1 {
-            tables::refuse_with_groups(&code.current())?;
-            code.on_groups();
+        if let Shape::Groups(layout) = &shape {
+            code.on_groups(layout);
         }
         let registry = code.current();
         let clocks = Clocks::start();

@@ -191,6 +191,10 @@ impl Network for Arc<Remotes> {
         self.common.layout()
     }
 
+    fn knows_layout(&self) -> bool {
+        self.common.knows_layout()
+    }
+
     fn members(&self, group: GroupId) -> Option<Arc<[NodeId]>> {
         self.common.members(group)
     }

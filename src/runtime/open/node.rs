@@ -22,7 +22,6 @@ use super::tables;
 use super::thunks::Thunks;
 use super::{Opening, deploy, machine, migration, recovery, storage};
 use crate::driver::{Budget, Driver, LogWriter, Policy, Shape, Worker};
-use crate::groups::Layout;
 use crate::id::{ClusterId, NodeId};
 use crate::net::{self, Address, Bounds, Caller, Credentials, Endpoint};
 use crate::protocol::config::{NodeConfig, Profile, Start};
@@ -370,17 +369,8 @@ impl Starting {
         }
     }
 
-    /// Checks that this node can run in a cluster with these groups.
-    fn check(&self, layout: Option<&Layout>) -> Result<(), OpenError> {
-        match layout {
-            Some(_) => tables::refuse_with_groups(&self.served.code.current()),
-            None => Ok(()),
-        }
-    }
-
     async fn start_new(self, founded: Founded, inbox: Inbox) -> Result<(), OpenError> {
         let (folder, (genesis, layout)) = (self.folder.clone(), founded.clone());
-        self.check(layout.as_ref())?;
         let keep = move || {
             save_layout(&folders::folder_when_free(&folder)?, layout.as_ref())?;
             storage::keep_genesis(&folder, &genesis)
@@ -390,10 +380,9 @@ impl Starting {
     }
 
     async fn start(self, (genesis, layout): Founded, inbox: Inbox) -> Result<(), OpenError> {
-        self.check(layout.as_ref())?;
         let shape = match layout.clone().map(Arc::new) {
             Some(layout) => {
-                self.served.code.on_groups();
+                self.served.code.on_groups(&layout);
                 self.served.layout.get_or_init(|| layout.encode());
                 Shape::Groups(layout)
             }

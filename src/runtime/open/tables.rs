@@ -11,24 +11,12 @@ use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::key_types;
 use crate::runtime::handle::shared::Shared;
 use crate::table::catalog::TABLES;
-use crate::thunk::Registry;
 
 /// How long a node that opens waits to read its own copy of the catalog.
 const READ_WITHIN: Duration = Duration::from_secs(1);
 
 /// The pause before a node tries again to enter a table.
 const ENTER_AGAIN: Duration = Duration::from_millis(200);
-
-/// Fails if a table is registered.
-pub(super) fn refuse_with_groups(registry: &Registry) -> Result<(), OpenError> {
-    registry.tables().next().map_or(Ok(()), |table| {
-        let why = "a database with groups has no catalog; use its tables without registering them".to_owned();
-        Err(OpenError::Table {
-            table: table.name(),
-            why,
-        })
-    })
-}
 
 /// Compares all tables with the catalog in this snapshot, and changes nothing. What cannot be read
 /// now is compared when the table is entered.

@@ -13,6 +13,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use crate::executor::Answer;
+use crate::id::TransactionId;
 use crate::key::Key;
 use crate::protocol::{Query, ReadMode};
 use crate::thunk::{Guards, Seen};
@@ -67,6 +68,9 @@ struct State {
     /// and the answer once it is there.
     open: BTreeMap<AskId, Open>,
     run: Run,
+    /// Whether the stages may still choose another id, and the one that they have chosen.
+    has_free_id: bool,
+    id: Option<TransactionId>,
 }
 
 /// What the present run of the stages has seen.
@@ -130,6 +134,26 @@ impl Mailbox {
         if let Some(waker) = waker {
             waker.wake();
         }
+    }
+
+    /// Lets the stages choose another id than they were started with, before they submit anything.
+    #[doc(hidden)]
+    pub fn free_id(&self) {
+        self.lock().has_free_id = true;
+    }
+
+    /// The id that they have chosen.
+    #[doc(hidden)]
+    pub fn id(&self) -> Option<TransactionId> {
+        self.lock().id
+    }
+
+    pub(super) fn take_free_id(&self) -> bool {
+        std::mem::take(&mut self.lock().has_free_id)
+    }
+
+    pub(super) fn set_id(&self, id: TransactionId) {
+        self.lock().id = Some(id);
     }
 
     /// Begins a run of the stages, which reads a snapshot of this mode.

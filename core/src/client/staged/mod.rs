@@ -11,6 +11,7 @@
 //! a future, and a [`Mailbox`] from which a driver takes the reads and submissions. Tests:
 //! `tests/staged/`, and the workload `cycle` of the simulator.
 
+mod groups;
 mod mailbox;
 mod stage;
 mod tables;
@@ -26,10 +27,12 @@ pub use stage::Stage;
 
 use super::{NotSubmitted, admit, admit_dry_run, arguments};
 use crate::codec::EncodeError;
-use crate::id::TransactionId;
+use crate::groups::GroupSet;
+use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::RESERVATION_MAX;
 use crate::protocol::{Query, ReadMode};
+use crate::thunk::marks::Mark;
 use crate::thunk::{Guarded, Guards, Keys, Refuse, Registry, Reservations, Reserve, Retry, Stages, Thunk, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
@@ -181,6 +184,11 @@ struct Course {
     has_reserved: bool,
     /// When the reservation ends under which the present run has its turn.
     turn_ends: Option<Hlc>,
+    /// With groups: the one in which the present run is open, whether an attempt has missed a key,
+    /// and those in which there may be a reservation.
+    group: Option<GroupId>,
+    has_missed: bool,
+    reserved_in: GroupSet,
 }
 
 /// The thunk in which a run of the stages ended.
@@ -255,6 +263,9 @@ impl Course {
             staging,
             has_reserved: false,
             turn_ends: None,
+            group: None,
+            has_missed: false,
+            reserved_in: GroupSet::default(),
             mailbox: Mailbox::default(),
         }
     }
@@ -304,7 +315,9 @@ impl Course {
         if !self.wraps {
             last.restore_reason(&mut settlement);
         }
-        if self.is_open(last) && !last.is_staged {
+        let has_missed = matches!(settlement.outcome, Outcome::Aborted(Abort::KeyMissed { .. }));
+        self.has_missed |= has_missed;
+        if (self.is_open(last) || self.group.is_some() && !has_missed) && !last.is_staged {
             let Outcome::Aborted(Abort::Reserved { key, .. }) = &settlement.outcome else {
                 return Some(End::Settled(settlement));
             };
@@ -339,7 +352,8 @@ impl Course {
     /// Ends the transaction, and releases what it has reserved.
     async fn end(mut self, end: End) -> Ended {
         let (runs, has_reserved) = (self.runs, self.has_reserved);
-        if has_reserved && !has_let_go(&end) {
+        // With groups, the end releases only in those that it touches.
+        if has_reserved && (!has_let_go(&end) || self.reserved_in.len() > 1) {
             self.reserve(Vec::new(), Vec::new()).await;
         }
         Ended {
@@ -359,8 +373,8 @@ impl Course {
     }
 
     /// Asks a replica to evaluate the thunk over what the stages have seen, to learn which keys it
-    /// needs.
-    async fn discover(&mut self, last: &Last, guards: &Guards) {
+    /// needs. Returns whether they may depend on the id.
+    async fn discover(&mut self, last: &Last, guards: &Guards) -> bool {
         let mode = match guards.is_empty() {
             true => self.mode,
             false => ReadMode::At(guards.at()),
@@ -369,10 +383,13 @@ impl Course {
         let id = self.id.attempt(if self.wraps { 0 } else { self.attempts });
         // If the transaction is not valid, the error is reported when it is submitted.
         if let Ok(transaction) = admit_dry_run(&self.registry, id, (&last.thunk, &last.arguments), self.wraps)
-            && let Told::Found(found) = self.mailbox.ask(Ask::Find(mode, transaction)).await
+            && let Told::Found(mut found) = self.mailbox.ask(Ask::Find(mode, transaction)).await
         {
+            let uses_id = found.reads.pop_if(|key| *key == Mark::UsesId.key()).is_some();
             self.found = [std::mem::take(&mut self.found[1]), found];
+            return uses_id;
         }
+        false
     }
 
     /// The transaction for the end of a run.
@@ -396,6 +413,7 @@ impl Course {
         let keys = match self.registry.finds_keys(&last.thunk) {
             false => Keys::Declared,
             true if self.is_open(last) => Keys::Open,
+            true if let Some(group) = self.group => Keys::in_group(group, None),
             true => Keys::Discovered(self.discovered()),
         };
         let (reason, expiry) = (last.reason.clone(), last.expiry.clone());
@@ -417,10 +435,16 @@ impl Course {
     async fn submit_end(&mut self, last: &Last, guards: &Guards) -> Result<Settlement, Invalid> {
         let mut has_discovered = false;
         loop {
+            let mut uses_id = false;
             if !has_discovered && self.registry.finds_keys(&last.thunk) && !self.is_open(last) {
-                self.discover(last, guards).await;
+                uses_id = self.discover(last, guards).await;
                 has_discovered = true;
             }
+            if self.choose_id(last, guards) && uses_id {
+                self.found = Default::default();
+                self.discover(last, guards).await;
+            }
+            self.group = self.group_of_keys(last);
             let Some(settlement) = self.submit(self.last_stage(last, guards.clone())?).await else {
                 self.wraps = false;
                 continue;
@@ -442,7 +466,9 @@ impl Course {
         let (since, mut mode) = (self.since.unwrap_or(yielded), ReadMode::After(yielded));
         loop {
             self.part(self.staging.look_every).await;
-            let (at, reservations) = self.look(mode).await;
+            let (at, reservations) = self
+                .look(mode, self.groups_of(&Footprint::new().read(key.clone())))
+                .await;
             let in_the_way = reservations.in_the_way(None, std::slice::from_ref(key));
             if in_the_way.is_none_or(|(reservation, _)| reservation.since >= since) {
                 return;
@@ -459,7 +485,7 @@ impl Course {
             let mut mode = self.reserve(keys.clone(), ranges.clone()).await;
             let mut is_first_look = true;
             loop {
-                let (at, reservations) = self.look(mode).await;
+                let (at, reservations) = self.look(mode, self.reserved_in).await;
                 mode = ReadMode::After(Timestamp::last_at(at));
                 let Some(own) = reservations.own(self.holder) else {
                     if is_first_look {
@@ -485,22 +511,32 @@ impl Course {
         }
     }
 
-    /// The reservations in a snapshot.
-    async fn look(&self, mode: ReadMode) -> (Hlc, Reservations) {
-        let query = Query::keys([Reservations::key()]);
+    /// The reservations in a snapshot: those of these groups, if there are groups.
+    async fn look(&self, mode: ReadMode, groups: GroupSet) -> (Hlc, Reservations) {
+        let query = match groups.is_empty() {
+            true => Query::keys([Reservations::key()]),
+            false => Query::keys(groups.iter().map(Reservations::key_in)),
+        };
         let Told::Rows(at, answer) = self.mailbox.ask(Ask::Read(mode, query)).await else {
             unreachable!("a driver answers a read of no certain snapshot with rows")
         };
-        let found = answer.keys.into_iter().next().flatten();
-        let reservations = Reservations::decode(found.map(|found| found.value).as_ref(), at);
         // If the bytes are no reservations, the next guarded transaction reports it, because it
         // reads them too.
-        (at, reservations.unwrap_or_default())
+        let lists = answer.keys.into_iter().flatten();
+        (
+            at,
+            Reservations::merged(lists.filter_map(|found| Reservations::decode(Some(&found.value), at).ok())),
+        )
     }
 
     /// Reserves keys and ranges, and replaces what was reserved. Returns a snapshot that contains
     /// the new reservation.
-    async fn reserve(&mut self, keys: Vec<Key>, ranges: Vec<KeyRange>) -> ReadMode {
+    async fn reserve(&mut self, mut keys: Vec<Key>, ranges: Vec<KeyRange>) -> ReadMode {
+        let touched = Footprint::new()
+            .read_all(keys.iter().cloned())
+            .scan_all(ranges.iter().cloned());
+        self.reserved_in = self.reserved_in.and(self.groups_of(&touched));
+        keys.extend(self.reserved_in.iter().map(|group| Mark::Reservations(group).key()));
         let reserve = Reserve {
             holder: self.holder,
             keys,

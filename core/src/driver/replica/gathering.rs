@@ -6,13 +6,23 @@ use super::super::pages::{gathered, refused};
 use super::super::reader::dry_run_answer;
 use super::super::trial::Trial;
 use super::super::work::Question;
+use super::jobs::Attempt;
 use super::{Driver, Effect, Waiting};
 use crate::executor::SnapshotError;
 use crate::groups::Unread;
-use crate::id::RequestId;
+use crate::id::{GroupId, RequestId};
+use crate::protocol::Reply;
 use crate::protocol::host::{Gathered, HostInput};
-use crate::protocol::{Input, ReadMode, Reply};
-use crate::time::Now;
+use crate::time::{Hlc, Now};
+use crate::transaction::Transaction;
+
+/// Who waits for a trial.
+#[derive(Debug)]
+pub(super) enum Asker<C> {
+    Caller(C),
+    /// The run of a job whose keys lie in several groups.
+    Job(Box<Attempt>),
+}
 
 impl<C: Caller> Driver<C> {
     pub(super) fn on_gathered(
@@ -46,50 +56,80 @@ impl<C: Caller> Driver<C> {
                 effects.push(Effect::Answer(caller, answer));
             }
             (Some(Waiting::DryRun(caller, transaction)), _) => {
-                self.go_on_with(caller, Trial::new(at, transaction), effects)
+                self.begin_trial(Asker::Caller(caller), (at, transaction), now, effects)
             }
-            (Some(Waiting::Trial(caller, Some(mut trial))), Ok(page)) => {
+            (Some(Waiting::Trial(asker, Some(mut trial))), Ok(page)) => {
                 trial.add(query, page);
-                self.go_on_with(caller, trial, effects);
+                self.go_on_with(asker, trial, now, effects);
             }
-            (Some(Waiting::Trial(caller, _)), Err(error)) => {
-                effects.push(Effect::Answer(caller, Answer::Tried(Err(error), HeldBytes::default())))
+            (Some(Waiting::Trial(asker, _)), Err(error)) => {
+                self.end_trial(asker, Answer::Tried(Err(error), HeldBytes::default()), now, effects)
             }
             _ => unreachable!("only reads are gathered, and each once"),
         }
     }
 
+    /// Begins a dry run at a snapshot.
+    pub(super) fn begin_trial(
+        &mut self,
+        asker: Asker<C>,
+        (at, transaction): (Hlc, Transaction),
+        now: Now,
+        effects: &mut Vec<Effect<C>>,
+    ) {
+        let host = self.host().expect("only groups have trials");
+        let is_up = |(group, _): &(GroupId, _)| host.is_available(*group, &self.node, now.monotonic);
+        let near = host.nodes().filter(is_up).min_by_key(|(_, node)| !node.is_member());
+        let trial = Trial::new(at, transaction, near.map_or(GroupId::FIRST, |(group, _)| group));
+        self.go_on_with(asker, trial, now, effects);
+    }
+
     /// Takes a trial back from the reader.
-    pub(super) fn on_trial(&mut self, request: RequestId, mut trial: Box<Trial>, effects: &mut Vec<Effect<C>>) {
-        let Some(Waiting::Trial(caller, None)) = self.waiting.remove(&request) else {
-            unreachable!("the caller waits while its trial runs")
+    pub(super) fn on_trial(
+        &mut self,
+        request: RequestId,
+        mut trial: Box<Trial>,
+        now: Now,
+        effects: &mut Vec<Effect<C>>,
+    ) {
+        let Some(Waiting::Trial(asker, None)) = self.waiting.remove(&request) else {
+            unreachable!("the asker waits while its trial runs")
         };
-        match trial.result.take() {
-            Some(tried) => {
+        match (trial.result.take(), asker) {
+            (Some(tried), Asker::Caller(caller)) => {
                 let answer = dry_run_answer(&self.groups().answers, caller.share(), Ok((trial.at, tried)));
                 effects.push(Effect::Answer(caller, answer));
             }
-            None => self.go_on_with(caller, trial, effects),
+            (Some(tried), Asker::Job(attempt)) => self
+                .jobs
+                .on_found(*attempt, tried.map(|run| run.found).unwrap_or_default()),
+            (None, asker) => self.go_on_with(asker, trial, now, effects),
+        }
+    }
+
+    /// Ends a trial without a result.
+    pub(super) fn end_trial(&mut self, asker: Asker<C>, answer: Answer, now: Now, effects: &mut Vec<Effect<C>>) {
+        match asker {
+            Asker::Caller(caller) => effects.push(Effect::Answer(caller, answer)),
+            Asker::Job(attempt) => self.jobs.on_not_found(&attempt, answer, now.monotonic),
         }
     }
 
     /// Fetches what a trial has missed, or else has it run.
-    fn go_on_with(&mut self, caller: C, mut trial: Box<Trial>, effects: &mut Vec<Effect<C>>) {
+    fn go_on_with(&mut self, asker: Asker<C>, mut trial: Box<Trial>, now: Now, effects: &mut Vec<Effect<C>>) {
         // A late answer to an earlier read must not pass for that to the next one.
         self.requests += 1;
-        let (request, mode) = (RequestId(self.requests), ReadMode::At(trial.at));
+        let (request, at) = (RequestId(self.requests), trial.at);
         match trial.take_missed() {
-            _ if caller.is_gone() => {}
-            Err(refusal) => effects.push(Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal)))),
+            _ if matches!(&asker, Asker::Caller(caller) if caller.is_gone()) => {}
+            Err(refusal) => self.end_trial(asker, Answer::Reply(Reply::Refused(refusal)), now, effects),
             Ok(query) if query.parts() == 0 => {
-                self.waiting.insert(request, Waiting::Trial(caller, None));
+                self.waiting.insert(request, Waiting::Trial(asker, None));
                 effects.push(Effect::Try(Question::Trial(request, trial)));
             }
             Ok(query) => {
-                self.waiting.insert(request, Waiting::Trial(caller, Some(trial)));
-                self.groups()
-                    .inputs
-                    .push(HostInput::Node(Input::Read { request, mode, query }));
+                self.waiting.insert(request, Waiting::Trial(asker, Some(trial)));
+                self.groups().inputs.push(HostInput::Gather { request, at, query });
             }
         }
     }

@@ -16,10 +16,11 @@ use crate::executor::Search;
 use crate::id::GroupId;
 use crate::limits::ANSWERS_BYTES_MAX;
 use crate::protocol::Refusal;
-use crate::protocol::host::{Host, HostEffects, HostInput, Task};
+use crate::protocol::host::{Host, HostEffects, HostInput, News, Task};
 use crate::protocol::node::Node;
-use crate::thunk::{Order, Resolve, Wrapped};
+use crate::thunk::{Resolve, Wrapped};
 use crate::time::{Hlc, Monotonic, Now};
+use crate::transaction::Settlement;
 
 /// A watch is answered before the readable bound has risen by this much.
 const WATCHED_FOR: Duration = Duration::from_secs(5);
@@ -62,7 +63,10 @@ impl<C> Groups<C> {
     }
 
     pub(super) fn wake_at(&self, root: &Node) -> Monotonic {
-        self.host.wake_at(root).min(self.relay.wake_at)
+        match self.inputs.is_empty() {
+            true => self.host.wake_at(root).min(self.relay.wake_at),
+            false => Monotonic(0),
+        }
     }
 
     pub(super) fn loads(&self) -> Vec<GroupLoad> {
@@ -96,12 +100,14 @@ impl<C> Groups<C> {
             Call::DryRun { transaction, .. } if Resolve::is(&transaction.thunk) => Err(Refusal::NotWithGroups {
                 what: "a dry run of a resolve".into(),
             }),
-            Call::Submit { transaction, .. } if Wrapped::is_open(transaction) => Err(Refusal::NotWithGroups {
-                what: "an open transaction".into(),
-            }),
-            Call::Submit { transaction, .. } if Order::is_given_by(&transaction.thunk) => Err(Refusal::NotWithGroups {
-                what: format!("thunk {}", transaction.thunk),
-            }),
+            // Its handle has not heard of the groups yet.
+            Call::Submit { transaction, .. }
+                if Wrapped::is_open(transaction)
+                    && Wrapped::of_long(transaction).is_none_or(|one| one.group().is_none()) =>
+            {
+                let what = "a transaction that is open in all groups".into();
+                Err(Refusal::NotWithGroups { what })
+            }
             Call::Changes(_) | Call::End(_) => self.host.check_answers(now.monotonic),
             _ => Ok(()),
         }
@@ -165,6 +171,26 @@ impl<C: Caller> Driver<C> {
         }
     }
 
+    /// Takes what the worker reports of the groups.
+    pub(super) fn on_news(
+        &mut self,
+        observer: &mut impl Observer,
+        now: Now,
+        news: Vec<(GroupId, News)>,
+        effects: &mut Vec<Effect<C>>,
+    ) {
+        for (_, news) in &news {
+            if let News::Ended(settlements) = news {
+                self.jobs.on_evaluated(settlements);
+                let is_of_other = |ended: &Settlement| ended.record.node != self.node.id();
+                if settlements.iter().any(is_of_other) {
+                    self.gate.note(None, now.monotonic);
+                }
+            }
+        }
+        self.step_host(observer, now, HostInput::News(news), effects);
+    }
+
     pub(super) fn step_host(
         &mut self,
         observer: &mut impl Observer,
@@ -188,6 +214,10 @@ impl<C: Caller> Driver<C> {
             return;
         }
         self.watchdog.look_at_groups();
+        for (id, trace) in host.take_traces() {
+            self.traces.note(id, trace, now.monotonic);
+        }
+        self.prices.costly = host.take_prices();
         for effect in out.effects.drain(..) {
             self.route(now, effect, effects);
         }

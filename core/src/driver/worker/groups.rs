@@ -139,12 +139,23 @@ impl<S: ReplicaState> Worker<S> {
             match task {
                 Task::Create => self.create(group)?,
                 Task::Delete => self.given_up = self.given_up.with(group),
-                task => self.part(group).take(task, done)?,
+                task => {
+                    let is_snapshot = matches!(task, Task::Node(Effect::Restore { .. }));
+                    self.part(group).take(task, done)?;
+                    if is_snapshot {
+                        self.on_restored();
+                    }
+                }
             }
         }
         let mut news = Vec::new();
         self.evaluate_groups(due, &mut news)?;
         self.delete_given_up(&mut news)?;
+        for (group, part) in &mut self.parts {
+            if let Some(outlook) = part.worker.new_outlook(*group) {
+                self.findings.set_outlook(*group, outlook);
+            }
+        }
         done.extend((!news.is_empty()).then_some(Done::Report(Report::Groups(news))));
         Ok(())
     }
@@ -296,7 +307,7 @@ impl<S: ReplicaState> Part<S> {
             Effect::AddChunk { bytes } => Some(Input::ChunkTaken(shared.write().add(&bytes)?)),
             Effect::DiscardChunks => shared.write().discard().map(|()| None)?,
             Effect::Restore { bound } => {
-                shared.write().restore(bound)?;
+                self.worker.restore(bound)?;
                 self.participant =
                     Participant::new(self.group, Arc::clone(&self.layout)).journalled(self.journal.clone());
                 (self.reported_bytes, self.is_quarantined) = (0, false);
@@ -327,8 +338,21 @@ impl<S: ReplicaState> Part<S> {
             let mut run = shared.read().executor().begin(&bound);
             std::mem::swap(run.settled(), &mut self.settled);
             // The state is shared while a thunk runs.
+            let mut may_share = true;
             let mut next = || {
                 let has_room = self.participant.made_bytes() - self.reported_bytes < AHEAD_BYTES_MAX as u64;
+                if self
+                    .participant
+                    .first()
+                    .is_some_and(|first| has_room && may_share && pipeline.wants_errands(first))
+                {
+                    let errands = self.participant.errands(shared.read().executor());
+                    // Otherwise each record of a chain would be looked at again for every one before it.
+                    may_share = !errands.is_empty() || self.participant.has_next();
+                    for (at, effects) in pipeline.share(self.group, errands, handed) {
+                        self.participant.on_errand(at, effects);
+                    }
+                }
                 let announce = |at| pipeline.begin_in(self.group, at, handed);
                 has_room.then(|| self.participant.next(shared.read().executor(), upto, announce))?
             };
@@ -388,6 +412,8 @@ impl<S: ReplicaState> Part<S> {
         self.reported_bytes = self.participant.made_bytes();
         let (gifts, ended) = (std::mem::take(&mut self.gifts), self.participant.take_ended());
         self.news.extend((!gifts.is_empty()).then_some(News::Gave(gifts)));
+        let prices = self.participant.take_prices();
+        self.news.extend((!prices.is_empty()).then_some(News::Priced(prices)));
         self.news.extend((!ended.is_empty()).then_some(News::Ended(ended)));
         let sums = self.participant.take_sums();
         self.news.extend((!sums.is_empty()).then_some(News::Summed(sums)));

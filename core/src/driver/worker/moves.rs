@@ -60,8 +60,7 @@ impl<S: ReplicaState> Worker<S> {
         let layout = Arc::clone(self.shared.layout().expect("only a root group has others"));
         self.add_part(group, &layout, state);
         self.shared.set_group(group, Some(self.parts[&group].worker.shared()));
-        self.limit_changes();
-        self.note_table_sizes();
+        self.on_restored();
         Ok(())
     }
 
@@ -72,6 +71,7 @@ impl<S: ReplicaState> Worker<S> {
                 self.given_up = self.given_up.without(group);
                 self.shared.set_group(group, None);
                 self.parts.remove(&group);
+                self.findings.set_outlook(group, Default::default());
                 self.closing
                     .iter_mut()
                     .for_each(|left| left.retain(|other| *other != group));

@@ -8,6 +8,7 @@
 //! A contribution depends on earlier records only, so groups never wait for each other in a circle.
 //! The caller carries contributions between groups. Tests: `tests/groups/evaluation.rs`.
 
+mod errand;
 mod kept;
 mod verdict;
 mod views;
@@ -16,17 +17,24 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::journal::Journal;
-use super::schedule::Schedule;
+use super::schedule::{Role, Schedule};
 use super::serial::SerialExecutor;
 use super::steps::{Computed, EXPECTED};
 use crate::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, PairSum, Route, Unread, Values};
 use crate::handoff::{Batch, Gift, Reach};
 use crate::id::GroupId;
-use crate::limits::{AHEAD_BYTES_MAX, BATCH_RECORDS_MAX, CONTRIBUTION_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX};
+use crate::key::Key;
+use crate::limits::{
+    AHEAD_BYTES_MAX, BATCH_RECORDS_MAX, CONTRIBUTION_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX, COSTLY_FROM,
+};
 use crate::query::Query;
 use crate::store::Versions;
+use crate::thunk::job::OWN_PREFIX;
+use crate::thunk::marks::Mark;
+use crate::thunk::{Effects, Order};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Footprint, Record, Settlement};
+use crate::transaction::{Content, Ended, Footprint, Record, Settlement, Transaction};
+pub(crate) use errand::Errand;
 use verdict::{Case, Verdict};
 use views::{Own, Whole};
 
@@ -55,6 +63,8 @@ pub struct Participant {
     gifts: Vec<Gift>,
     ended: Vec<Settlement>,
     sums: Vec<PairSum>,
+    /// The prices of costly transactions whose thunks this group answers for.
+    prices: Vec<(Timestamp, u64)>,
     journal: Journal,
 }
 
@@ -66,6 +76,8 @@ struct Slot {
     /// Whether the group has looked at the id, and has given what it has to give.
     is_begun: bool,
     given: Option<Arc<Contribution>>,
+    /// What its thunk has come to in another thread.
+    effects: Option<Box<Effects>>,
     has_result: bool,
 }
 
@@ -96,6 +108,7 @@ impl Participant {
             gifts: Vec::new(),
             ended: Vec::new(),
             sums: Vec::new(),
+            prices: Vec::new(),
             journal: Journal::default(),
         }
     }
@@ -128,6 +141,7 @@ impl Participant {
                 kind,
                 is_begun: false,
                 given: None,
+                effects: None,
                 has_result: false,
             });
         }
@@ -191,6 +205,11 @@ impl Participant {
         std::mem::take(&mut self.sums)
     }
 
+    /// Removes and returns the prices of the costly transactions since the last call.
+    pub(crate) fn take_prices(&mut self) -> Vec<(Timestamp, u64)> {
+        std::mem::take(&mut self.prices)
+    }
+
     /// Returns the result of the first record, if that lies at or below `upto`. The caller must
     /// apply it to `executor` before any other call. If the record has to wait, this evaluates the
     /// later ones that may go ahead, and returns none. `announce` is called before each thunk.
@@ -243,9 +262,33 @@ impl Participant {
             if self.layout.is_planted(GroupBug::IgnorePending) {
                 Arc::make_mut(&mut record).transaction.footprint = Footprint::new();
             }
-            self.schedule.add(slot.at, record);
+            let role = self.role_of(&record.transaction);
+            self.schedule.add_as(slot.at, record, role);
         }
         std::mem::replace(&mut self.planned, self.slots.len()) < self.slots.len()
+    }
+
+    fn role_of(&self, transaction: &Transaction) -> Role {
+        let (footprint, map) = (&transaction.footprint, self.layout.map());
+        let is_order = |key: &Key| key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || Order::is_under(key);
+        let has_mark = |wanted| Mark::among(&footprint.reads).any(|mark| mark == wanted);
+        let has_keys = || {
+            let mut keys = footprint.reads.iter().chain(&footprint.writes);
+            keys.any(|key| map.owner(key) == self.group && Mark::of(key) != Some(Mark::Home(self.group)))
+                || footprint
+                    .ranges
+                    .iter()
+                    .any(|range| map.owners(range).contains(self.group))
+        };
+        if has_mark(Mark::Open(self.group)) {
+            Role::Open
+        } else if has_mark(Mark::Everywhere) || footprint.writes.iter().any(is_order) {
+            Role::Order
+        } else if has_mark(Mark::Home(self.group)) && !has_keys() {
+            Role::Keyless
+        } else {
+            Role::Declared
+        }
     }
 
     /// Removes the first slot, and adds the rows of its contribution to its result.
@@ -283,6 +326,7 @@ impl Participant {
             kind,
             is_begun,
             given,
+            effects,
             ..
         } = &mut self.slots[place];
         let (at, transaction) = (*at, &record.transaction);
@@ -304,7 +348,9 @@ impl Participant {
         } else {
             at
         };
+        let open = Route::open_in(transaction);
         let view = Whole {
+            is_open: open == Some(group),
             own: Own {
                 group,
                 map: layout.map(),
@@ -320,6 +366,7 @@ impl Participant {
             at,
             transaction,
             route,
+            open,
             layout,
             executor,
             journal: &self.journal,
@@ -328,30 +375,49 @@ impl Participant {
         let is_new = !std::mem::replace(is_begun, true);
         let repeated = is_new.then(|| case.repeated()).flatten();
         let receivers = route.evaluators.without(group);
-        if is_new && !receivers.is_empty() {
-            let contribution = Arc::new(if repeated.is_some() {
-                Contribution::Repeated
-            } else {
-                case.contribution()
-            });
+        let mut give = |contribution: Contribution| {
+            let contribution = Arc::new(contribution);
             self.given_bytes += contribution.weight();
             self.made_bytes += contribution.weight() as u64;
-            *given = Some(Arc::clone(&contribution));
             self.gifts.push(Gift {
                 at,
                 receivers,
-                contribution,
+                contribution: Arc::clone(&contribution),
             });
+            Some(contribution)
+        };
+        // The home of an open record needs only its outcome.
+        let tells_outcome = case.view.is_open && !receivers.is_empty();
+        if is_new && !receivers.is_empty() && !tells_outcome {
+            *given = give(
+                repeated
+                    .as_ref()
+                    .map_or_else(|| case.contribution(), |_| Contribution::Repeated),
+            );
         }
         case.view.given = given.as_deref();
-        match repeated.map_or_else(|| case.verdict(announce, &mut self.sums), Verdict::Ended) {
-            Verdict::Ended(computed) => {
-                self.ended.push(computed.settlement().clone());
-                Some(computed)
-            }
-            Verdict::Done(computed) => Some(computed),
-            Verdict::Pending => None,
+        let run = || {
+            let known = effects.take().map(|effects| *effects);
+            known.is_none().then(|| announce(at));
+            known
+        };
+        let (computed, is_home) = match repeated.map_or_else(|| case.verdict(run, &mut self.sums), Verdict::Ended) {
+            Verdict::Ended(computed) => (computed, true),
+            Verdict::Done(computed) => (computed, false),
+            Verdict::Pending => return None,
+        };
+        if tells_outcome {
+            *given = give(Contribution::Target(Some(Ended {
+                effective: at,
+                content: Content::UNKNOWN,
+                outcome: computed.settlement().outcome.clone(),
+            })));
         }
+        if computed.price() >= COSTLY_FROM && (is_home || tells_outcome) {
+            self.prices.push((at, computed.price()));
+        }
+        self.ended.extend(is_home.then(|| computed.settlement().clone()));
+        Some(computed)
     }
 
     /// Announces this group's keys in the next records, see [`Versions::expect`].

@@ -9,10 +9,13 @@ use super::super::serial::SerialExecutor;
 use super::super::steps::Computed;
 use super::views::Whole;
 use crate::groups::{Contribution, Given, GroupBug, Layout, PairSum, Route};
+use crate::id::GroupId;
+use crate::key::{Key, Value};
 use crate::limits::CONTRIBUTION_BYTES_MAX;
 use crate::query::Scan;
 use crate::store::Versions;
-use crate::thunk::{Effects, Resolve};
+use crate::thunk::marks::{Mark, copy_of, is_copied, original_of};
+use crate::thunk::{Effects, Order, Resolve};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Ended, Transaction};
 
@@ -21,6 +24,8 @@ pub(super) struct Case<'a, V> {
     pub(super) at: Timestamp,
     pub(super) transaction: &'a Transaction,
     pub(super) route: Route,
+    /// The group in which it is open.
+    pub(super) open: Option<GroupId>,
     pub(super) layout: &'a Layout,
     pub(super) executor: &'a SerialExecutor<V>,
     pub(super) journal: &'a Journal,
@@ -79,9 +84,9 @@ impl<V: Versions> Case<'_, V> {
         self.executor.ledger().first(target)
     }
 
-    /// The verdict on a record that is not repeated. `announce` is called before the thunk runs.
-    /// If other groups run it too, `sums` gets what is compared with them.
-    pub(super) fn verdict(&self, announce: impl FnOnce(Timestamp), sums: &mut Vec<PairSum>) -> Verdict {
+    /// The verdict on a record that is not repeated. `run` is called before the thunk runs, and may
+    /// know its effects. If other groups run it too, `sums` gets what is compared with them.
+    pub(super) fn verdict(&self, run: impl FnOnce() -> Option<Effects>, sums: &mut Vec<PairSum>) -> Verdict {
         let (group, received) = (self.view.own.group, self.view.received);
         let is_planted = |bug| self.layout.is_planted(bug);
         let is_void = received.iter().any(|(_, given)| *given == Given::Absent) && !is_planted(GroupBug::HeldIsPresent);
@@ -104,16 +109,22 @@ impl<V: Versions> Case<'_, V> {
         if !missing.is_empty() {
             return Verdict::Pending;
         }
-        announce(self.at);
-        let mut computed = self.evaluate();
+        let mut computed = match self.open {
+            Some(open) if open != group => return self.told(),
+            _ => self.evaluate(run()),
+        };
         let partners = self.route.evaluators.without(group);
         // Groups on the same nodes have the same code.
-        if !partners.is_empty() && !self.layout.is_uniform() {
+        if !partners.is_empty() && !self.layout.is_uniform() && self.open.is_none() {
             let digest = digest_of_record(computed.settlement(), computed.writes());
             sums.extend(partners.iter().map(|partner| PairSum::of(self.at.hlc, partner, digest)));
         }
+        if Mark::among(&self.transaction.footprint.reads).any(|mark| mark == Mark::Everywhere) {
+            let copies = self.copies(&computed);
+            computed = computed.writing(copies);
+        }
         if self.route.is_across() {
-            computed.retain_writes(|key| self.layout.map().owner(key) == group);
+            computed.retain_writes(|key| self.layout.map().owner(key) == group || Order::is_under(key));
         }
         match self.is_home() {
             true => Verdict::Ended(computed),
@@ -121,7 +132,39 @@ impl<V: Versions> Case<'_, V> {
         }
     }
 
-    fn evaluate(&self) -> Computed {
+    /// The verdict of the home on a record that is open in another group.
+    fn told(&self) -> Verdict {
+        let told = self.view.contributions().find_map(|contribution| match contribution {
+            Contribution::Target(ended) => ended.clone(),
+            Contribution::Values(_) | Contribution::TooLarge | Contribution::Repeated => None,
+        });
+        let Some(Ended { outcome, .. }) = told else {
+            return Verdict::Done(Computed::passed(self.at, self.transaction.id));
+        };
+        let (writes, cost) = Default::default();
+        Verdict::Ended(Computed::evaluated(
+            self.at,
+            self.transaction,
+            Effects { outcome, writes, cost },
+        ))
+    }
+
+    /// The writes that keep this group's copies equal to what a record leaves of the originals.
+    fn copies(&self, computed: &Computed) -> Vec<(Key, Option<Value>)> {
+        let mut copies = Vec::new();
+        for (key, value) in computed.writes() {
+            if is_copied(key) {
+                copies.push((copy_of(self.view.own.group, key), value.clone()));
+            } else if let Some(Order::Delete(ranges)) = value.as_ref().and_then(|value| Order::of(key, value)) {
+                let is_deleted = |key: Key| ranges.iter().any(|range| range.contains(&key));
+                let all = self.view.own.copies().into_iter().map(|(copy, _)| (copy, None));
+                copies.extend(all.filter(|(copy, _)| original_of(copy).is_some_and(is_deleted)));
+            }
+        }
+        copies
+    }
+
+    fn evaluate(&self, known: Option<Effects>) -> Computed {
         let (at, transaction) = (self.at, self.transaction);
         let mut contributions = self.view.contributions();
         if Resolve::is(&transaction.thunk) {
@@ -138,7 +181,7 @@ impl<V: Versions> Case<'_, V> {
             });
         }
         let effects = self.journal.recall(at, transaction).unwrap_or_else(|| {
-            let evaluated = self.executor.registry().evaluate(transaction, at, &self.view);
+            let evaluated = known.map_or_else(|| self.executor.registry().evaluate(transaction, at, &self.view), Ok);
             let effects = evaluated.expect("a group stops before a record whose code is not declared");
             if self.executor.versions().failure().is_none() {
                 self.journal.note(at, transaction, &effects);

@@ -5,11 +5,12 @@ use std::convert::Infallible;
 use super::super::schedule::{Schedule, merged};
 use crate::groups::{Contribution, Given, GroupMap, Values};
 use crate::id::GroupId;
-use crate::key::{Direction, Key, KeyRange};
+use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES};
 use crate::query::{Query, Scan};
 use crate::store::{Portion, Versions};
-use crate::thunk::{Reservations, View};
+use crate::thunk::marks::{copies, copy_of, original_of};
+use crate::thunk::{Live, Order, Reservations, View};
 use crate::time::Timestamp;
 use crate::transaction::{Footprint, Versioned};
 
@@ -22,10 +23,10 @@ pub(super) struct Own<'a, V> {
     pub(super) at: Timestamp,
 }
 
-impl<V: Versions> Own<'_, V> {
+impl<V: Versions> View for Own<'_, V> {
     fn get(&self, key: &Key) -> Option<Versioned> {
         // No record declares the rows of its contribution, so no reader would wait for them.
-        if key.is_system() && *key != Reservations::key() {
+        if key.is_system() && !Reservations::is_under(key) && !Order::is_under(key) && original_of(key).is_none() {
             return None;
         }
         match self.schedule.written(key, self.at) {
@@ -41,27 +42,38 @@ impl<V: Versions> Own<'_, V> {
         let Ok(found) = merged(&written, (&range, portion, direction), stored);
         found
     }
+}
 
-    /// The group's entries for these keys and ranges, in their order. Each range ends once its
-    /// entries weigh more than `bytes`.
+impl<V: Versions> Own<'_, V> {
+    /// The group's copies of the catalog. All earlier writers of these must be applied.
+    pub(super) fn copies(&self) -> Vec<(Key, Versioned)> {
+        self.versions
+            .scan(&copies(self.group), self.at, usize::MAX, Direction::Forward)
+    }
+
+    /// The group's entries in `view` for these keys and ranges, in their order. Each range ends
+    /// once its entries weigh more than `bytes`.
     fn entries<'k>(
         &self,
+        view: &dyn View,
         keys: impl Iterator<Item = &'k Key>,
         scans: impl Iterator<Item = Scan>,
         bytes: usize,
     ) -> impl Iterator<Item = (Key, Versioned)> {
         let owned = keys.filter(|key| self.map.owner(key) == self.group);
-        let of_keys = owned.filter_map(|key| Some((key.clone(), self.get(key)?)));
+        let of_keys = owned.filter_map(|key| Some((key.clone(), view.get(key)?)));
         of_keys.chain(scans.flat_map(move |scan| {
             let entries = scan.limit.min(bytes / ENTRY_BYTES + 1);
-            self.scan(&scan.range, Portion { entries, bytes }, scan.direction)
+            view.scan(&scan.range, Portion { entries, bytes }, scan.direction)
         }))
     }
 
     /// What the group has of a query, up to the entry that fills [a page](Values::page_bytes).
     pub(super) fn page(&self, query: &Query) -> Values {
         let (mut taken, mut bytes) = (Vec::new(), 0);
+        let (stored, now) = (self, self.at.hlc);
         for entry in self.entries(
+            &Live { stored, now },
             query.keys.iter(),
             query.ranges.iter().cloned(),
             Values::page_bytes(query),
@@ -82,7 +94,7 @@ impl<V: Versions> Own<'_, V> {
         scans: impl Iterator<Item = Scan>,
     ) -> Option<Values> {
         let mut room = CONTRIBUTION_BYTES_MAX;
-        let fitting = self.entries(keys, scans, CONTRIBUTION_BYTES_MAX).map(|entry| {
+        let fitting = self.entries(self, keys, scans, CONTRIBUTION_BYTES_MAX).map(|entry| {
             room = room.checked_sub(Values::weight_of(&entry))?;
             Some(entry)
         });
@@ -95,6 +107,8 @@ impl<V: Versions> Own<'_, V> {
 pub(super) struct Whole<'a, V> {
     pub(super) own: Own<'a, V>,
     pub(super) footprint: &'a Footprint,
+    /// Whether the record is open in this group, and so sees all of its keys too.
+    pub(super) is_open: bool,
     pub(super) received: &'a [(GroupId, Given)],
     /// This group's contribution, if it has made one. Then its versions are not read again.
     pub(super) given: Option<&'a Contribution>,
@@ -110,7 +124,7 @@ impl<V> Whole<'_, V> {
         received.chain(self.given)
     }
 
-    fn values(&self) -> impl Iterator<Item = &Values> {
+    pub(super) fn values(&self) -> impl Iterator<Item = &Values> {
         self.contributions().filter_map(|contribution| match contribution {
             Contribution::Values(values) => Some(values),
             Contribution::TooLarge | Contribution::Repeated | Contribution::Target(_) => None,
@@ -123,8 +137,22 @@ impl<V: Versions> View for Whole<'_, V> {
         true
     }
 
+    fn is_in(&self, group: GroupId, key: &Key) -> bool {
+        self.own.map.is_in(group, key)
+    }
+
+    fn is_all_in(&self, group: GroupId, range: &KeyRange) -> bool {
+        self.own.map.is_all_in(group, range)
+    }
+
+    fn catalog(&self, key: &Key) -> Option<Value> {
+        self.own.get(&copy_of(self.own.group, key)).map(|found| found.value)
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
-        if !self.footprint.may_read(key) {
+        if self.is_open && self.own.map.owner(key) == self.own.group {
+            self.own.get(key)
+        } else if !self.footprint.may_read(key) {
             None
         } else if self.given.is_none() && (self.received.is_empty() || self.own.map.owner(key) == self.own.group) {
             self.own.get(key)
@@ -134,7 +162,7 @@ impl<V: Versions> View for Whole<'_, V> {
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
-        if !self.footprint.may_scan(range) {
+        if !self.is_open && !self.footprint.may_scan(range) {
             return Vec::new();
         }
         let range = range.of_users();

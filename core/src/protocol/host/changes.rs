@@ -72,9 +72,10 @@ impl Step<'_> {
         let (layout, own) = (&self.host.layout, self.root.id());
         let refused = |what: &str| Err(Refusal::NotWithGroups { what: what.into() });
         let checked = match (change, layout.seating()) {
-            (Change::Skip(_), _) if layout.is_uniform() => Ok(()),
-            (Change::Skip(_), _) => return refused("skipping a transaction across groups on different nodes"),
-            (Change::Place(_), _) | (_, None) => return refused("changing the members or coordinators"),
+            (Change::Skip(_), _) => Ok(()),
+            (Change::Place(_), _) | (_, None) => {
+                return refused("choosing the coordinators, or changing the members of an embedded database");
+            }
             (Change::Leave(node), _) => layout.held_by(*node).iter().next().map_or(Ok(()), |group| {
                 let (node, group) = (*node, group.number());
                 Err(SeatingError::Holds { node, group })

@@ -11,6 +11,7 @@ use super::{Leaving, Step};
 use crate::codec;
 use crate::groups::{GroupSet, Values};
 use crate::id::{GroupId, NodeId};
+use crate::time::Timestamp;
 use crate::transaction::{Abort, Outcome, Settlement};
 
 impl Step<'_> {
@@ -18,11 +19,7 @@ impl Step<'_> {
         match input {
             Input::Receive { from, messages } => self.on_frame(from, messages),
             Input::Submit { request, transaction } => self.on_submit(request, transaction),
-            Input::Read { request, mode, query } => {
-                if let Err(refusal) = self.on_read(request, mode, query) {
-                    self.refuse(request, refusal);
-                }
-            }
+            Input::Read { request, mode, query } => self.on_read(request, mode, query, false),
             Input::Change { request, change } => self.on_change(request, change),
             Input::Resign => self.host.leaving = self.host.leaving.max(Leaving::Finishing),
             Input::Persisted(mark) => self.on_persisted(mark),
@@ -162,6 +159,12 @@ impl Step<'_> {
                     group.on_keeps(from, above, self.now.monotonic);
                 }
             }
+            HostMessage::Prices(group, prices) if speaks_for(group) => self.on_prices(prices),
+            HostMessage::Stopped(at, evaluators) if speaks_for(GroupId::ROOT) => {
+                self.host
+                    .stopped
+                    .note(at, evaluators.into_iter().collect(), self.now.monotonic);
+            }
             _ => self.root.count_stranger(),
         }
     }
@@ -186,6 +189,15 @@ impl Step<'_> {
             // Only members speak for a group, and one that may be wrong tells nothing of its state.
             _ if !node.is_member() || node.check_answers(self.now.monotonic).is_err() => {}
             News::Ended(settlements) => self.tell_fronts(group, settlements),
+            News::Priced(prices) => {
+                for priced @ (Timestamp { node: front, .. }, _) in prices {
+                    match self.host.layout.beside(front, group) == self.root.id() {
+                        _ if front == self.root.id() => self.on_prices(vec![priced]),
+                        true => self.host.frames.add(front, HostMessage::Prices(group, vec![priced]), 0),
+                        false => {}
+                    }
+                }
+            }
             News::Gave(gifts) => self.push(group, &gifts),
             News::Answered(to, given) => self.give(group, to, given),
             News::Informed(id, answer) => {

@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use super::super::{Doubt, Effect, Refusal, Reply};
 use super::Step;
+use crate::codec::encoded_len;
 use crate::groups::{Forget, GroupBug, Route};
 use crate::id::{GroupId, NodeId, RequestId};
+use crate::limits::{FOOTPRINT_KEYS_MAX, RECORD_BYTES_MAX};
 use crate::names::tracing;
 use crate::thunk::Resolve;
 use crate::time::{Hlc, Monotonic, Timestamp};
@@ -29,6 +31,8 @@ pub(super) struct Issuing {
     evaluated: BTreeMap<GroupId, Hlc>,
     /// For each group, the contributions that this front's transactions have left there.
     litter: BTreeMap<GroupId, Litter>,
+    /// The prices of the costly transactions that were answered since the driver last asked.
+    pub(super) prices: Vec<(Timestamp, u64)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +41,8 @@ struct Submission {
     route: Route,
     /// Whether an earlier record of it may have taken effect. Then it cannot be refused.
     is_doubtful: bool,
+    /// The bytes that its thunk has touched, if they are many.
+    price: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -71,7 +77,7 @@ impl Issuing {
 }
 
 impl Step<'_> {
-    pub(super) fn on_submit(&mut self, request: RequestId, transaction: Transaction) {
+    pub(super) fn on_submit(&mut self, request: RequestId, mut transaction: Transaction) {
         let (issuing, limit) = (&self.host.issuing, self.root.profile().submissions_max);
         if self.host.is_resigning() {
             return self.refuse(request, Refusal::Resigned { node: self.root.id() });
@@ -80,12 +86,26 @@ impl Step<'_> {
             let what = "transactions wait for their evaluation".into();
             return self.refuse(request, Refusal::Overloaded { what, limit });
         }
+        let is_marked = self.host.layout.mark(&mut transaction);
+        if is_marked
+            && (transaction.footprint.len() > FOOTPRINT_KEYS_MAX || encoded_len(&transaction) > RECORD_BYTES_MAX)
+        {
+            let reason = "its record leaves no room to name its groups; split the transaction".to_owned();
+            return self.refuse(
+                request,
+                Refusal::NotAdmitted {
+                    node: self.root.id(),
+                    reason,
+                },
+            );
+        }
         let route = Route::of(&transaction, self.host.layout.map());
         self.try_issue(
             Submission {
                 request,
                 route,
                 is_doubtful: false,
+                price: None,
             },
             transaction,
         );
@@ -96,6 +116,7 @@ impl Step<'_> {
             request,
             route,
             is_doubtful,
+            ..
         } = submission;
         match self
             .check_route(route, &transaction)
@@ -172,6 +193,10 @@ impl Step<'_> {
             (*all, *across) = (*all + 1, *across + u64::from(submission.route.is_across()));
             self.with(group, |state, process, _| state.place(process, &record, now));
         }
+        self.host
+            .group_mut(submission.route.home)
+            .node
+            .begin_trace(&record, now.monotonic);
         let before = self.host.issuing.issued.insert(hlc, (submission, record));
         assert!(before.is_none(), "I-20: two transactions at {hlc}");
         for group in groups.iter().filter(|_| submission.route.is_across()) {
@@ -192,9 +217,25 @@ impl Step<'_> {
             return;
         }
         if let Some((submission, _)) = issuing.issued.remove(&hlc) {
+            issuing
+                .prices
+                .extend(submission.price.map(|price| (settlement.record, price)));
+            self.host
+                .group_mut(submission.route.home)
+                .node
+                .end_trace(&settlement, self.now.monotonic);
             self.reply(submission.request, Reply::Settled(settlement));
         } else if let Some((&group, &litter)) = issuing.litter.iter().find(|(_, litter)| litter.issued == hlc) {
             self.forget(group, litter.forgotten);
+        }
+    }
+
+    /// Notes what this front's transactions have cost.
+    pub(super) fn on_prices(&mut self, prices: Vec<(Timestamp, u64)>) {
+        for (at, price) in prices {
+            if let Some((submission, _)) = self.host.issuing.issued.get_mut(&at.hlc) {
+                submission.price = Some(price);
+            }
         }
     }
 

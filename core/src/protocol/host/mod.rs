@@ -21,6 +21,7 @@ mod issuing;
 mod pairs;
 mod reading;
 mod replicas;
+mod stops;
 mod tasks;
 
 use std::collections::BTreeMap;
@@ -33,7 +34,9 @@ use super::config::{Membership, NodeConfig, Profile, Start};
 use super::message::{HostMessage, Message};
 use super::node::{GroupState, Node, Process};
 use super::{Effect, Input, LogEntry, Placement, Recovered, Refusal};
-use crate::groups::{GroupBug, GroupSet, Layout, Route};
+use super::{ReadMode, Trace};
+use crate::groups::{GroupBug, GroupSet, Layout};
+use crate::id::TransactionId;
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use changes::Changes;
@@ -64,6 +67,7 @@ pub struct Host {
     exchange: Exchange,
     pairs: Pairs,
     changes: Changes,
+    stopped: stops::Stopped,
     /// Whether a majority of the root group has answered this run.
     is_settled_in: bool,
     leaving: Leaving,
@@ -178,6 +182,7 @@ impl Host {
             followed: None,
             profile: config.profile.clone(),
             changes: Changes::default(),
+            stopped: stops::Stopped::default(),
             groups,
             issuing: Issuing::default(),
             reading: Reading::default(),
@@ -232,6 +237,7 @@ impl Host {
                 attempt,
                 question,
             } => step.inquire((group, attempt), request, question),
+            HostInput::Gather { request, at, query } => step.on_read(request, ReadMode::At(at), query, true),
             HostInput::Resume(groups) => step.resume(groups),
             HostInput::News(news) => news.into_iter().for_each(|(group, news)| step.on_news(group, news)),
         }
@@ -354,16 +360,15 @@ impl Host {
         self.groups.values_mut().for_each(|group| group.node.plant(bug));
     }
 
-    /// The records before which groups have stopped, and whether each may have been evaluated here.
-    fn stops(&self, root: &Node) -> BTreeMap<Timestamp, bool> {
-        let judge = |at| {
-            let transaction = self.nodes().find_map(|(_, node)| node.transaction_at(at))?;
-            let evaluators = Route::of(transaction, self.layout.map()).evaluators;
-            let mut nodes = self.nodes().filter(|(group, _)| evaluators.contains(*group));
-            Some((at, nodes.any(|(_, node)| node.may_have_evaluated(at))))
-        };
-        let stops = self.nodes().filter_map(|(_, node)| Some(node.stands_before()?.at));
-        stops.chain(root.may_skip()).filter_map(judge).collect()
+    /// Removes and returns the traces of the transactions that this front has answered.
+    pub(crate) fn take_traces(&mut self) -> impl Iterator<Item = (TransactionId, Trace)> {
+        self.groups.values_mut().flat_map(|group| group.node.take_traces())
+    }
+
+    /// Removes and returns the prices of the costly ones among them, ascending.
+    pub(crate) fn take_prices(&mut self) -> Vec<(Timestamp, u64)> {
+        self.issuing.prices.sort_unstable();
+        std::mem::take(&mut self.issuing.prices)
     }
 
     fn group_mut(&mut self, group: GroupId) -> &mut Group {
@@ -415,6 +420,7 @@ impl Step<'_> {
             self.look_at_pairs();
             self.look_at_changes();
             self.look_at_learners();
+            self.look_at_stops();
         }
         if now >= self.host.release_at {
             self.host.release_at = now.plus(self.root.profile().active_tick);

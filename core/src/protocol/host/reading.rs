@@ -41,6 +41,8 @@ struct Read {
     groups: GroupSet,
     values: Values,
     since: Monotonic,
+    /// Whether members are asked. Otherwise the reader reads the replicas here.
+    is_gathered: bool,
     /// How often members were asked, and when to ask the next ones.
     attempts: u32,
     due_at: Monotonic,
@@ -63,7 +65,13 @@ impl Reading {
 }
 
 impl Step<'_> {
-    pub(super) fn on_read(&mut self, request: RequestId, mode: ReadMode, query: Query) -> Result<(), Refusal> {
+    pub(super) fn on_read(&mut self, request: RequestId, mode: ReadMode, query: Query, is_gathered: bool) {
+        if let Err(refusal) = self.try_read(request, mode, query, is_gathered || !self.host.layout.is_uniform()) {
+            self.refuse(request, refusal);
+        }
+    }
+
+    fn try_read(&mut self, request: RequestId, mode: ReadMode, query: Query, is_gathered: bool) -> Result<(), Refusal> {
         check_size(&query)?;
         self.root.check_serves()?;
         let (layout, now) = (&self.host.layout, self.now);
@@ -73,7 +81,7 @@ impl Step<'_> {
                 limit: READS_WAITING_MAX,
             });
         }
-        if !layout.is_uniform() && codec::encoded_len(&query) > CONTRIBUTION_BYTES_MAX {
+        if is_gathered && codec::encoded_len(&query) > CONTRIBUTION_BYTES_MAX {
             let what = format!("the keys of the query have {} bytes", codec::encoded_len(&query));
             return Err(Refusal::TooLarge {
                 what,
@@ -95,6 +103,7 @@ impl Step<'_> {
             groups,
             values: Values::default(),
             since: now.monotonic,
+            is_gathered,
             attempts: 0,
             due_at: Monotonic::NEVER,
         };
@@ -148,7 +157,7 @@ impl Step<'_> {
             .unplaced
             .remove(&request)
             .expect("the host has made the request");
-        if !self.host.layout.is_uniform() {
+        if read.is_gathered {
             if read.groups.is_empty() {
                 return self.out.gathered.push(Gathered {
                     request,
@@ -284,9 +293,11 @@ impl Step<'_> {
         }
         if std::mem::take(&mut reading.has_news) && self.host.layout.is_uniform() {
             let is_ready = |(at, _): &(Hlc, _), read: &mut Read| {
-                read.groups
-                    .iter()
-                    .all(|group| groups[&group].node.readable() >= Some(*at))
+                !read.is_gathered
+                    && read
+                        .groups
+                        .iter()
+                        .all(|group| groups[&group].node.readable() >= Some(*at))
             };
             let ready = reading.placed.extract_if(.., is_ready);
             self.out

@@ -33,6 +33,15 @@ pub enum HostInput {
     /// Take transactions over these groups again, although their results have differed. They are
     /// ascending.
     Resume([GroupId; 2]),
+    /// Read at a snapshot, and return the values as [`Gathered`] even if all groups are here.
+    Gather {
+        /// Identifies the answer.
+        request: RequestId,
+        /// The snapshot.
+        at: Hlc,
+        /// What to read.
+        query: Query,
+    },
 }
 
 /// What a host wants its driver to do, in the order of the fields.
@@ -126,6 +135,8 @@ pub enum News {
     Informed(ReadId, Value),
     /// Nothing is left of the replica.
     Deleted,
+    /// These costly transactions have touched so many bytes.
+    Priced(Vec<(Timestamp, u64)>),
 }
 
 /// What a checker sees of a step of a host.

@@ -327,7 +327,7 @@ impl GroupState {
             }
             // Another choice may have followed. Otherwise two nodes that each waited for their own
             // choice to stay in force would end one epoch after the other.
-            None if self.is_placed() => self.reconfiguration.end(),
+            None if self.reconfiguration.is_made_by(&self.decrees) => self.reconfiguration.end(),
             None => self.reconfiguration.progress(
                 self.period.membership(),
                 is_complete,
@@ -364,15 +364,6 @@ impl GroupState {
         };
         self.succession.aim(aim, now.monotonic);
         effects.extend(answer.map(|(request, reply)| Effect::Reply { request, reply }));
-    }
-
-    /// Whether a decree contains the choice of coordinators that was requested here.
-    fn is_placed(&self) -> bool {
-        let Some((placement, since)) = self.reconfiguration.places() else {
-            return false;
-        };
-        let mut later = self.decrees.iter().rev().take_while(|decree| decree.epoch > since);
-        later.any(|decree| decree.placement == *placement)
     }
 
     /// If this node is being shut down and has answered all its own requests, it promises to issue

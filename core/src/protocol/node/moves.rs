@@ -107,7 +107,9 @@ impl Node {
     /// rises when they outgrow their limit, and the learner then needs another snapshot anyway.
     pub(crate) fn kept_for_learners(&self) -> Option<Hlc> {
         let needed = self.state.needed_by_learners().filter(|_| self.is_member())?;
-        let dropped = self.streams_held().map(|(_, _, stream)| stream.dropped());
+        let dropped = self
+            .streams_held()
+            .filter_map(|(_, _, stream)| stream.has_dropped().then(|| stream.dropped()));
         Some(dropped.fold(needed, Hlc::max).min(self.state.flushed()))
     }
 }

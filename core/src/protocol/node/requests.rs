@@ -13,6 +13,7 @@ use crate::id::{NodeId, RequestId, TransactionId};
 use crate::limits::QUERY_PARTS_MAX;
 use crate::names::tracing;
 use crate::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
+use crate::transaction::Settlement;
 use crate::transaction::{LOG_TARGET, Record, Transaction};
 
 /// A node keeps up if it has evaluated everything that is older than this.
@@ -23,6 +24,17 @@ impl Node {
     /// the last call.
     pub fn take_traces(&mut self) -> impl Iterator<Item = (TransactionId, Trace)> {
         self.state.traces.take_ended()
+    }
+
+    /// Follows a record that the host has issued, and whose home is this group.
+    pub(crate) fn begin_trace(&mut self, record: &Record, now: Monotonic) {
+        self.state.traces.begin(&record.transaction, record.hlc, now);
+    }
+
+    /// Notes that the host has its outcome.
+    pub(crate) fn end_trace(&mut self, settlement: &Settlement, now: Monotonic) {
+        let own = self.id();
+        self.state.traces.end(own, std::slice::from_ref(settlement), now);
     }
 
     /// The reads whose snapshots lie within the batches that are out, each with its snapshot. If no

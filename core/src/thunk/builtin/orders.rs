@@ -15,8 +15,8 @@ use crate::transaction::{Abort, Footprint, ThunkId};
 /// It has no bound on its cost, and works on a full disk. A large range is deleted without being
 /// read, and its space returns once no snapshot needs the rows. Watches see a deletion of each key.
 ///
-/// It cannot be called by another thunk or end a staged transaction, and a database with groups
-/// refuses it. It knows nothing of tables: delete the ranges of their indexes too.
+/// It cannot be called by another thunk or end a staged transaction. With groups it needs all of
+/// them. It knows nothing of tables: delete the ranges of their indexes too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRange {
     /// The keys to remove.
@@ -162,9 +162,17 @@ impl Order {
         [DeleteRange::NAME, DeleteRanges::NAME, Collect::NAME, Restoring::NAME].contains(&&*thunk.name)
     }
 
+    /// Whether orders are written to `key`. Each group that runs the thunk obeys them.
+    pub(crate) fn is_under(key: &Key) -> bool {
+        matches!(
+            key.as_bytes().strip_prefix(&SYSTEM_PREFIX),
+            Some(b"deleted" | b"collected" | b"restored")
+        )
+    }
+
     /// The order in a write, if it is one.
     pub(crate) fn of(key: &Key, value: &Value) -> Option<Self> {
-        if !key.is_system() {
+        if !Self::is_under(key) {
             None
         } else if *key == DeleteRange::key() {
             decode_plain(value.as_bytes()).ok().map(Self::Delete)

@@ -2,6 +2,7 @@
 
 use plimsoll::groups::{GroupMap, GroupsError, Layout, Rule};
 use plimsoll::id::NodeId;
+use plimsoll_workload::open::ranges_of_queue;
 use plimsoll_workload::{WorkloadKind, ranges_of};
 
 use super::{Places, Problems};
@@ -35,7 +36,7 @@ pub(super) fn lay_out(scenario: &Scenario, topology: &Topology, problems: &mut P
     if problems.0.len() > before {
         return None;
     }
-    let mut layout = layout_of(groups, &scenario.first_members(), topology)
+    let mut layout = layout_of(scenario, groups, topology)
         .map_err(|error| problems.add("world.groups", error.to_string()))
         .ok()?;
     if !scenario.spares().is_empty() || !scenario.faults.change.is_empty() {
@@ -61,13 +62,20 @@ pub(super) fn lay_out(scenario: &Scenario, topology: &Topology, problems: &mut P
     Some(layout)
 }
 
-fn layout_of(groups: &GroupsConfig, all: &[u32], topology: &Topology) -> Result<Layout, GroupsError> {
-    let placed = groups
-        .place
-        .iter()
-        .flat_map(|keys| ranges_of(keys.from..keys.until).map(|range| Rule::in_group(range, keys.group)));
+/// How many queues one entry of `place` covers. Each needs rules of its own.
+const QUEUES_PLACED: usize = 1_000;
+
+fn layout_of(scenario: &Scenario, groups: &GroupsConfig, topology: &Topology) -> Result<Layout, GroupsError> {
+    let has_queues = matches!(scenario.workload.kind, WorkloadKind::Queue | WorkloadKind::Mixed);
+    let placed = groups.place.iter().flat_map(|keys| {
+        let queues = (keys.from..keys.until).take(QUEUES_PLACED).flat_map(ranges_of_queue);
+        let ranges = ranges_of(keys.from..keys.until)
+            .into_iter()
+            .chain(queues.filter(|_| has_queues));
+        ranges.map(|range| Rule::in_group(range, keys.group))
+    });
     let map = GroupMap::new(groups.count, placed.chain(groups.rules.iter().cloned()))?;
-    let all = all.to_vec();
+    let all = scenario.first_members();
     let fronts = if groups.fronts.is_empty() { &all } else { &groups.fronts };
     let is_dealt = |number: &u32| all.contains(number) && (fronts.len() == all.len() || !fronts.contains(number));
     let of_region = |region| {
@@ -142,11 +150,6 @@ fn check_spans(scenario: &Scenario, groups: &GroupsConfig, problems: &mut Proble
 fn check_supported(scenario: &Scenario, problems: &mut Problems) {
     let faults = &scenario.faults;
     for (key, is_used, why) in [
-        (
-            "workload.kind",
-            scenario.workload.parts().iter().any(|(_, part)| part.kind.is_open()),
-            "there are no open transactions",
-        ),
         (
             "faults.change",
             faults.change.iter().any(|change| change.coordinators.is_some()),

@@ -87,7 +87,8 @@ impl Host {
             return None;
         };
         let layout = driver.host()?.layout();
-        let transaction = client::admit(driver.registry(), *id, thunk.clone(), arguments.clone()).ok()?;
+        let mut transaction = client::admit(driver.registry(), *id, thunk.clone(), arguments.clone()).ok()?;
+        layout.mark(&mut transaction);
         Some(layout.members(Route::of(&transaction, layout.map()).home))
     }
 

@@ -11,13 +11,14 @@ use std::sync::Arc;
 
 use plimsoll::driver::{Answer, Done, Input, Question, Report, Work};
 use plimsoll::groups::Layout;
+use plimsoll::handoff::Batch;
 use plimsoll::id::GroupId;
 use plimsoll::protocol::Effect;
 use plimsoll::protocol::host::{self, News};
 use plimsoll::thunk::is_submitted_by_nodes;
 
 use super::super::event::{Event, content_of};
-use super::super::outside::Outside;
+use super::super::outside::{Noted, Outside};
 use super::super::storage::{Bounds, snapshots_in};
 use super::replicas::Trail;
 use super::{Caller, Host};
@@ -101,6 +102,17 @@ impl Load {
     }
 }
 
+/// Notes the transactions of a batch that nodes have submitted by themselves.
+fn note_own(batch: &Batch, noted: Option<&Noted>) {
+    if let Some(noted) = noted {
+        let all = batch.records.iter().map(|(_, record)| &record.transaction);
+        noted.borrow_mut().extend(
+            all.filter(|one| is_submitted_by_nodes(one))
+                .map(|one| (one.id, one.clone())),
+        );
+    }
+}
+
 impl Host {
     /// The driver hands out a task.
     pub(super) fn work(&mut self, task: Task, outside: &mut Outside) {
@@ -137,13 +149,7 @@ impl Host {
         match &mut task {
             Task::Work(Work::Evaluate { batch, .. }) => {
                 self.executor.work(batch.records.len() as u64 * prices.evaluation);
-                if let Some(noted) = &outside.of_schedule {
-                    let all = batch.records.iter().map(|(_, record)| &record.transaction);
-                    noted.borrow_mut().extend(
-                        all.filter(|one| is_submitted_by_nodes(one))
-                            .map(|one| (one.id, one.clone())),
-                    );
-                }
+                note_own(batch, outside.of_schedule.as_ref());
                 if let Some(planted) = outside.planted {
                     planted.reorder(self.place, Arc::make_mut(batch));
                 }
@@ -161,6 +167,11 @@ impl Host {
             }
             Task::Work(Work::DiscardChunks) => running.desk.snapshot_bytes = 0,
             Task::Work(Work::Groups { tasks, .. }) => {
+                for (_, task) in tasks.iter() {
+                    if let host::Task::Evaluate { batch, .. } = task {
+                        note_own(batch, outside.of_schedule.as_ref());
+                    }
+                }
                 let load = Load::of(tasks, self.storage.layout());
                 running.desk.snapshot_bytes += load.snapshot_bytes;
                 self.executor.work(

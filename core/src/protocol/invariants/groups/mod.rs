@@ -117,7 +117,7 @@ impl Watcher {
                     }
                 }
             }
-            Seen::HostInput(_, HostInput::Inquire { .. } | HostInput::Resume(_)) => {}
+            Seen::HostInput(_, HostInput::Inquire { .. } | HostInput::Resume(_) | HostInput::Gather { .. }) => {}
             Seen::Input(node, group, input) => self.in_group(group, |watcher| watcher.on_input(node, input)),
             Seen::Step(group, node, effects) => {
                 self.in_group(group, |watcher| watcher.on_step(node, effects));
@@ -214,6 +214,7 @@ impl Look<'_> {
             | News::Forgotten(_)
             | News::Summed(_)
             | News::Deleted
+            | News::Priced(_)
             | News::Informed(..) => {}
         }
     }

@@ -1,0 +1,109 @@
+//! What a front adds to the footprint of a transaction, so that the footprint alone gives its
+//! [route](super::Route). Tests: `tests/groups/open.rs`, and `sim/tests/groups.rs`.
+
+use std::sync::Arc;
+
+use super::layout::Layout;
+use super::planted::GroupBug;
+use super::set::GroupSet;
+use crate::id::{GroupId, TransactionId};
+use crate::key::Key;
+use crate::thunk::marks::{Mark, is_copied};
+use crate::thunk::{Collect, Guarded, Order, Registry, Reservations, Thunk, Wrapped};
+use crate::transaction::{Footprint, Transaction};
+
+impl Layout {
+    /// Tells the handles that use `registry` of these groups.
+    #[doc(hidden)]
+    pub fn divide(self: &Arc<Self>, registry: &mut Registry) {
+        registry.set_layout(Arc::clone(self) as _);
+    }
+
+    /// The groups that `registry` was [told](Layout::divide) of.
+    pub(crate) fn of(registry: &Registry) -> Option<&Self> {
+        registry.layout()?.downcast_ref()
+    }
+
+    /// The home of a transaction whose keys may differ from start to start (I-34). It follows from
+    /// the time in the id, which all attempts share. An embedded database may have outcomes of an
+    /// earlier release, which kept them all in the first group.
+    pub(crate) fn home_of(&self, id: TransactionId) -> GroupId {
+        let count = if self.is_uniform() { 1 } else { self.map().all().len() };
+        GroupId::new((id.unix_millis() % count as u64) as u32 + 1)
+    }
+
+    /// An id that is at most some milliseconds later than `id`, and has this home if any has.
+    pub(crate) fn id_at_home(&self, id: TransactionId, home: GroupId) -> TransactionId {
+        const MILLISECOND: u128 = 1 << 80;
+        let later = (0..self.map().all().len() as u128).map(|ms| id.as_u128().wrapping_add(ms * MILLISECOND));
+        later
+            .map(TransactionId::from_u128)
+            .find(|id| self.home_of(*id) == home)
+            .unwrap_or(id)
+    }
+
+    /// Completes the footprint that a registry has computed. Returns whether it has changed it.
+    #[doc(hidden)]
+    pub fn mark(&self, transaction: &mut Transaction) -> bool {
+        let wrapped = Wrapped::of_long(transaction).filter(Wrapped::yields);
+        let Transaction {
+            id, thunk, footprint, ..
+        } = transaction;
+        let is_plain =
+            footprint.reads.last().is_none_or(|key| !key.is_system()) && !footprint.writes.iter().any(is_copied);
+        let is_guarded = Guarded::is(thunk);
+        if wrapped.is_none() && is_plain && !is_guarded && !Order::is_given_by(thunk) {
+            return false;
+        }
+        let mut marked = std::mem::take(footprint);
+        if let Some(wrapped) = wrapped.as_ref().filter(|wrapped| wrapped.group().is_some()) {
+            marked = wrapped.with_guards(Footprint::new());
+        }
+        // Guards may name any key.
+        marked.reads.retain(|key| Mark::of(key).is_none());
+        let mut marks = Vec::from_iter(marked.writes.iter().any(is_copied).then_some(Mark::Everywhere));
+        let home = match self.is_planted(GroupBug::HomeByKey) {
+            true => self.map().touched_by(&marked).iter().last().unwrap_or(GroupId::FIRST),
+            false => self.home_of(*id),
+        };
+        if let Some(wrapped) = &wrapped {
+            // A job takes effect once by its own row.
+            let of_job = wrapped.keys.run().map(|run| self.map().owner(&run.id.job_key()));
+            let open = wrapped.group().map(|group| self.map().owner(&Mark::Open(group).key()));
+            marks.extend(
+                [Mark::Home(of_job.unwrap_or(home))]
+                    .into_iter()
+                    .chain(open.map(Mark::Open)),
+            );
+            marked = self.with_reservations(marked, open, wrapped.holder.is_some());
+        } else if is_guarded {
+            marks.push(Mark::Home(home));
+        } else if &*thunk.name == Collect::NAME {
+            marks.extend(marked.writes.first().map(|key| Mark::Home(self.map().owner(key))));
+        } else if Order::is_given_by(thunk) {
+            // Its ranges are deleted without being read.
+            marked.ranges.clear();
+            marks.push(Mark::Everywhere);
+        }
+        *footprint = marked.read_all(marks.into_iter().map(Mark::key));
+        true
+    }
+
+    /// Replaces the key of the reservations by those of the groups in which the transaction writes.
+    /// If it holds a reservation, that ends in all groups that it touches.
+    fn with_reservations(&self, mut footprint: Footprint, open: Option<GroupId>, holds: bool) -> Footprint {
+        footprint.reads.retain(|key| !Reservations::is_under(key));
+        footprint.writes.retain(|key| !Reservations::is_under(key));
+        let groups: GroupSet = match open {
+            Some(group) => GroupSet::default().with(group),
+            None if holds => self.map().touched_by(&footprint),
+            None => footprint.writes.iter().map(|key| self.map().owner(key)).collect(),
+        };
+        let lists: Vec<Key> = groups.iter().map(Reservations::key_in).collect();
+        if holds {
+            footprint.write_all(lists)
+        } else {
+            footprint.read_all(lists)
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The keys of the system that a database with groups adds to footprints, and those that each group
+//! keeps for itself.
+//!
+//! A skipped record loses its thunk and keeps its footprint. So whatever decides which groups take
+//! part in a record is written into the footprint, as reads of keys that never have a value.
+
+use super::Restoring;
+use crate::id::GroupId;
+use crate::key::{Key, KeyRange, SYSTEM_PREFIX};
+
+const PREFIX: [u8; 3] = [SYSTEM_PREFIX[0], SYSTEM_PREFIX[1], b'@'];
+const COPY: u8 = b'c';
+
+/// The rows of the catalog, and the mark of an unfinished restore.
+const COPIED_TABLES: [&[u8]; 2] = [b"~plimsoll.tables\0", b"~plimsoll.indexes\0"];
+
+/// What such a key says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mark {
+    /// This group keeps the outcome of the id (I-34).
+    Home(GroupId),
+    /// The thunk runs in this group alone, and may touch any of its keys.
+    Open(GroupId),
+    /// Every group runs the thunk.
+    Everywhere,
+    /// The reservations of this group's keys.
+    Reservations(GroupId),
+    /// Among the keys that a dry run has found: they may depend on the transaction's id.
+    UsesId,
+}
+
+impl Mark {
+    pub(crate) fn key(self) -> Key {
+        let (tag, group) = match self {
+            Self::Home(group) => (b'h', group),
+            Self::Open(group) => (b'o', group),
+            Self::Everywhere => (b'e', GroupId::FIRST),
+            Self::Reservations(group) => (b'r', group),
+            Self::UsesId => (b'u', GroupId::FIRST),
+        };
+        Key::new([&PREFIX[..], &[tag, group.number() as u8]].concat())
+    }
+
+    pub(crate) fn of(key: &Key) -> Option<Self> {
+        let [tag, group] = *key.as_bytes().strip_prefix(&PREFIX)? else {
+            return None;
+        };
+        let group = GroupId::new(group.into());
+        match tag {
+            b'h' => Some(Self::Home(group)),
+            b'o' => Some(Self::Open(group)),
+            b'e' => Some(Self::Everywhere),
+            b'r' => Some(Self::Reservations(group)),
+            b'u' => Some(Self::UsesId),
+            _ => None,
+        }
+    }
+
+    /// The marks among these ascending keys.
+    pub(crate) fn among(keys: &[Key]) -> impl Iterator<Item = Self> {
+        keys.iter().rev().take_while(|key| key.is_system()).filter_map(Self::of)
+    }
+}
+
+/// The group that a mark or a copy names.
+pub(crate) fn group_of(key: &Key) -> Option<GroupId> {
+    let group = key.as_bytes().strip_prefix(&PREFIX)?.get(1)?;
+    Some(GroupId::new((*group).into()))
+}
+
+/// Whether every group keeps a copy of this key, since it reads it without a declaration.
+pub(crate) fn is_copied(key: &Key) -> bool {
+    let key = key.as_bytes();
+    COPIED_TABLES.iter().any(|table| key.starts_with(table)) || key == Restoring::UNFINISHED.as_bytes()
+}
+
+/// The key of a group's copy of `key`.
+pub(crate) fn copy_of(group: GroupId, key: &Key) -> Key {
+    Key::new([&PREFIX[..], &[COPY, group.number() as u8], key.as_bytes()].concat())
+}
+
+/// All copies of a group.
+pub(crate) fn copies(group: GroupId) -> KeyRange {
+    KeyRange::prefix(copy_of(group, &Key::default()))
+}
+
+/// The key of which this is a copy.
+pub(crate) fn original_of(copy: &Key) -> Option<Key> {
+    match copy.as_bytes().strip_prefix(&PREFIX)? {
+        [COPY, _, key @ ..] => Some(Key::new(key)),
+        _ => None,
+    }
+}

@@ -72,6 +72,7 @@ const NO_MACHINES: &[&str] = &[
 const WORDS_OF_THE_PROTOCOL: &[&str] = &[
     "stream",
     "delay",
+    "change",
     "config",
     "message",
     "decree",

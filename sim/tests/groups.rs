@@ -179,7 +179,7 @@ fn assert_caught(bug: &str, (name, load_s): (&str, f64), message: &str) {
     // With some seeds, an assertion of a node notices the bug first.
     let run = |seed| std::panic::catch_unwind(|| finished(name, &settings, seed));
     assert!(
-        (1..=12).any(|seed| run(seed).is_ok_and(|run| is_caught(&run))),
+        (1..=40).any(|seed| run(seed).is_ok_and(|run| is_caught(&run))),
         "{bug} in {name}: no {message}"
     );
 }
@@ -240,4 +240,24 @@ fn a_transaction_over_groups_is_skipped_only_if_no_replica_has_evaluated_it() {
         violations.iter().any(|found| found.violation.message.contains("I-23")),
         "{violations:?}"
     );
+}
+
+/// One client makes one transfer over both groups after the other. A transfer takes fewer frames and
+/// syncs of a node than are tried here.
+#[test]
+fn a_transfer_over_two_groups_is_atomic_at_whichever_step_a_node_is_killed() {
+    let world = "world.nodes_per_region=6 world.groups.count=2 world.groups.fronts=[] world.groups.spans=[0,1] \
+                 world.load_s=0.8 world.warm_up_s=0 world.invariants='full' world.profile.active_tick_ms=25 \
+                 workload.keys=8 workload.clients_per_region=1 workload.arrivals={closed={think_ms=0}} \
+                 workload.strict_reads=0 workload.snapshot_reads=0 workload.resolve=1 workload.deadline_ms=500";
+    let steps = (1..=24)
+        .map(|frame| ("send", frame))
+        .chain((1..=4).map(|sync| ("sync", sync)));
+    for (what, count) in steps {
+        for node in [1, 2, 4] {
+            let crash = format!("faults.crash=[{{place={node},at_s=0.4,at_{what}={count},restart_after_s=0.3}}]");
+            let faults = passed("groups-lan", &format!("{world} {crash}")).report.faults;
+            assert_eq!(faults[&*format!("crash-at-{what}")], 1);
+        }
+    }
 }

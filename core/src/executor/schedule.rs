@@ -52,7 +52,8 @@ pub(super) enum Role {
     Keyless,
     /// Any key. It waits for all earlier writers, and all later records with keys wait for it.
     Open,
-    /// The catalog, the schedule or the executor itself. All later records wait until it is applied.
+    /// The catalog, the schedule or the executor itself. All later records wait until it is
+    /// applied.
     Order,
 }
 

@@ -50,6 +50,7 @@ mod evaluation;
 mod forwarding;
 pub mod frame;
 
+mod change;
 pub mod hello;
 pub mod host;
 pub mod invariants;
@@ -89,13 +90,13 @@ use crate::transaction::{Record, Settlement, ThunkId, Transaction};
 pub use crate::handoff::{Batch, ChunkTaken, Evaluated, Reach};
 pub use crate::query::{Query, ReadMode, Scan};
 pub use acceptor::Acceptor;
+pub use change::{Change, ChangeError};
 use decree::Decree;
 use hello::{Acquaintance, Unwelcome};
 use message::{Message, SnapshotRequest};
 pub use placement::{NoPlacement, Placement};
 pub use planted::Bug;
 use planted::Planted;
-pub use reconfiguration::{Change, ChangeError};
 pub use recovery::Recovered;
 use refusal::listed;
 pub use refusal::{Doubt, Refusal};
@@ -324,8 +325,8 @@ pub enum LogEntry {
     },
     /// Two groups have had different results, or an administrator has accepted that.
     Mismatch(Mismatch),
-    /// Within [`LogEntry::Of`]: whether the node has a replica of the group from now on. If not, only
-    /// the decrees count among the group's earlier entries.
+    /// Within [`LogEntry::Of`]: whether the node has a replica of the group from now on. If not,
+    /// only the decrees count among the group's earlier entries.
     Holds(bool),
 }
 

@@ -442,7 +442,8 @@ impl<'a> Evaluation<'a> {
 
     /// The value that a write of `key` would replace, at no cost; `None` if it is not allowed.
     pub(crate) fn replaced(&mut self, key: &Key) -> Result<Option<Value>, Abort> {
-        // The value may keep the thunk from the write, and groups show only the keys that were found.
+        // The value may keep the thunk from the write, and groups show only the keys that were
+        // found.
         if self.has_groups() && !self.is_bare() {
             self.check(Touch::Writes(key))?;
         }

@@ -4,14 +4,16 @@
 //! A skipped record loses its thunk and keeps its footprint. So whatever decides which groups take
 //! part in a record is written into the footprint, as reads of keys that never have a value.
 
-use super::Restoring;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX};
 
 const PREFIX: [u8; 3] = [SYSTEM_PREFIX[0], SYSTEM_PREFIX[1], b'@'];
 const COPY: u8 = b'c';
 
-/// The rows of the catalog, and the mark of an unfinished restore.
+/// The key that a database has while a backup is restored into it.
+pub(super) const RESTORING: &str = "plimsoll.restoring";
+
+/// The tables of the catalog.
 const COPIED_TABLES: [&[u8]; 2] = [b"~plimsoll.tables\0", b"~plimsoll.indexes\0"];
 
 /// What such a key says.
@@ -71,7 +73,7 @@ pub(crate) fn group_of(key: &Key) -> Option<GroupId> {
 /// Whether every group keeps a copy of this key, since it reads it without a declaration.
 pub(crate) fn is_copied(key: &Key) -> bool {
     let key = key.as_bytes();
-    COPIED_TABLES.iter().any(|table| key.starts_with(table)) || key == Restoring::UNFINISHED.as_bytes()
+    COPIED_TABLES.iter().any(|table| key.starts_with(table)) || key == RESTORING.as_bytes()
 }
 
 /// The key of a group's copy of `key`.

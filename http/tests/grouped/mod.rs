@@ -11,9 +11,11 @@ use tempfile::TempDir;
 
 use super::Greet;
 
+type Cluster = (Vec<Plimsoll>, TempDir);
+
 thread_local! {
     /// The nodes of the present test with their folders, if it is to have groups.
-    pub(super) static CLUSTERS: RefCell<Option<Vec<(Vec<Plimsoll>, TempDir)>>> = const { RefCell::new(None) };
+    pub(super) static CLUSTERS: RefCell<Option<Vec<Cluster>>> = const { RefCell::new(None) };
 }
 
 /// Runs these tests of a module again with groups.

@@ -24,7 +24,9 @@ fn walks_through_groups_break_nothing_and_see_void_records_and_snapshots() {
 
 #[test]
 fn every_rule_that_is_left_out_breaks_a_check() {
-    for bug in GroupBug::ALL {
+    // The walks have neither moves nor staged transactions.
+    let elsewhere = [GroupBug::LearnerForgotten, GroupBug::EarlyDelete, GroupBug::HomeByKey];
+    for bug in GroupBug::ALL.iter().filter(|bug| !elsewhere.contains(bug)) {
         // A few seeds are enough, but a change of the protocol changes which ones.
         let (seed, ..) = sweep(0..500, Some(*bug))
             .failed

@@ -52,6 +52,9 @@ const SIGN_PATIENCE: Duration = Duration::from_millis(100);
 /// silent.
 const CONNECTING_MAX: Duration = Duration::from_millis(600);
 
+/// The members of a group, and their epoch.
+type Members = (Epoch, Arc<[NodeId]>);
+
 /// What the connections of one handle share.
 #[derive(Default)]
 pub(crate) struct Common {
@@ -61,7 +64,7 @@ pub(crate) struct Common {
     /// The groups of that cluster, if it has any. They are known before any call reaches it.
     layout: OnceLock<Option<Layout>>,
     /// The members of each group, in the latest epoch that a node has reported.
-    members: RwLock<BTreeMap<GroupId, (Epoch, Arc<[NodeId]>)>>,
+    members: RwLock<BTreeMap<GroupId, Members>>,
     /// The thunks of a client's handle. Nodes that ask each other have none here.
     code: Option<Arc<Code>>,
     /// How many calls are under way, at all nodes together.

@@ -33,8 +33,8 @@ impl Pipeline {
         self.notes().end_groups(evaluated);
     }
 
-    /// Whether records from `first` on are worth handing out. After a crash each runs alone, so that
-    /// the crash marker names it.
+    /// Whether records from `first` on are worth handing out. After a crash each runs alone, so
+    /// that the crash marker names it.
     pub(in crate::driver) fn wants_errands(&self, first: Timestamp) -> bool {
         let line = self.line();
         let is_wanted = line.is_costly && line.idle > 0;

@@ -24,6 +24,12 @@ pub(super) enum Asker<C> {
     Job(Box<Attempt>),
 }
 
+impl<C> From<Box<Attempt>> for Asker<C> {
+    fn from(attempt: Box<Attempt>) -> Self {
+        Self::Job(attempt)
+    }
+}
+
 impl<C: Caller> Driver<C> {
     pub(super) fn on_gathered(
         &mut self,

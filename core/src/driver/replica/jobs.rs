@@ -12,7 +12,6 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::super::call::{Answer, Caller};
 use super::super::observer::Observer;
 use super::super::work::Work;
-use super::gathering::Asker;
 use super::throttle::Throttle;
 use super::{Driver, Effect, Waiting};
 use crate::client::{NotSubmitted, admit, admit_dry_run, arguments};
@@ -45,8 +44,8 @@ pub(super) struct Attempt {
     job: Job,
     /// The time in its id.
     time_ms: u64,
-    /// How many attempts before it have missed a key. With groups, the first is open in the group of
-    /// the job, and the later ones have dry runs.
+    /// How many attempts before it have missed a key. With groups, the first is open in the group
+    /// of the job, and the later ones have dry runs.
     misses: u32,
 }
 
@@ -281,7 +280,7 @@ impl<C: Caller> Driver<C> {
             let (id, job) = (id_of(attempt.run, false, attempt.time_ms), &attempt.job);
             match admit_dry_run(&self.registry, id, (&job.thunk(), &job.arguments), true) {
                 Ok(transaction) if self.groups.is_some() => {
-                    self.begin_trial(Asker::Job(Box::new(attempt)), (at, transaction), now, effects);
+                    self.begin_trial(Box::new(attempt).into(), (at, transaction), now, effects);
                 }
                 // Without groups the thunk itself has given that reason, and gives it again.
                 _ => self.jobs.found.push((attempt, Footprint::new())),

@@ -347,7 +347,8 @@ impl<S: ReplicaState> Part<S> {
                     .is_some_and(|first| has_room && may_share && pipeline.wants_errands(first))
                 {
                     let errands = self.participant.errands(shared.read().executor());
-                    // Otherwise each record of a chain would be looked at again for every one before it.
+                    // Otherwise each record of a chain would be looked at again for every one
+                    // before it.
                     may_share = !errands.is_empty() || self.participant.has_next();
                     for (at, effects) in pipeline.share(self.group, errands, handed) {
                         self.participant.on_errand(at, effects);

@@ -53,8 +53,8 @@ const TICK_PER_PEER: Duration = Duration::from_micros(400);
 /// The groups of one process. Its owner keeps the root group's node beside it.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// The layout with which the cluster began, and the one that follows from the decrees up to this
-    /// epoch of the root group.
+    /// The layout with which the cluster began, and the one that follows from the decrees up to
+    /// this epoch of the root group.
     first: Arc<Layout>,
     layout: Arc<Layout>,
     followed: Option<Epoch>,
@@ -185,7 +185,7 @@ impl Host {
             stopped: stops::Stopped::default(),
             groups,
             issuing: Issuing::default(),
-            reading: Reading::default(),
+            reading: Reading::above(restart.map_or(Hlc::ZERO, |restart| restart.recovered.ceiling())),
             exchange: Exchange::default(),
             pairs: Pairs::recover(restart.map_or(&[], |restart| restart.recovered.mismatches())),
             is_settled_in: false,

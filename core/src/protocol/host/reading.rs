@@ -32,6 +32,9 @@ pub(super) struct Reading {
     asked: BTreeMap<GroupId, BTreeMap<ReadId, Query>>,
     /// Whether a read has been placed, or a group has evaluated, since `placed` was looked through.
     pub(super) has_news: bool,
+    /// The clock's ceiling when this run began. It tells runs apart even where they are not
+    /// counted.
+    began: Hlc,
 }
 
 #[derive(Clone, Debug)]
@@ -49,6 +52,13 @@ struct Read {
 }
 
 impl Reading {
+    pub(super) fn above(ceiling: Hlc) -> Self {
+        Self {
+            began: ceiling,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.placed.is_empty()
     }
@@ -176,7 +186,7 @@ impl Step<'_> {
         ReadId {
             at,
             front: self.root.id(),
-            run: self.root.run_number(),
+            run: self.root.run_number().wrapping_add(self.host.reading.began.bits()),
             request,
         }
     }

@@ -39,8 +39,8 @@ impl Host {
         }
     }
 
-    /// The records before which groups have stopped, and whether each may have been evaluated: here,
-    /// or by a member that the root group does not ask.
+    /// The records before which groups have stopped, and whether each may have been evaluated:
+    /// here, or by a member that the root group does not ask.
     pub(super) fn stops(&self, root: &Node) -> BTreeMap<Timestamp, bool> {
         let judge = |at| {
             let evaluators = self.evaluators_of(at)?;

@@ -107,9 +107,8 @@ impl Node {
     /// rises when they outgrow their limit, and the learner then needs another snapshot anyway.
     pub(crate) fn kept_for_learners(&self) -> Option<Hlc> {
         let needed = self.state.needed_by_learners().filter(|_| self.is_member())?;
-        let dropped = self
-            .streams_held()
-            .filter_map(|(_, _, stream)| stream.has_dropped().then(|| stream.dropped()));
+        let streams = self.streams_held().filter(|(_, _, stream)| stream.has_dropped());
+        let dropped = streams.map(|(_, _, stream)| stream.dropped());
         Some(dropped.fold(needed, Hlc::max).min(self.state.flushed()))
     }
 }
@@ -144,7 +143,8 @@ impl GroupState {
         }
     }
 
-    /// The learners need the records above this bound (I-38). One that stays silent loses its claim.
+    /// The learners need the records above this bound (I-38). One that stays silent loses its
+    /// claim.
     pub(super) fn needed_by_learners(&self) -> Option<Hlc> {
         let moves = self
             .moves()

@@ -36,8 +36,8 @@ impl Watcher {
         }
     }
 
-    /// Invariant I-39: a majority of later members has flushed past the last epoch, up to the one at
-    /// `at`, in which `node` was a member.
+    /// Invariant I-39: a majority of later members has flushed past the last epoch, up to the one
+    /// at `at`, in which `node` was a member.
     fn check_leaving(&mut self, node: NodeId, at: usize) {
         let Some(last) = self.epochs[..at]
             .iter()

@@ -103,6 +103,12 @@ fn an_epoch_whose_records_were_dropped_for_room_may_be_forgotten_later() {
 }
 
 #[test]
+fn a_commit_is_reported_although_the_release_of_its_reservation_gets_no_answer() {
+    let report = finished("groups-swarm", "", 156).report;
+    assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
+}
+
+#[test]
 fn a_member_asks_no_front_for_a_snapshot_of_a_group_that_the_front_does_not_hold() {
     assert_eq!(
         finished("groups-swarm", "workload.retry_wait_ms=20", 189)

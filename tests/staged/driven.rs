@@ -215,3 +215,42 @@ fn a_reservation_doubles_after_each_run_that_has_outlasted_its_turn() {
     });
     assert_eq!(lengths, [2_000, 2_000, 4_000, 4_000, 5_000, 5_000]);
 }
+
+#[test]
+fn the_end_is_known_while_the_release_of_the_reservation_has_no_answer() {
+    let registry = Arc::new(Registry::with_builtins());
+    let staging = Staging {
+        reserve_after: Some(1),
+        ..Staging::default()
+    };
+    let (mailbox, stages) = staged::start(registry, id(), holder(), staging, two_reads);
+    let mut stages = pin!(stages);
+    // The first end, the reservation, and a second end that an earlier start has committed.
+    let mut outcomes = [stale(), committed(), committed()].into_iter();
+    loop {
+        let (ask_id, ask) = asked(&mut stages, &mailbox);
+        let told = match ask {
+            Ask::Read(_, query) => {
+                let (keys, ranges) = (vec![None; query.keys.len()], Vec::new());
+                Told::Rows(Hlc::from_bits(5), Answer { keys, ranges })
+            }
+            Ask::Submit(transaction) => {
+                let Some(outcome) = outcomes.next() else {
+                    assert_eq!(transaction.thunk, ThunkId::of::<Reserve>());
+                    break;
+                };
+                Told::Settled(Settlement {
+                    record: at(if outcomes.len() == 0 { 9 } else { 6 }),
+                    id: transaction.id,
+                    effective: at(6),
+                    outcome,
+                })
+            }
+            _ => Told::Passed,
+        };
+        assert_eq!(mailbox.ended(), None);
+        mailbox.answer(ask_id, told);
+    }
+    let end = mailbox.ended().unwrap().end;
+    assert!(matches!(end, End::Settled(settlement) if settlement.outcome == committed()));
+}

@@ -163,15 +163,19 @@ impl Plimsoll {
         let driven = timeout(deadline.saturating_sub(began.elapsed()), driver.drive(stages)).await;
         let id = driver.mailbox.id().unwrap_or(id);
         let unknown = |why| Err(StagedError::Submit(SubmitError::Unknown { id, why }));
+        let own = |mut ended: Ended| {
+            if let End::Settled(settlement) = &mut ended.end {
+                settlement.id = id;
+            }
+            Ok(ended)
+        };
         match driven {
-            Ok(Ok(mut ended)) => {
+            Ok(Ok(ended)) => {
                 // The stages have released their reservation themselves.
                 driver.release = None;
-                if let End::Settled(settlement) = &mut ended.end {
-                    settlement.id = id;
-                }
-                Ok(ended)
+                own(ended)
             }
+            _ if let Some(ended) = driver.mailbox.ended() => own(ended),
             Ok(Err(StagedError::Submit(SubmitError::Unknown { why, .. }))) => unknown(why),
             Ok(Err(error)) => Err(error),
             Err(_) if driver.submitting == Some(Submitting::End) => unknown(Uncertain::Deadline(deadline)),

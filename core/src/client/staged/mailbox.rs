@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use super::Ended;
 use crate::executor::Answer;
 use crate::id::TransactionId;
 use crate::key::Key;
@@ -71,6 +72,7 @@ struct State {
     /// Whether the stages may still choose another id, and the one that they have chosen.
     has_free_id: bool,
     id: Option<TransactionId>,
+    ended: Option<Ended>,
 }
 
 /// What the present run of the stages has seen.
@@ -146,6 +148,16 @@ impl Mailbox {
     #[doc(hidden)]
     pub fn id(&self) -> Option<TransactionId> {
         self.lock().id
+    }
+
+    /// How the transaction has ended, once only the release of its reservation remains. A driver
+    /// that cannot submit the release must still report this end, which may be a commit.
+    pub fn ended(&self) -> Option<Ended> {
+        self.lock().ended.clone()
+    }
+
+    pub(super) fn set_ended(&self, ended: Ended) {
+        self.lock().ended = Some(ended);
     }
 
     pub(super) fn take_free_id(&self) -> bool {

@@ -351,16 +351,17 @@ impl Course {
 
     /// Ends the transaction, and releases what it has reserved.
     async fn end(mut self, end: End) -> Ended {
-        let (runs, has_reserved) = (self.runs, self.has_reserved);
+        let ended = Ended {
+            end,
+            runs: self.runs,
+            has_reserved: self.has_reserved,
+        };
         // With groups, the end releases only in those that it touches.
-        if has_reserved && (!has_let_go(&end) || self.reserved_in.len() > 1) {
+        if self.has_reserved && (!has_let_go(&ended.end) || self.reserved_in.len() > 1) {
+            self.mailbox.set_ended(ended.clone());
             self.reserve(Vec::new(), Vec::new()).await;
         }
-        Ended {
-            end,
-            runs,
-            has_reserved,
-        }
+        ended
     }
 
     fn is_open(&self, last: &Last) -> bool {

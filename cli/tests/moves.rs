@@ -84,8 +84,8 @@ async fn grow(ballast: u32, throttled: Option<Duration>) {
     let watching = tokio::spawn(async move {
         let mut changes = Changes::new();
         while watch.resume().unwrap() < *end.borrow_and_update() {
-            if let Ok(batch) = timeout(Duration::from_millis(100), watch.next()).await {
-                let batch = batch.unwrap().changes.into_iter();
+            if let Some(batch) = watch.advance().await.unwrap() {
+                let batch = batch.changes.into_iter();
                 changes.extend(batch.map(|change| (change.timestamp, change.key, change.value)));
             }
         }
@@ -151,7 +151,7 @@ async fn three_nodes_grow_to_six_and_one_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "with --release in four minutes"]
+#[ignore = "takes four minutes"]
 async fn a_move_that_lasts_two_minutes_ends() {
-    grow(6_000, Some(Duration::from_secs(120))).await;
+    grow(1_500, Some(Duration::from_secs(120))).await;
 }

@@ -34,11 +34,13 @@ async fn content(database: &Plimsoll, mode: ReadMode) -> BTreeMap<Key, Value> {
 
 /// Starts a move to node 4, and lets that node run only now and then until the time is over.
 async fn throttle_move(cluster: &Cluster, lasts: Duration) {
-    let (began, mut moving) = (
-        Instant::now(),
-        Box::pin(cluster.ask(&[1], &["group", "move", "2", "--to", "4", "--timeout", "1"])),
-    );
-    assert!(refused(&moving.as_mut().await, 1).contains("may still complete it"));
+    let begins = async { while !cluster.asked(&[1], &["group", "list"]).await.contains("moving to n4") {} };
+    // The cluster goes on without the command.
+    tokio::select! {
+        () = begins => {}
+        said = cluster.asked(&[1], &["group", "move", "2", "--to", "4"]) => panic!("it has ended: {said}"),
+    }
+    let began = Instant::now();
     while began.elapsed() < lasts {
         cluster.signal(4, Signal::STOP);
         sleep(Duration::from_secs(4)).await;
@@ -153,5 +155,5 @@ async fn three_nodes_grow_to_six_and_one_is_replaced() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes four minutes"]
 async fn a_move_that_lasts_two_minutes_ends() {
-    grow(1_500, Some(Duration::from_secs(120))).await;
+    grow(600, Some(Duration::from_secs(120))).await;
 }

@@ -3,6 +3,7 @@
 Scrapes follow each other quickly, but count as a minute apart, so that no test waits for minutes.
 """
 
+import itertools
 import json
 import os
 import re
@@ -63,13 +64,14 @@ class Prometheus:
 
     def until(self, expression, expected, scrapes, between=lambda: None):
         end = time.monotonic() + TIMEOUT
-        while True:
+        for rounds in itertools.count(1):
             for _ in range(scrapes):
                 between()
                 self.scrape()
             if not (complaint := self.check(expression, expected)):
                 return
-            assert time.monotonic() < end, complaint
+            # On a slow machine the time is over before `between` has done its work.
+            assert rounds < 8 or time.monotonic() < end, complaint
 
     def fires(self, *alerts, between=lambda: None):
         names = [f"Plimsoll{alert}" for alert in alerts]

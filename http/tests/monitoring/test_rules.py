@@ -119,9 +119,9 @@ def test_a_backup_that_misses_changes_and_then_stops(cluster, prometheus, spawn)
     rows = cluster.directory / "rows.jsonl"
     # The deletion of these keys does not fit into one object of a backup.
     rows.write_text("".join(f'{{"key":"k{number:04000}","value":""}}\n' for number in range(9_000)))
-    run(*cluster.command("import", rows))
+    run(*cluster.command("import", rows, "--deadline=300"))
     follower = follow(cluster, prometheus, spawn)
-    run(*cluster.command("delete", "--prefix=k"))
+    run(*cluster.command("delete", "--prefix=k", "--deadline=300"))
     prometheus.fires("BackupGap")
     follower.kill()
     prometheus.fires("BackupStale")

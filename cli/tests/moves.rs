@@ -49,6 +49,10 @@ async fn throttle_move(cluster: &Cluster, lasts: Duration) {
     }
     let listed = cluster.asked(&[1], &["group", "list"]).await;
     assert!(listed.contains("moving to n4"), "the move needs more ballast: {listed}");
+    while cluster.asked(&[1], &["group", "list"]).await.contains("moving to") {
+        assert!(began.elapsed() < 3 * lasts, "the move does not end");
+        sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// `ballast` is the number of rows of 100 kB that have to be copied too.

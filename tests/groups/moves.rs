@@ -26,28 +26,15 @@ async fn a_group_moves_away_and_back_and_the_last_node_that_had_it_leaves() {
     nodes.extend(open(&cluster, [2]).await);
     let (one, joins) = (NodeId::new(1), NodeId::new(2));
     let refusal = async |change| client.change_members(1, change).await.unwrap_err().to_string();
+    let unmoved = async |group| client.move_group(group, [2]).await.unwrap_err().to_string();
     assert!(refusal(Change::Join(joins)).await.contains("--zone"));
     assert!(refusal(Change::JoinZone { joins, zone: 2 }).await.contains("no zone 2"));
-    assert!(
-        client
-            .move_group(2, [2])
-            .await
-            .unwrap_err()
-            .to_string()
-            .contains("member add")
-    );
+    assert!(unmoved(2).await.contains("member add"));
     client
         .change_members(1, Change::JoinZone { joins, zone: 1 })
         .await
         .unwrap();
-    assert!(
-        client
-            .move_group(3, [2])
-            .await
-            .unwrap_err()
-            .to_string()
-            .contains("no group 3")
-    );
+    assert!(unmoved(3).await.contains("no group 3"));
 
     for (group, to, held) in [(2, 2, 6), (2, 1, 7), (1, 2, 8), (2, 2, 9)] {
         client.move_group(group, [to]).await.unwrap();

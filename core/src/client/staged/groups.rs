@@ -37,7 +37,7 @@ impl Course {
     /// Replaces an id that the caller does not know yet by one whose home takes part anyway (I-34).
     /// Returns whether the id has changed.
     pub(super) fn choose_id(&mut self, last: &Last, guards: &Guards) -> bool {
-        let Some(layout) = self.layout().filter(|_| self.mailbox.take_free_id()) else {
+        let Some(layout) = self.layout().filter(|_| self.mailbox.has_free_id()) else {
             return false;
         };
         let declared = || {
@@ -45,7 +45,7 @@ impl Course {
                 .footprint(&last.thunk, &last.arguments)
                 .unwrap_or_default()
         };
-        let home = self.group_of_keys(last).or_else(|| {
+        let home = self.group.or_else(|| {
             let Footprint { reads, writes, .. } = declared().and(&self.found[1]);
             Some(
                 layout

@@ -69,10 +69,17 @@ struct State {
     /// and the answer once it is there.
     open: BTreeMap<AskId, Open>,
     run: Run,
-    /// Whether the stages may still choose another id, and the one that they have chosen.
-    has_free_id: bool,
-    id: Option<TransactionId>,
+    id: IdChoice,
     ended: Option<Ended>,
+}
+
+/// Whether the stages may replace the id with which they were started.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum IdChoice {
+    #[default]
+    Given,
+    Free,
+    Chosen(TransactionId),
 }
 
 /// What the present run of the stages has seen.
@@ -141,13 +148,16 @@ impl Mailbox {
     /// Lets the stages choose another id than they were started with, before they submit anything.
     #[doc(hidden)]
     pub fn free_id(&self) {
-        self.lock().has_free_id = true;
+        self.lock().id = IdChoice::Free;
     }
 
     /// The id that they have chosen.
     #[doc(hidden)]
     pub fn id(&self) -> Option<TransactionId> {
-        self.lock().id
+        match self.lock().id {
+            IdChoice::Chosen(id) => Some(id),
+            IdChoice::Given | IdChoice::Free => None,
+        }
     }
 
     /// How the transaction has ended, once only the release of its reservation remains. A driver
@@ -160,12 +170,12 @@ impl Mailbox {
         self.lock().ended = Some(ended);
     }
 
-    pub(super) fn take_free_id(&self) -> bool {
-        std::mem::take(&mut self.lock().has_free_id)
+    pub(super) fn has_free_id(&self) -> bool {
+        self.lock().id == IdChoice::Free
     }
 
     pub(super) fn set_id(&self, id: TransactionId) {
-        self.lock().id = Some(id);
+        self.lock().id = IdChoice::Chosen(id);
     }
 
     /// Begins a run of the stages, which reads a snapshot of this mode.

@@ -441,11 +441,12 @@ impl Course {
                 uses_id = self.discover(last, guards).await;
                 has_discovered = true;
             }
+            self.group = self.group_of_keys(last);
             if self.choose_id(last, guards) && uses_id {
                 self.found = Default::default();
                 self.discover(last, guards).await;
+                self.group = self.group_of_keys(last);
             }
-            self.group = self.group_of_keys(last);
             let Some(settlement) = self.submit(self.last_stage(last, guards.clone())?).await else {
                 self.wraps = false;
                 continue;

@@ -339,6 +339,7 @@ fn of_hosts() -> impl Strategy<Value = HostMessage> {
                 receiver,
                 records: vec![timestamp],
             },
+            HostMessage::Fetch(giver, id, Box::new(Query::keys(keys.clone()))),
             HostMessage::Read {
                 group: giver,
                 id,

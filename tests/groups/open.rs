@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
@@ -51,7 +53,12 @@ fn draw_each(tx: &mut Evaluation<'_>, tenants: Vec<u32>) -> Result<(), Abort> {
         .try_for_each(|tenant| tx.call(&draw(tenant, None)).map(drop))
 }
 
-type Thunks = (Draw, DrawLater, DrawEach);
+#[thunk]
+fn sweep(tx: &mut Evaluation<'_>) -> Result<usize, Abort> {
+    TICKETS.sweep(tx, ENDS, 100)
+}
+
+type Thunks = (Draw, DrawLater, DrawEach, Sweep);
 
 fn cluster(name: &str) -> Cluster {
     let tenants = [
@@ -175,6 +182,53 @@ async fn a_registered_table_is_built_while_jobs_write_it_and_its_rows_expire() {
         .await
         .unwrap();
     assert_eq!(client.scan(PLAIN.all(), 9).await.unwrap().len(), 1);
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_sees_expired_rows_in_other_groups_as_the_transaction_would() {
+    let cluster = cluster("groups-expired");
+    let (nodes, client) = open(&cluster, false).await;
+    let end = client.snapshot(ReadMode::Strict).await.unwrap().at();
+    for tenant in 0..6 {
+        let drawn = client.submit(&draw(tenant, Some(end))).await.unwrap();
+        let before_collection = ReadMode::At(drawn.timestamp.hlc);
+        for node in &nodes {
+            assert_eq!(node.row(before_collection, PLAIN, (tenant, 0)).await.unwrap(), None);
+            let swept = node.dry_run_at(before_collection, &sweep()).await.unwrap();
+            assert_eq!(swept.writes.get(&PLAIN.key((tenant, 0))), Some(&None), "{swept:?}");
+        }
+    }
+    close(nodes).await;
+}
+
+/// Whether [`linger`] has begun, and whether it may end.
+static LINGERING: [AtomicBool; 2] = [const { AtomicBool::new(false) }; 2];
+
+#[thunk(writes(ACCOUNTS.key(21)))]
+fn linger(_tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    LINGERING[0].store(true, SeqCst);
+    while !LINGERING[1].load(SeqCst) {
+        thread::sleep(Duration::from_millis(5));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_thunk_delays_no_snapshot_read_of_its_group() {
+    let cluster = cluster("groups-slow");
+    let nodes =
+        join_all([1, 2].map(async |number| node(&cluster, number).thunk::<Linger>().open().await.unwrap())).await;
+    let paid = ReadMode::At(nodes[1].submit(&pay(20, 21, 5)).await.unwrap().timestamp.hlc);
+    let (slow, read) = (linger(), async {
+        until("the thunk runs", async || LINGERING[0].load(SeqCst)).await;
+        let found = join_all(nodes.iter().map(|node| node.row(paid, ACCOUNTS, 21))).await;
+        LINGERING[1].store(true, SeqCst);
+        found
+    });
+    let (lingered, found) = tokio::join!(nodes[1].submit(&slow), read);
+    assert_eq!(found, [Ok(Some(5)), Ok(Some(5))]);
+    lingered.unwrap();
     close(nodes).await;
 }
 

@@ -11,9 +11,9 @@ use std::sync::{Arc, Weak};
 use super::call::Page;
 use super::published::Published;
 use super::shared::Shared;
-use super::snapshot::{Room, Snapshot};
+use super::snapshot::Snapshot;
 use super::worker::Worker;
-use crate::executor::{Lease, SnapshotError};
+use crate::executor::{Lease, Pager, SnapshotError};
 use crate::limits::{PAGE_BYTES_MAX, QUERY_PARTS_MAX};
 use crate::query::{Query, ReadMode};
 use crate::replica::ReplicaState;
@@ -39,8 +39,8 @@ trait AnyState: Send + Sync {
 
 impl<S: ReplicaState> AnyState for Shared<S> {
     fn read_slice(&self, at: Hlc, query: &Query) -> Option<Page> {
-        let mut room = Room::new(PAGE_BYTES_MAX);
-        Snapshot::at_once(self, at).read(query, &mut room).ok()
+        let mut pager = Pager::slice(at, PAGE_BYTES_MAX);
+        Snapshot::at_once(self, at).read(query, &mut pager).ok()
     }
 
     fn lease(&self, at: Hlc) -> Option<Result<Vec<Lease>, SnapshotError>> {

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use super::call::{Answer, Caller, Page};
 use super::ledger::{AnswerLedger, HeldBytes};
 use super::shared::Shared;
-use super::snapshot::{Room, Snapshot};
-use crate::executor;
-use crate::groups::Values;
-use crate::limits::{ENTRY_BYTES, PAGE_BYTES_MAX};
+use super::snapshot::Snapshot;
+use crate::executor::{self, Pager, SnapshotError, is_readable};
+use crate::groups::{Unread, Values};
+use crate::id::GroupId;
+use crate::limits::PAGE_BYTES_MAX;
 use crate::protocol::{Refusal, Reply};
 use crate::query::{PageEnd, Query};
 use crate::replica::ReplicaState;
-use crate::thunk::{Portion, View};
 use crate::time::Hlc;
 
 /// A page that is partly read.
@@ -83,13 +83,13 @@ impl<C: Caller> Pages<C> {
         }
         let (answers, share) = (shared.answers(), reading.caller.share());
         let room = answers.room(share).min(PAGE_BYTES_MAX - reading.bytes);
-        let mut room = Room::new(room);
-        let slice = match Snapshot::new(shared, reading.page.at).read(&reading.rest, &mut room) {
+        let mut pager = Pager::slice(reading.page.at, room);
+        let slice = match Snapshot::new(shared, reading.page.at).read(&reading.rest, &mut pager) {
             Ok(slice) => slice,
             Err(error) => return Some((reading.caller, Answer::Rows(Err(error), HeldBytes::default()))),
         };
-        reading.held.push(answers.hold(share, room.taken()));
-        reading.bytes += room.taken();
+        reading.held.push(answers.hold(share, pager.taken()));
+        reading.bytes += pager.taken();
         let is_full = slice.end == Some(PageEnd::default());
         if is_full && reading.page.end.is_none() {
             let refused = refused(answers);
@@ -126,36 +126,27 @@ pub(super) fn refused(answers: &AnswerLedger) -> Answer {
     Answer::Reply(Reply::Refused(Refusal::AnswersWait { limit }))
 }
 
-/// The first page of a query and its size, from [the pages](Values::page_bytes) of its groups.
-pub(super) fn gathered(at: Hlc, query: &Query, values: &Values) -> (Page, usize) {
-    let (mut found, mut bytes, mut within) = (executor::Answer::default(), 0, None);
-    for key in &query.keys {
-        if bytes >= Values::page_bytes(query) {
-            break;
-        }
-        let entry = values.get(key).map(|value| (key.clone(), value));
-        bytes += entry.as_ref().map_or(ENTRY_BYTES, Values::weight_of);
-        found.keys.push(entry.map(|(_, value)| value));
+/// A group's part of a page for a front, from a snapshot that it has applied. None if the group has
+/// moved away or has failed, and the front then asks another member.
+pub(super) fn part_of<S: ReplicaState>(
+    shared: &Shared<S>,
+    (group, at): (GroupId, Hlc),
+    query: &Query,
+    pager: Pager,
+) -> Option<Result<Values, Unread>> {
+    let (state, map) = (shared.group(group)?, shared.layout()?.map());
+    let snapshot = Snapshot::applied(&state, at);
+    let part = pager.part(&snapshot, query, |key| map.owner(key) == group && is_readable(key));
+    match snapshot.checked(part) {
+        Ok(part) => Some(Ok(part)),
+        Err(SnapshotError::Collected { oldest, .. }) => Some(Err(Unread::Collected(oldest))),
+        Err(SnapshotError::Failed) => None,
     }
-    for scan in &query.ranges {
-        if bytes >= Values::page_bytes(query) {
-            break;
-        }
-        let (range, mut entries, mut taken) = (scan.range.of_users(), Vec::new(), bytes);
-        for entry in values.scan(&range, Portion::of_entries(scan.limit), scan.direction) {
-            taken += Values::weight_of(&entry);
-            within = (taken >= Values::page_bytes(query) && entries.len() + 1 < scan.limit)
-                .then(|| (entry.0.clone(), entries.len() + 1));
-            entries.push(entry);
-            if within.is_some() {
-                break;
-            }
-        }
-        // Each group has counted up to the limit by itself.
-        bytes += values.within(&range).iter().map(Values::weight_of).sum::<usize>();
-        found.ranges.push(entries);
-    }
-    let (keys, ranges) = (found.keys.len(), found.ranges.len() - usize::from(within.is_some()));
-    let end = (keys + ranges < query.parts()).then_some(PageEnd { keys, ranges, within });
-    (Page { at, found, end }, bytes)
+}
+
+/// The first page of a query and its size, from the parts of its groups, in at most `room` bytes.
+pub(super) fn merged(at: Hlc, query: &Query, parts: &Values, room: usize) -> (Page, usize) {
+    let mut pager = Pager::of_groups(query, None).within(room);
+    let (found, end) = pager.merge(parts, query);
+    (Page { at, found, end }, pager.taken())
 }

@@ -11,15 +11,16 @@ use std::sync::Arc;
 use super::call::{Answer, Caller, Tried};
 use super::inquiry::Inquiries;
 use super::ledger::{AnswerLedger, HeldBytes};
-use super::pages::{Pages, refused};
+use super::pages::{Pages, part_of, refused};
 use super::share::ClientShare;
 use super::shared::Shared;
 use super::snapshot::Snapshot;
 use super::watches::{Course, Watches};
 use super::work::{Done, Question, Report};
 use super::worker::Worker;
-use crate::executor::{Changes, DryRun, Place, SnapshotError};
+use crate::executor::{Changes, DryRun, Pager, Place, SnapshotError};
 use crate::limits::ENTRY_BYTES;
+use crate::protocol::host::News;
 use crate::replica::ReplicaState;
 use crate::store::StoreError;
 use crate::thunk::Registry;
@@ -73,8 +74,17 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
                         .map(Done::Report),
                 );
             }
+            Question::Part {
+                group,
+                id,
+                query,
+                live_at,
+            } => {
+                let part = part_of(&self.shared, (group, id.at), &query, Pager::of_groups(&query, live_at));
+                done.extend(part.map(|part| Done::Report(Report::Groups(vec![(group, News::Found(id, part))]))));
+            }
             Question::Trial(request, mut trial) => {
-                trial.run(&self.registry);
+                trial.run(&self.registry, &self.shared);
                 done.push(Done::Report(Report::Trial(request, trial)));
             }
             // The caller's time is up, and it would not receive the answer.

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::snapshot::{Room, Snapshot};
+use super::snapshot::Snapshot;
 use super::*;
-use crate::executor;
+use crate::executor::{self, Pager};
 use crate::handoff::Batch;
 use crate::id::{NodeId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
@@ -100,9 +100,9 @@ impl Bench {
         let shared = self.worker.shared();
         let (mut whole, mut rest, mut ends) = (executor::Answer::default(), query.clone(), PageEnd::default());
         loop {
-            let mut room = Room::new(bytes_max);
-            let slice = Snapshot::new(&shared, self.at).read(&rest, &mut room).unwrap();
-            assert!(room.taken() <= bytes_max);
+            let mut pager = Pager::slice(self.at, bytes_max);
+            let slice = Snapshot::new(&shared, self.at).read(&rest, &mut pager).unwrap();
+            assert!(pager.taken() <= bytes_max);
             whole.append(slice.found, ends.within.is_some());
             let Some(end) = slice.end else {
                 return whole;
@@ -301,7 +301,7 @@ fn a_snapshot_that_is_collected_between_two_pages_is_named() {
     let at = bench.at;
     let shared = bench.worker.shared();
     let query = Query::keys([first.clone(), first]);
-    let read = |query: &Query| Snapshot::new(&shared, at).read(query, &mut Room::new(VALUE_BYTES_MAX));
+    let read = |query: &Query| Snapshot::new(&shared, at).read(query, &mut Pager::slice(at, VALUE_BYTES_MAX));
     let end = read(&query).unwrap().end.expect("the second does not fit");
     bench.put(2 * VERSION_RETENTION, vec![(key(2), "later".into())]);
     match read(&query.behind(&end)) {

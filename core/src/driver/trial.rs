@@ -1,19 +1,24 @@
 //! A dry run at a front that does not hold all groups, or for a job.
 //!
-//! The thunk runs over what was fetched so far. The front then fetches what it has missed, at the
-//! same snapshot, and runs it again. Only a run that misses nothing counts.
+//! The thunk runs over the front's own groups and what was fetched so far. The front then fetches
+//! what it has missed, at the same snapshot, and runs it again. Only a run that misses nothing
+//! counts.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use super::call::{Page, Tried};
-use crate::executor::DryRun;
-use crate::id::GroupId;
+use super::shared::Shared;
+use super::snapshot::Snapshot;
+use crate::executor::{DryRun, is_readable};
+use crate::groups::GroupMap;
+use crate::id::{Epoch, GroupId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES, EVALUATION_COST_MAX, KEY_BYTES_MAX};
 use crate::protocol::Refusal;
 use crate::query::{Query, Scan};
+use crate::replica::ReplicaState;
 use crate::thunk::marks::copy_of;
 use crate::thunk::{Portion, Registry, View};
 use crate::time::{Hlc, Timestamp};
@@ -39,6 +44,8 @@ pub struct Trial {
     transaction: Transaction,
     /// The group whose copy of the catalog is read.
     near: GroupId,
+    /// The groups that are read in this process, with their epochs.
+    here: BTreeMap<GroupId, Epoch>,
     rows: BTreeMap<Key, Versioned>,
     /// The keys and the ranges of which every row is here.
     keys: BTreeSet<Key>,
@@ -51,11 +58,18 @@ pub struct Trial {
 }
 
 impl Trial {
-    /// A trial that misses the declared keys.
-    pub(super) fn new(at: Hlc, transaction: Transaction, near: GroupId) -> Box<Self> {
+    /// A trial that misses the declared keys of other groups than those `here`.
+    pub(super) fn new(
+        (at, transaction): (Hlc, Transaction),
+        near: GroupId,
+        here: BTreeMap<GroupId, Epoch>,
+        map: &GroupMap,
+    ) -> Box<Self> {
         let declared = transaction.footprint.reads.iter().chain(&transaction.footprint.writes);
+        let elsewhere = declared.filter(|key| !here.contains_key(&map.owner(key)));
         Box::new(Self {
-            missed: RefCell::new(Query::keys(declared.take(MISSES_MAX).cloned())),
+            missed: RefCell::new(Query::keys(elsewhere.take(MISSES_MAX).cloned())),
+            here,
             at,
             transaction,
             near,
@@ -66,6 +80,15 @@ impl Trial {
             runs: 0,
             result: None,
         })
+    }
+
+    /// Notes which groups can be read in this process after a run. Its result is dropped if a
+    /// replica was quarantined meanwhile, or may have been replaced by one that is still empty.
+    pub(super) fn set_here(&mut self, here: BTreeMap<GroupId, Epoch>) {
+        if self.here.iter().any(|(group, epoch)| here.get(group) != Some(epoch)) {
+            self.result = None;
+        }
+        self.here = here;
     }
 
     /// Removes and returns what must be fetched before the next run.
@@ -105,8 +128,13 @@ impl Trial {
     }
 
     /// Runs the thunk.
-    pub(super) fn run(&mut self, registry: &Registry) {
-        let tried = registry.try_out(&self.transaction, Timestamp::last_at(self.at), self);
+    pub(super) fn run<S: ReplicaState>(&mut self, registry: &Registry, shared: &Shared<S>) {
+        let (trial, map) = (&*self, shared.layout().expect("only groups have trials").map());
+        let tried = registry.try_out(
+            &self.transaction,
+            Timestamp::last_at(self.at),
+            &Run { trial, shared, map },
+        );
         self.result = (self.missed.borrow().parts() == 0).then(|| tried.map(DryRun::from).ok());
         self.runs += 1;
     }
@@ -118,6 +146,7 @@ impl Trial {
     }
 }
 
+/// What was fetched. Anything else is noted as missed.
 impl View for Trial {
     fn get(&self, key: &Key) -> Option<Versioned> {
         if !self.keys.contains(key) && !self.ranges.iter().any(|range| range.contains(key)) {
@@ -162,9 +191,52 @@ impl View for Trial {
     fn is_abandoned(&self) -> bool {
         self.missed.borrow().parts() >= if self.runs < EXACT_RUNS { 1 } else { MISSES_MAX }
     }
+}
+
+/// What the thunk sees in one run.
+struct Run<'a, S> {
+    trial: &'a Trial,
+    shared: &'a Shared<S>,
+    map: &'a GroupMap,
+}
+
+impl<S: ReplicaState> Run<'_, S> {
+    /// Reads a group in this process. If that fails the rows are fetched, which finds the cause.
+    fn read_here<T>(&self, group: GroupId, read: impl FnOnce(&Snapshot<'_, S>) -> T) -> Option<T> {
+        let state = self.trial.here.get(&group).and_then(|_| self.shared.group(group))?;
+        let snapshot = Snapshot::applied(&state, self.trial.at);
+        snapshot.checked(read(&snapshot)).ok()
+    }
+
+    fn scan_here(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Option<Vec<(Key, Versioned)>> {
+        let (owners, mut found) = (self.map.owners(range), Vec::new());
+        if !owners.iter().all(|group| self.trial.here.contains_key(&group)) {
+            return None;
+        }
+        for group in owners.iter() {
+            found.extend(self.read_here(group, |own| own.scan(&range.of_users(), portion, direction))?);
+        }
+        Some(portion.of_unordered(found, direction))
+    }
+}
+
+impl<S: ReplicaState> View for Run<'_, S> {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        let found = self.read_here(self.map.owner(key), |own| own.get(key).filter(|_| is_readable(key)));
+        found.unwrap_or_else(|| self.trial.get(key))
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        let found = self.scan_here(range, portion, direction);
+        found.unwrap_or_else(|| self.trial.scan(range, portion, direction))
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.trial.is_abandoned()
+    }
 
     fn catalog(&self, key: &Key) -> Option<Value> {
-        self.get(&copy_of(self.near, key)).map(|found| found.value)
+        self.get(&copy_of(self.trial.near, key)).map(|found| found.value)
     }
 
     fn has_groups(&self) -> bool {

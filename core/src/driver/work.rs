@@ -118,6 +118,17 @@ pub enum Question<C> {
     Inquired(GroupId, ReadId, Value),
     /// Run a thunk over what was fetched for it, and report [`Report::Trial`].
     Trial(RequestId, Box<Trial>),
+    /// Read a group's part of a front's query, at a snapshot that the group has evaluated.
+    Part {
+        /// The group.
+        group: GroupId,
+        /// The read and its snapshot.
+        id: ReadId,
+        /// What to read.
+        query: Query,
+        /// Rows that have expired by this time are left out.
+        live_at: Option<Hlc>,
+    },
 }
 
 /// A result of a worker or a reader.

@@ -6,7 +6,6 @@ use crate::codec;
 use crate::encoding::{Decode, Encode};
 use crate::key::{Direction, Key, KeyRange};
 use crate::limits::ENTRY_BYTES;
-use crate::query::Query;
 use crate::thunk::{Portion, View};
 use crate::time::Hlc;
 use crate::transaction::{Ended, Versioned};
@@ -71,15 +70,6 @@ pub enum Unread {
 pub struct Values(Vec<(Key, Versioned)>);
 
 impl Values {
-    /// A group answers a front's query in its order, and stops once the entries weigh this much.
-    /// The front counts the entries of all groups alike, so it stops no later than any of them.
-    ///
-    /// Every group of a hashed range sends a whole page, so pages are small. They grow with the
-    /// query, which is sent again for each.
-    pub(crate) fn page_bytes(query: &Query) -> usize {
-        (256 << 10) + 256 * query.parts()
-    }
-
     /// These entries, which may come in any order and more than once.
     pub fn new(mut entries: Vec<(Key, Versioned)>) -> Self {
         entries.sort_by(|(one, _), (other, _)| one.cmp(other));

@@ -189,6 +189,13 @@ impl GroupMap {
             .fold(of_keys, GroupSet::and)
     }
 
+    /// The group to which a query is best sent: the only one that it reads.
+    #[doc(hidden)]
+    pub fn sole_owner(&self, query: &Query) -> Option<GroupId> {
+        let groups = self.read_by(query);
+        groups.iter().next().filter(|_| groups.len() == 1)
+    }
+
     /// A hash of the map. Two maps with the same hash give every key the same owner.
     pub fn fingerprint(&self) -> u128 {
         let mut bytes = vec![self.all.len() as u8];

@@ -396,6 +396,9 @@ pub enum HostMessage {
     Prices(GroupId, Vec<(Timestamp, u64)>),
     /// The sender has stopped before this record, whose thunk these groups run (I-31).
     Stopped(Timestamp, Vec<GroupId>),
+    /// A [read](HostMessage::Read) for a dry run. Its answer includes expired rows, which the
+    /// maintenance of tables sees.
+    Fetch(GroupId, ReadId, Box<Query>),
 }
 
 /// One read of one front.

@@ -125,7 +125,7 @@ pub fn validate(message: &Message) -> Result<(), InvalidMessage> {
         Message::Host(HostMessage::Want { records, .. }) => {
             at_most("records of a request", records.len(), limits::BATCH_RECORDS_MAX)
         }
-        Message::Host(HostMessage::Read { query, .. }) => {
+        Message::Host(HostMessage::Read { query, .. } | HostMessage::Fetch(_, _, query)) => {
             at_most("keys and ranges of a query", query.parts(), limits::QUERY_PARTS_MAX)
         }
         // These are checked against what is known of their sender.

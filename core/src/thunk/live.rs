@@ -11,9 +11,9 @@ use crate::transaction::Versioned;
 const PAST_EXPIRED: usize = 256;
 
 /// What transactions see. Expired values cost them nothing, since those are about to be collected.
-pub(crate) struct Live<'a> {
-    pub(crate) stored: &'a dyn View,
-    pub(crate) now: Hlc,
+pub(super) struct Live<'a> {
+    pub(super) stored: &'a dyn View,
+    pub(super) now: Hlc,
 }
 
 impl Live<'_> {

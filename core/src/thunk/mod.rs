@@ -63,7 +63,6 @@ pub use guards::{Guards, Seen};
 pub use job::Agenda;
 pub use level::Level;
 pub(crate) use level::Raise;
-pub(crate) use live::Live;
 pub use operator::{Operator, OperatorError};
 /// The traits with the methods of [`Evaluation::rng`]. Their version is fixed, and so are their
 /// results.

@@ -16,7 +16,7 @@ use crate::client;
 use crate::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
 use crate::driver::{Answer, Call};
 use crate::executor::{self, Known, SnapshotError, Status};
-use crate::id::{Epoch, TransactionId};
+use crate::id::{Epoch, NodeId, TransactionId};
 use crate::key::Value;
 use crate::net;
 use crate::protocol::{Change, Refusal, Reply};
@@ -288,10 +288,11 @@ impl Plimsoll {
     }
 
     /// Returns the answer of the first replica that can read. `call` makes the call for a replica,
-    /// and `take` takes the result out of its answer.
+    /// and `take` takes the result out of its answer. The nodes of `home` have the data.
     pub(crate) async fn read_anywhere<A>(
         &self,
         kind: Kind,
+        home: &[NodeId],
         call: impl Fn(&Calls) -> Call,
         take: impl Fn(&Calls, Answer) -> Option<Result<A, SnapshotError>>,
     ) -> Result<A, ReadError> {
@@ -302,10 +303,9 @@ impl Plimsoll {
                 .ok_or(Miss::Unknown(None))?
                 .map_err(Miss::Unreadable)
         };
-        let ended = Running::new(&self.shared, self.question(kind, 0))
-            .run(send, found)
-            .await;
-        match ended {
+        let mut running = Running::new(&self.shared, self.question(kind, 0));
+        running.prefer(home);
+        match running.run(send, found).await {
             Ok(found) => Ok(found),
             Err(Failure::Refused(refusal)) => Err(ReadError::Refused(self.explained(refusal).await)),
             Err(Failure::Unreadable(error)) => Err(error.into()),

@@ -103,7 +103,7 @@ impl Plimsoll {
             Answer::Tried(tried, _) => Some(tried),
             _ => None,
         };
-        let (at, tried) = self.read_anywhere(Kind::DryRun(mode), call, tried).await?;
+        let (at, tried) = self.read_anywhere(Kind::DryRun(mode), &[], call, tried).await?;
         self.check_found(&tried).map_err(ReadError::Refused)?;
         Ok((at, tried))
     }

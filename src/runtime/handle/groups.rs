@@ -13,7 +13,7 @@ use super::shared::check_runtime;
 use crate::driver::{Answer, Call, GroupLoad};
 use crate::groups::{Layout, Route};
 use crate::id::{GroupId, NodeId};
-use crate::protocol::{Change, ChangeError, Refusal};
+use crate::protocol::{Change, ChangeError, Query, Refusal};
 use crate::transaction::Transaction;
 
 /// How long further nodes are waited for once one has answered.
@@ -34,6 +34,12 @@ impl Plimsoll {
         let (layout, mut marked) = (network.layout()?, transaction.clone());
         layout.mark(&mut marked);
         network.members(Route::of(&marked, layout.map()).home)
+    }
+
+    /// The same for a query, if it reads only one group.
+    pub(super) fn members_with(&self, query: &Query) -> Option<Arc<[NodeId]>> {
+        let network = self.shared.network.as_ref()?;
+        network.members(network.layout()?.map().sole_owner(query)?)
     }
 
     /// Moves a group to other nodes, while it serves. Each of `to` must be a member of the cluster,

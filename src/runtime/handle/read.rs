@@ -166,7 +166,8 @@ async fn ask(database: &Plimsoll, mode: ReadMode, query: &Query) -> Result<Page,
         Answer::Rows(page, _) => Some(page),
         _ => None,
     };
-    database.read_anywhere(Kind::Read(mode), call, page).await
+    let home = database.members_with(query).unwrap_or_default();
+    database.read_anywhere(Kind::Read(mode), &home, call, page).await
 }
 
 #[cfg(test)]

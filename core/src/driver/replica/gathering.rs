@@ -1,8 +1,10 @@
 //! Reads and dry runs whose rows a front has gathered from the members of groups.
 
+use std::collections::BTreeMap;
+
 use super::super::call::{Answer, Caller};
 use super::super::ledger::HeldBytes;
-use super::super::pages::{gathered, refused};
+use super::super::pages::{merged, refused};
 use super::super::reader::dry_run_answer;
 use super::super::trial::Trial;
 use super::super::work::Question;
@@ -10,9 +12,10 @@ use super::jobs::Attempt;
 use super::{Driver, Effect, Waiting};
 use crate::executor::SnapshotError;
 use crate::groups::Unread;
-use crate::id::{GroupId, RequestId};
+use crate::id::{Epoch, GroupId, RequestId};
 use crate::protocol::Reply;
 use crate::protocol::host::{Gathered, HostInput};
+use crate::query::PageEnd;
 use crate::time::{Hlc, Now};
 use crate::transaction::Transaction;
 
@@ -42,20 +45,18 @@ impl<C: Caller> Driver<C> {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) {
-        let page = values
-            .map(|values| gathered(at, &query, &values))
-            .map_err(|unread| match unread {
-                Unread::Collected(oldest) => SnapshotError::Collected { at, oldest },
-                Unread::TooLarge => SnapshotError::Failed,
-            });
-        match (self.waiting.remove(&request), page) {
-            (Some(Waiting::Read(caller, since)), page) => {
+        let values = values.map_err(|unread| match unread {
+            Unread::Collected(oldest) => SnapshotError::Collected { at, oldest },
+            Unread::TooLarge => SnapshotError::Failed,
+        });
+        match (self.waiting.remove(&request), values) {
+            (Some(Waiting::Read(caller, since)), values) => {
                 if let Some(since) = since {
                     self.strict_reads.note(now.monotonic.since(since));
                 }
                 let (answers, share) = (&self.groups().answers, caller.share());
-                let answer = match page {
-                    Ok((_, bytes)) if bytes > 0 && answers.room(share) == 0 => refused(answers),
+                let answer = match values.map(|values| merged(at, &query, &values, answers.room(share))) {
+                    Ok((page, _)) if page.end == Some(PageEnd::default()) => refused(answers),
                     Ok((page, bytes)) => Answer::Rows(Ok(page), answers.hold(share, bytes)),
                     Err(error) => Answer::Rows(Err(error), HeldBytes::default()),
                 };
@@ -64,7 +65,8 @@ impl<C: Caller> Driver<C> {
             (Some(Waiting::DryRun(caller, transaction)), _) => {
                 self.begin_trial(Asker::Caller(caller), (at, transaction), now, effects)
             }
-            (Some(Waiting::Trial(asker, Some(mut trial))), Ok(page)) => {
+            (Some(Waiting::Trial(asker, Some(mut trial))), Ok(values)) => {
+                let page = merged(at, &query, &values, usize::MAX);
                 trial.add(query, page);
                 self.go_on_with(asker, trial, now, effects);
             }
@@ -86,8 +88,18 @@ impl<C: Caller> Driver<C> {
         let host = self.host().expect("only groups have trials");
         let is_up = |(group, _): &(GroupId, _)| host.is_available(*group, &self.node, now.monotonic);
         let near = host.nodes().filter(is_up).min_by_key(|(_, node)| !node.is_member());
-        let trial = Trial::new(at, transaction, near.map_or(GroupId::FIRST, |(group, _)| group));
+        let near = near.map_or(GroupId::FIRST, |(group, _)| group);
+        let trial = Trial::new((at, transaction), near, self.groups_at(at, now), host.layout().map());
         self.go_on_with(asker, trial, now, effects);
+    }
+
+    /// The groups whose replicas here can be read at `at`, with their epochs.
+    fn groups_at(&self, at: Hlc, now: Now) -> BTreeMap<GroupId, Epoch> {
+        let host = self.host().expect("only groups have trials");
+        host.nodes()
+            .filter(|(group, node)| host.has_applied(*group, at) && node.check_answers(now.monotonic).is_ok())
+            .map(|(group, node)| (group, node.membership().epoch))
+            .collect()
     }
 
     /// Takes a trial back from the reader.
@@ -101,6 +113,7 @@ impl<C: Caller> Driver<C> {
         let Some(Waiting::Trial(asker, None)) = self.waiting.remove(&request) else {
             unreachable!("the asker waits while its trial runs")
         };
+        trial.set_here(self.groups_at(trial.at, now));
         match (trial.result.take(), asker) {
             (Some(tried), Asker::Caller(caller)) => {
                 let answer = dry_run_answer(&self.groups().answers, caller.share(), Ok((trial.at, tried)));

@@ -228,6 +228,15 @@ impl<C: Caller> Driver<C> {
                     let ended = relay.on_informed((*request, *group), answer, answers, now.monotonic);
                     ended.map(|(caller, answer)| Effect::Answer(caller, answer))
                 }
+                // Only the worker knows which of the records that wait may change what is read.
+                Task::Read(id, query) | Task::Fetch(id, query) if host.has_applied(*group, id.at) => {
+                    Some(Effect::Ask(Question::Part {
+                        group: *group,
+                        id: *id,
+                        query: query.clone(),
+                        live_at: matches!(task, Task::Read(..)).then_some(id.at),
+                    }))
+                }
                 _ => return true,
             });
             false

@@ -13,7 +13,7 @@ use super::super::pipeline::Pipeline;
 use super::super::published::Publisher;
 use super::super::work::{Done, Dump, Report};
 use super::Worker;
-use crate::executor::{Computed, Journal, Participant};
+use crate::executor::{Computed, Journal, Pager, Participant};
 use crate::groups::{Given, GroupSet, Layout, Route};
 use crate::handoff::{Batch, Gift};
 use crate::id::GroupId;
@@ -44,8 +44,8 @@ pub(super) struct Part<S> {
     batches: VecDeque<Batch>,
     settled: Vec<(Settlement, u64)>,
     digests: Vec<Digest>,
-    /// Reads that wait for a record.
-    reads: BTreeMap<ReadId, Query>,
+    /// Reads that wait for a record, each with the time by which its rows must not have expired.
+    reads: BTreeMap<ReadId, (Query, Option<Hlc>)>,
     /// What the host has not been told yet.
     gifts: Vec<Gift>,
     news: Vec<News>,
@@ -261,12 +261,8 @@ impl<S: ReplicaState> Part<S> {
                 let given = self.participant.answer(self.worker.state().executor(), &records);
                 self.news.push(News::Answered(to, given));
             }
-            Task::Read(id, query) => {
-                self.reads.insert(id, query);
-                if self.reads.len() > READS_WAITING_MAX {
-                    self.reads.pop_first();
-                }
-            }
+            Task::Read(id, query) => self.add_read(id, query, Some(id.at)),
+            Task::Fetch(id, query) => self.add_read(id, query, None),
             Task::Dump { partner, boundary } => done.push(Done::Dump(self.dump(partner, boundary))),
             Task::Inquired(..) | Task::Informed(..) | Task::Create | Task::Delete => unreachable!("taken before"),
             Task::Node(effect) => {
@@ -275,6 +271,13 @@ impl<S: ReplicaState> Part<S> {
             }
         }
         Ok(())
+    }
+
+    fn add_read(&mut self, id: ReadId, query: Query, live_at: Option<Hlc>) {
+        self.reads.insert(id, (query, live_at));
+        if self.reads.len() > READS_WAITING_MAX {
+            self.reads.pop_first();
+        }
     }
 
     /// The records that `partner` has evaluated too, in the interval that ends at `boundary`.
@@ -403,8 +406,9 @@ impl<S: ReplicaState> Part<S> {
     }
 
     fn report(&mut self, news: &mut Vec<(GroupId, News)>) -> Result<(), StoreError> {
-        self.reads.retain(|id, query| {
-            let found = self.participant.read(self.worker.state().executor(), id.at, query);
+        self.reads.retain(|id, (query, live_at)| {
+            let (pager, state) = (Pager::of_groups(query, *live_at), self.worker.state());
+            let found = self.participant.read_with(pager, state.executor(), (id.at, query));
             found.map(|found| self.news.push(News::Found(*id, found))).is_none()
         });
         self.check()?;

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::journal::Journal;
+use super::pager::Pager;
 use super::schedule::{Role, Schedule};
 use super::serial::SerialExecutor;
 use super::steps::{Computed, EXPECTED};
@@ -36,6 +37,7 @@ use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Content, Ended, Footprint, Record, Settlement, Transaction};
 pub(crate) use errand::Errand;
 use verdict::{Case, Verdict};
+pub(crate) use views::is_readable;
 use views::{Own, Whole};
 
 /// The final records of one group that one replica has not applied yet.
@@ -495,6 +497,16 @@ impl Participant {
         at: Hlc,
         query: &Query,
     ) -> Option<Result<Values, Unread>> {
+        self.read_with(Pager::of_groups(query, Some(at)), executor, (at, query))
+    }
+
+    /// The same with this pager.
+    pub(crate) fn read_with<V: Versions>(
+        &self,
+        pager: Pager,
+        executor: &SerialExecutor<V>,
+        (at, query): (Hlc, &Query),
+    ) -> Option<Result<Values, Unread>> {
         let is_applied = self.first().is_none_or(|first| first.hlc > at);
         if !is_applied && (self.planned < self.slots.len() || !self.schedule.is_settled(query)) {
             return None;
@@ -515,6 +527,6 @@ impl Participant {
             schedule: &self.schedule,
             at: Timestamp::last_at(at),
         };
-        Some(Ok(own.page(query)))
+        Some(Ok(pager.part(&own, query, |key| own.map.owner(key) == own.group)))
     }
 }

@@ -7,12 +7,18 @@ use crate::groups::{Contribution, Given, GroupMap, Values};
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES};
-use crate::query::{Query, Scan};
+use crate::query::Scan;
 use crate::store::{Portion, Versions};
 use crate::thunk::marks::{copies, copy_of, original_of};
-use crate::thunk::{Live, Order, Reservations, View};
+use crate::thunk::{Order, Reservations, View};
 use crate::time::Timestamp;
 use crate::transaction::{Footprint, Versioned};
+
+/// Whether a group shows this key. No record declares the rows of its contribution, so no reader
+/// would wait for them.
+pub(crate) fn is_readable(key: &Key) -> bool {
+    !key.is_system() || Reservations::is_under(key) || Order::is_under(key) || original_of(key).is_some()
+}
 
 /// The keys of one group below a timestamp, with the writes that are not applied yet.
 pub(super) struct Own<'a, V> {
@@ -25,8 +31,7 @@ pub(super) struct Own<'a, V> {
 
 impl<V: Versions> View for Own<'_, V> {
     fn get(&self, key: &Key) -> Option<Versioned> {
-        // No record declares the rows of its contribution, so no reader would wait for them.
-        if key.is_system() && !Reservations::is_under(key) && !Order::is_under(key) && original_of(key).is_none() {
+        if !is_readable(key) {
             return None;
         }
         match self.schedule.written(key, self.at) {
@@ -51,50 +56,21 @@ impl<V: Versions> Own<'_, V> {
             .scan(&copies(self.group), self.at, usize::MAX, Direction::Forward)
     }
 
-    /// The group's entries in `view` for these keys and ranges, in their order. Each range ends
-    /// once its entries weigh more than `bytes`.
-    fn entries<'k>(
-        &self,
-        view: &dyn View,
-        keys: impl Iterator<Item = &'k Key>,
-        scans: impl Iterator<Item = Scan>,
-        bytes: usize,
-    ) -> impl Iterator<Item = (Key, Versioned)> {
-        let owned = keys.filter(|key| self.map.owner(key) == self.group);
-        let of_keys = owned.filter_map(|key| Some((key.clone(), view.get(key)?)));
-        of_keys.chain(scans.flat_map(move |scan| {
-            let entries = scan.limit.min(bytes / ENTRY_BYTES + 1);
-            view.scan(&scan.range, Portion { entries, bytes }, scan.direction)
-        }))
-    }
-
-    /// What the group has of a query, up to the entry that fills [a page](Values::page_bytes).
-    pub(super) fn page(&self, query: &Query) -> Values {
-        let (mut taken, mut bytes) = (Vec::new(), 0);
-        let (stored, now) = (self, self.at.hlc);
-        for entry in self.entries(
-            &Live { stored, now },
-            query.keys.iter(),
-            query.ranges.iter().cloned(),
-            Values::page_bytes(query),
-        ) {
-            bytes += Values::weight_of(&entry);
-            taken.push(entry);
-            if bytes >= Values::page_bytes(query) {
-                break;
-            }
-        }
-        Values::new(taken)
-    }
-
     /// What the group has of these keys and ranges; none if that is more than it may give.
     pub(super) fn values<'k>(
         &self,
         keys: impl Iterator<Item = &'k Key>,
         scans: impl Iterator<Item = Scan>,
     ) -> Option<Values> {
+        let (entries, bytes) = (CONTRIBUTION_BYTES_MAX / ENTRY_BYTES + 1, CONTRIBUTION_BYTES_MAX);
+        let owned = keys.filter(|key| self.map.owner(key) == self.group);
+        let of_keys = owned.filter_map(|key| Some((key.clone(), self.get(key)?)));
+        let of_ranges = scans.flat_map(|scan| {
+            let entries = scan.limit.min(entries);
+            self.scan(&scan.range, Portion { entries, bytes }, scan.direction)
+        });
         let mut room = CONTRIBUTION_BYTES_MAX;
-        let fitting = self.entries(self, keys, scans, CONTRIBUTION_BYTES_MAX).map(|entry| {
+        let fitting = of_keys.chain(of_ranges).map(|entry| {
             room = room.checked_sub(Values::weight_of(&entry))?;
             Some(entry)
         });

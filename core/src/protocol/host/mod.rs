@@ -305,6 +305,12 @@ impl Host {
         groups.iter().map(|group| self.groups[&group].evaluated()).min()
     }
 
+    /// Whether a replica here serves `group`, and has applied every record up to `at`.
+    pub(crate) fn has_applied(&self, group: GroupId, at: Hlc) -> bool {
+        let node = &self.groups[&group].node;
+        node.is_member() && node.readable() >= Some(at)
+    }
+
     /// How many transactions this front has issued in `group`, and how many of them in others too.
     pub(crate) fn issued_in(&self, group: GroupId) -> (u64, u64) {
         self.groups[&group].issued

@@ -29,7 +29,7 @@ pub(super) struct Reading {
     /// Those that have their snapshot.
     placed: BTreeMap<(Hlc, RequestId), Read>,
     /// Those that fronts ask of each group here, and whose snapshots are not final in it yet.
-    asked: BTreeMap<GroupId, BTreeMap<ReadId, Query>>,
+    asked: BTreeMap<GroupId, BTreeMap<ReadId, Task>>,
     /// Whether a read has been placed, or a group has evaluated, since `placed` was looked through.
     pub(super) has_news: bool,
     /// The clock's ceiling when this run began. It tells runs apart even where they are not
@@ -44,8 +44,7 @@ struct Read {
     groups: GroupSet,
     values: Values,
     since: Monotonic,
-    /// Whether members are asked. Otherwise the reader reads the replicas here.
-    is_gathered: bool,
+    is_for_dry_run: bool,
     /// How often members were asked, and when to ask the next ones.
     attempts: u32,
     due_at: Monotonic,
@@ -75,13 +74,19 @@ impl Reading {
 }
 
 impl Step<'_> {
-    pub(super) fn on_read(&mut self, request: RequestId, mode: ReadMode, query: Query, is_gathered: bool) {
-        if let Err(refusal) = self.try_read(request, mode, query, is_gathered || !self.host.layout.is_uniform()) {
+    pub(super) fn on_read(&mut self, request: RequestId, mode: ReadMode, query: Query, is_for_dry_run: bool) {
+        if let Err(refusal) = self.try_read(request, mode, query, is_for_dry_run) {
             self.refuse(request, refusal);
         }
     }
 
-    fn try_read(&mut self, request: RequestId, mode: ReadMode, query: Query, is_gathered: bool) -> Result<(), Refusal> {
+    fn try_read(
+        &mut self,
+        request: RequestId,
+        mode: ReadMode,
+        query: Query,
+        is_for_dry_run: bool,
+    ) -> Result<(), Refusal> {
         check_size(&query)?;
         self.root.check_serves()?;
         let (layout, now) = (&self.host.layout, self.now);
@@ -91,7 +96,7 @@ impl Step<'_> {
                 limit: READS_WAITING_MAX,
             });
         }
-        if is_gathered && codec::encoded_len(&query) > CONTRIBUTION_BYTES_MAX {
+        if self.asks_members(is_for_dry_run) && codec::encoded_len(&query) > CONTRIBUTION_BYTES_MAX {
             let what = format!("the keys of the query have {} bytes", codec::encoded_len(&query));
             return Err(Refusal::TooLarge {
                 what,
@@ -113,7 +118,7 @@ impl Step<'_> {
             groups,
             values: Values::default(),
             since: now.monotonic,
-            is_gathered,
+            is_for_dry_run,
             attempts: 0,
             due_at: Monotonic::NEVER,
         };
@@ -144,6 +149,11 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Whether members are asked for a read. Otherwise the reader reads the replicas here.
+    fn asks_members(&self, is_for_dry_run: bool) -> bool {
+        is_for_dry_run || !self.host.layout.is_uniform()
+    }
+
     /// Checks that these groups can be read at `at`, now or soon.
     fn check_groups(&self, groups: GroupSet, at: Hlc) -> Result<(), Refusal> {
         for group in groups.iter().map(|group| &self.host.groups[&group]) {
@@ -167,7 +177,7 @@ impl Step<'_> {
             .unplaced
             .remove(&request)
             .expect("the host has made the request");
-        if read.is_gathered {
+        if self.asks_members(read.is_for_dry_run) {
             if read.groups.is_empty() {
                 return self.out.gathered.push(Gathered {
                     request,
@@ -233,11 +243,11 @@ impl Step<'_> {
             let asked = self.member_to_ask(group, read.attempts);
             patience = patience.max(profile.retransmit_min + self.root.one_way(asked) * 2);
             let query = Box::new(read.query.clone());
-            self.host.frames.add(
-                asked,
-                HostMessage::Read { group, id, query },
-                codec::encoded_len(&read.query),
-            );
+            let message = match read.is_for_dry_run {
+                true => HostMessage::Fetch(group, id, query),
+                false => HostMessage::Read { group, id, query },
+            };
+            self.host.frames.add(asked, message, codec::encoded_len(&read.query));
         }
         read.due_at = self.now.monotonic.plus(profile.wait_after(patience, read.attempts));
         read.attempts += 1;
@@ -265,10 +275,10 @@ impl Step<'_> {
     }
 
     /// Takes a front's read of a group here. Without room it is dropped, and the front asks again.
-    pub(super) fn on_asked(&mut self, group: GroupId, id: ReadId, query: Query) {
+    pub(super) fn on_asked(&mut self, group: GroupId, id: ReadId, read: Task) {
         let asked = self.host.reading.asked.entry(group).or_default();
         if asked.len() < READS_WAITING_MAX {
-            asked.insert(id, query);
+            asked.insert(id, read);
         }
     }
 
@@ -297,13 +307,12 @@ impl Step<'_> {
                 .first_entry()
                 .filter(|first| Some(first.key().at) <= groups[group].node.handed())
             {
-                let (id, query) = first.remove_entry();
-                self.out.tasks.push((*group, Task::Read(id, query)));
+                self.out.tasks.push((*group, first.remove()));
             }
         }
         if std::mem::take(&mut reading.has_news) && self.host.layout.is_uniform() {
             let is_ready = |(at, _): &(Hlc, _), read: &mut Read| {
-                !read.is_gathered
+                !read.is_for_dry_run
                     && read
                         .groups
                         .iter()

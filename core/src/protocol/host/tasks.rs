@@ -33,7 +33,8 @@ pub enum HostInput {
     /// Take transactions over these groups again, although their results have differed. They are
     /// ascending.
     Resume([GroupId; 2]),
-    /// Read at a snapshot, and return the values as [`Gathered`] even if all groups are here.
+    /// Read at a snapshot for a dry run, and return the values as [`Gathered`] even if all groups
+    /// are here. They include expired rows.
     Gather {
         /// Identifies the answer.
         request: RequestId,
@@ -109,6 +110,8 @@ pub enum Task {
     Create,
     /// Delete the replica durably, and return [`News::Deleted`].
     Delete,
+    /// Like [`Task::Read`], with the rows that have expired.
+    Fetch(ReadId, Query),
 }
 
 /// What the executor of one group reports.

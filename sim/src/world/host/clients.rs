@@ -81,15 +81,19 @@ impl Running {
 }
 
 impl Host {
-    /// The members of a transaction's home group, as a handle learns them from this node.
+    /// The members of the group with a request's data, as a handle learns them from this node.
     pub(in crate::world) fn home_of(&self, body: &RequestBody) -> Option<&[NodeId]> {
-        let (driver, RequestBody::Submit { id, thunk, arguments }) = (&self.running.as_ref()?.driver, body) else {
-            return None;
-        };
+        let driver = &self.running.as_ref()?.driver;
         let layout = driver.host()?.layout();
-        let mut transaction = client::admit(driver.registry(), *id, thunk.clone(), arguments.clone()).ok()?;
-        layout.mark(&mut transaction);
-        Some(layout.members(Route::of(&transaction, layout.map()).home))
+        Some(layout.members(match body {
+            RequestBody::Submit { id, thunk, arguments } => {
+                let mut transaction = client::admit(driver.registry(), *id, thunk.clone(), arguments.clone()).ok()?;
+                layout.mark(&mut transaction);
+                Route::of(&transaction, layout.map()).home
+            }
+            RequestBody::Read { query, .. } => layout.map().sole_owner(query)?,
+            RequestBody::Resolve { .. } | RequestBody::Status { .. } | RequestBody::Find { .. } => return None,
+        }))
     }
 
     /// A client's request has arrived.

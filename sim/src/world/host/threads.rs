@@ -67,7 +67,9 @@ impl Host {
                 machines.backlogs[self.machine].unflushed += load.records as u64;
                 load.records + load.reads.div_ceil(KEYS_PER_ITEM)
             }
-            Task::Question(Question::Read { query, .. }) => query.keys.len() / KEYS_PER_ITEM + query.ranges.len(),
+            Task::Question(Question::Read { query, .. } | Question::Part { query, .. }) => {
+                query.keys.len() / KEYS_PER_ITEM + query.ranges.len()
+            }
             Task::Work(_) | Task::Question(_) => 1,
         };
         let job = match task {

@@ -81,7 +81,7 @@ impl Load {
                 host::Task::Evaluate { batch, .. } => load.records += batch.records.len(),
                 host::Task::Receive(_, given) => load.reads += given.len(),
                 host::Task::Answer(_, records) => load.reads += records.len(),
-                host::Task::Read(_, query) => {
+                host::Task::Read(_, query) | host::Task::Fetch(_, query) => {
                     let owned = query
                         .keys
                         .iter()
@@ -154,7 +154,7 @@ impl Host {
                     planted.reorder(self.place, Arc::make_mut(batch));
                 }
             }
-            Task::Question(Question::Read { query, .. }) => {
+            Task::Question(Question::Read { query, .. } | Question::Part { query, .. }) => {
                 let reads = query.keys.len() + query.ranges.len();
                 self.executor.work(reads as u64 * prices.read);
             }

@@ -33,7 +33,7 @@ pub(super) struct UnsureAdditions {
 enum Taken {
     /// All amounts are equal, and at least this many have taken effect.
     Count(u64),
-    /// One of these sets has taken effect. Each set is a number with a bit for each addition.
+    /// At least one of these sets has taken effect. Each is a number with a bit for each addition.
     OneOf(BTreeSet<u32>),
     /// Not known.
     Unknown,
@@ -55,7 +55,14 @@ impl UnsureAdditions {
     pub(super) fn explain(&mut self, possible: usize, extra: i128) -> Explanation {
         let amounts = &self.amounts[..possible];
         let left_by = |set: &u32| ((1_u32 << possible) - 1) & !set;
+        let sum = |set: u32| -> i128 {
+            let chosen = amounts.iter().enumerate().filter(|(place, _)| set >> place & 1 == 1);
+            chosen.map(|(_, amount)| i128::from(*amount)).sum()
+        };
         if let Taken::OneOf(sets) = &self.taken {
+            if sets.iter().all(|set| sum(*set) == extra) {
+                return Explanation::Found;
+            }
             let subsets: u64 = sets.iter().map(|set| 1 << left_by(set).count_ones()).sum();
             if subsets > SUBSETS_MAX {
                 self.taken = Taken::Unknown;
@@ -74,10 +81,6 @@ impl UnsureAdditions {
                 }
             }
             Taken::OneOf(sets) => {
-                let sum = |set: u32| -> i128 {
-                    let chosen = amounts.iter().enumerate().filter(|(place, _)| set >> place & 1 == 1);
-                    chosen.map(|(_, amount)| i128::from(*amount)).sum()
-                };
                 let mut larger = BTreeSet::new();
                 for set in sets.iter() {
                     // Every subset of the remaining additions, from all of them down to none.
@@ -96,7 +99,7 @@ impl UnsureAdditions {
                 if larger.is_empty() {
                     return Explanation::Impossible;
                 }
-                *sets = larger;
+                *sets = least(larger, amounts);
                 Explanation::Found
             }
             Taken::Unknown => {
@@ -111,6 +114,21 @@ impl UnsureAdditions {
             }
         }
     }
+}
+
+/// Those of `sets` that later values may need. A set explains nothing that one within it does not,
+/// or one that has an earlier addition in place of a later one of the same amount.
+fn least(sets: BTreeSet<u32>, amounts: &[i64]) -> BTreeSet<u32> {
+    let mut kept = BTreeSet::new();
+    // In ascending order, each set follows those within it.
+    for set in sets {
+        let has = |place: usize| set >> place & 1 == 1;
+        let passes_over = |later| has(later) && (0..later).any(|place| !has(place) && amounts[place] == amounts[later]);
+        if !(0..amounts.len()).any(passes_over) && kept.iter().all(|within| within & set != *within) {
+            kept.insert(set);
+        }
+    }
+    kept
 }
 
 #[cfg(test)]
@@ -161,6 +179,31 @@ mod tests {
             "the 1 has been seen"
         );
         assert_eq!(additions.explain(25, 0x1fff), Explanation::Found);
+    }
+
+    #[test]
+    fn additions_that_cancel_each_other_leave_few_possibilities() {
+        let mut additions = UnsureAdditions::new([2, -2, 4, -4].repeat(4));
+        for extra in [0, 2, 2, -2, 0] {
+            assert_eq!(additions.explain(16, extra), Explanation::Found, "{extra}");
+        }
+        assert_eq!(additions.explain(16, 1), Explanation::Impossible);
+    }
+
+    #[test]
+    fn three_values_are_explained_exactly_if_some_order_of_events_gives_them() {
+        let (amounts, possible) = ([1, -1, 2, 1, -3, 2], [3, 5, 6]);
+        // Two bits for each addition say before which read it took effect.
+        let value = |order: usize, read: usize| -> i64 {
+            let taken = (0..possible[read]).filter(|place| order >> (2 * place) & 3 <= read);
+            taken.map(|place| amounts[place]).sum()
+        };
+        let given = BTreeSet::from_iter((0..1 << 12).map(|order| [0, 1, 2].map(|read| value(order, read))));
+        for values in (0..12 * 12 * 12).map(|number| [1, 12, 144].map(|unit| number / unit % 12 - 5)) {
+            let mut additions = UnsureAdditions::new(amounts.to_vec());
+            let is_found = |read: usize| additions.explain(possible[read], values[read].into()) == Explanation::Found;
+            assert_eq!((0..3).all(is_found), given.contains(&values), "{values:?}");
+        }
     }
 
     #[test]

@@ -32,6 +32,8 @@ pub(crate) enum Shim {
     Disk,
     /// Moves the clock too, and takes the space of the disk. The file says in which way.
     Outage,
+    /// Kills the process. The file says at which step.
+    Kill,
 }
 
 impl Shim {
@@ -41,6 +43,7 @@ impl Shim {
             Self::Clock => "clock",
             Self::Disk => "disk",
             Self::Outage => "outage",
+            Self::Kill => "kill",
         }
     }
 
@@ -49,6 +52,7 @@ impl Shim {
             Self::Clock => include_str!("clock.c"),
             Self::Disk => include_str!("disk.c"),
             Self::Outage => concat!(include_str!("clock.c"), include_str!("outage.c")),
+            Self::Kill => include_str!("kill.c"),
         }
     }
 
@@ -58,6 +62,7 @@ impl Shim {
             Self::Clock => &[Self::Clock],
             Self::Disk => &[Self::Disk],
             Self::Outage => &[Self::Clock, Self::Outage],
+            Self::Kill => &[Self::Kill],
         }
     }
 
@@ -67,6 +72,7 @@ impl Shim {
             Self::Clock => "NEMESIS_CLOCK",
             Self::Disk => "NEMESIS_DISK",
             Self::Outage => "NEMESIS_OUTAGE",
+            Self::Kill => "NEMESIS_KILL",
         }
     }
 }

@@ -17,6 +17,7 @@
 //! | `load`, `judge` | the clients, what they saw, and whether that is right |
 //! | `clocks` | one wrong clock after the other, and what the others keep of their throughput |
 //! | `outages` | faults that hit all nodes alike, and a lost majority |
+//! | `kills` | a node killed at each step of a transfer over two groups |
 //! | `losses` | what a commit takes while the links lose something |
 //! | `gaps`, `limp` | what a node that dies or limps costs the clients of the others, and its own |
 //! | `trial`, `usage`, `probes` | measurements from which the simulator takes its costs |
@@ -34,6 +35,7 @@ mod frames_tests;
 mod gaps;
 mod journal;
 mod judge;
+mod kills;
 mod limp;
 mod links;
 mod load;
@@ -55,6 +57,7 @@ pub use clocks::{ClockSettings, Kept, Trial, clocks};
 pub use fault::Class;
 pub use gaps::{Cost, GapSettings, Kind, gaps, summary};
 pub use judge::{Bounds, Judgement, Tally};
+pub use kills::kills;
 pub use losses::{LossSettings, Waited, losses};
 pub use outages::outages;
 pub use probes::probes;

@@ -2,14 +2,15 @@
 
 use std::cell::RefCell;
 use std::future::pending;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use plimsoll_nemesis::{
-    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, gaps, losses, outages,
-    probes, run_with_groups, summary, trial,
+    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, gaps, kills, losses,
+    outages, probes, run_with_groups, summary, trial,
 };
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
@@ -77,6 +78,15 @@ enum Command {
     Gaps(GapArguments),
     /// Harm all nodes alike, lose a majority and recover, and judge what the clients saw.
     Outages {
+        /// The binary of the product. Default: `plimsoll` beside this program.
+        #[arg(long, value_name = "FILE", env = "PLIMSOLL_BINARY")]
+        program: Option<PathBuf>,
+    },
+    /// Kill a node at each step of a transfer over two groups, and check that it is atomic.
+    Kills {
+        /// Try only one in so many steps.
+        #[arg(long, value_name = "N", default_value = "1")]
+        every: NonZeroUsize,
         /// The binary of the product. Default: `plimsoll` beside this program.
         #[arg(long, value_name = "FILE", env = "PLIMSOLL_BINARY")]
         program: Option<PathBuf>,
@@ -218,7 +228,14 @@ async fn main() -> ExitCode {
             Command::Clocks(arguments) => run_clocks(&arguments).await,
             Command::Losses(arguments) => run_losses(arguments).await,
             Command::Gaps(arguments) => run_gaps(arguments).await,
-            Command::Outages { program } => run_outages(program.as_deref()).await,
+            Command::Outages { program } => {
+                let (program, tell) = (product(program.as_deref())?, |what: &str| println!("outlived: {what}"));
+                run_script(async |folder| outages(&program, folder, tell).await).await
+            }
+            Command::Kills { every, program } => {
+                let (program, tell) = (product(program.as_deref())?, |what: &str| println!("killed {what}"));
+                run_script(async |folder| kills(&program, folder, every, tell).await).await
+            }
             Command::Measure(arguments) => run_measure(&arguments).await,
         }
     };
@@ -310,14 +327,14 @@ async fn run_clocks(arguments: &ClockArguments) -> Result<bool, String> {
     }
 }
 
-/// Causes the outages. Returns whether the cluster has outlived them.
+/// Causes a fixed series of faults. Returns whether the cluster has outlived them.
 ///
 /// # Errors
 ///
 /// Why they could not be caused.
-async fn run_outages(program: Option<&Path>) -> Result<bool, String> {
+async fn run_script(script: impl AsyncFnOnce(&Path) -> Result<(), Trouble>) -> Result<bool, String> {
     let folder = folder()?;
-    match outages(&product(program)?, folder.path(), |what| println!("outlived: {what}")).await {
+    match script(folder.path()).await {
         Ok(()) => {
             println!("passed");
             Ok(true)

@@ -39,6 +39,10 @@ pub(crate) const HOSTS_MAX: Host = CLAIMED - 1;
 /// long before.
 const IDLE: Duration = Duration::from_secs(60);
 
+/// What the product sends to learn whether a port is closed. A node ignores it. Each comes from a
+/// socket of its own, so flows for them would use up the files of this process.
+const PORT_PROBE: &[u8] = &[0];
+
 /// The largest datagram.
 const DATAGRAM_BYTES_MAX: usize = 65_536;
 
@@ -175,6 +179,9 @@ impl Front {
                 sleep(Duration::from_millis(1)).await;
                 continue;
             };
+            if datagram[..bytes] == *PORT_PROBE {
+                continue;
+            }
             if flows.get(&sender).is_none_or(|flow| flow.replies.is_finished()) {
                 flows.retain(|_, flow| !flow.replies.is_finished());
                 while replies.try_join_next().is_some() {}
@@ -290,6 +297,15 @@ mod tests {
         second.send_to(b"answer", from).await.unwrap();
         let answer = next(&first, PATIENCE).await;
         assert_eq!(answer, Some((b"answer".to_vec(), network.front(2))));
+    }
+
+    #[tokio::test]
+    async fn a_probe_of_the_port_ends_at_the_proxy() {
+        let (network, first, second) = two_machines().await;
+        for datagram in [PORT_PROBE, b"packet"] {
+            first.send_to(datagram, network.front(2)).await.unwrap();
+        }
+        assert_eq!(next(&second, PATIENCE).await.expect("it passes").0, b"packet");
     }
 
     #[tokio::test]

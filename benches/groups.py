@@ -1,145 +1,163 @@
 #!/usr/bin/env python3
-"""What a transfer costs the busiest node as groups are added, on local processes.
+"""How a cluster scales with its groups, on local processes and in the simulator.
 
-All nodes share this machine, so their throughput says nothing. Each cluster gets the same two
-loads instead, which separate the cost of gossip from that of a commit. With `--cgroup`, each node
-gets a tenth of a core, and the load rises until the cluster falls behind. Ticks are ten times as
-long as usual, so latencies say nothing. Linux only.
+All nodes share this machine and its disk, so their plain throughput would say nothing. Instead:
+
+1. Each cluster gets the same two loads, which separate the cost of gossip from that of a commit.
+2. Each node gets a tenth of a core, and its cluster as much load as it takes.
+3. The simulator's prices are fitted to the first runs, and it predicts both kinds. Then it predicts
+   clusters with a machine for each node.
+
+Ticks and timeouts of the real nodes are ten times as long as usual, so latencies say nothing.
 """
 
 import argparse
 import json
-import os
+import math
 import signal
+import statistics
 import sys
-import time
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterable
 from contextlib import ExitStack
+from dataclasses import asdict, replace
 from pathlib import Path
 
-from postgres import BenchError, Plimsoll, stop
+from bank import Bank, Load, Result, Shape
+from postgres import BenchError
+from predictions import Simulator
 
-# Nodes, groups, and the shares of transfers over two groups. `None` leaves that to the hash.
-CLUSTERS: list[tuple[int, int, list[float | None]]] = [
-    (3, 1, [None]),
-    (6, 2, [0, 0.1, 1]),
-    (12, 4, [0, 0.1, 1, None]),
-    (12, 1, [None]),
-]
-
-
-# Ticks are so many times as long as usual, and a node's quota is one core divided by this.
-SLOWER = 10
-
-
-def start(stack: ExitStack, program: Path, nodes: int, groups: int) -> Plimsoll:
-    """Starts a cluster whose gossip takes the share of a quota that it would take of a whole core."""
-    tick_us = SLOWER * max(1000, 400 * (nodes - 1) if groups > 1 else 0)
-    timing = ["--profile=wan", f"--tick={tick_us // 1000}ms", "--suspect-after=5s"]
-    return Plimsoll(stack, str(program.resolve()), nodes, groups, timing)
+# The last two are controls.
+SHAPES = [Shape(3, 1), Shape(6, 2), Shape(12, 4), Shape(12, 4, by_tenant=False), Shape(12, 1)]
+KEYS = ["declared", "found", "staged"]
+RATES = [500, 3000]
+# A commit takes longer in a larger cluster, so a fixed number of clients would measure its latency.
+CLIENTS_PER_NODE = 128
+# With fewer idle cores than this, the machine may have been the limit.
+IDLE_MIN = 0.1
 
 
-def limit(stack: ExitStack, cluster: Plimsoll, parent: Path) -> None:
-    """Moves each node into a control group of its own below `parent`, of version 1 or 2."""
-    for server, _ in cluster.programs.servers:
-        own = parent / f"plimsoll-{server.pid}"
-        own.mkdir()
-        stack.callback(own.rmdir)
-        stack.callback(stop, server, signal.SIGKILL)
-        if (own / "cpu.max").exists():
-            (own / "cpu.max").write_text(f"{20_000 // SLOWER} 20000")
-        else:
-            (own / "cpu.cfs_period_us").write_text("20000")
-            (own / "cpu.cfs_quota_us").write_text(str(20_000 // SLOWER))
-        (own / "cgroup.procs").write_text(str(server.pid))
+def usual(shape: Shape) -> Load:
+    """The full load by which clusters are compared."""
+    return Load("declared", 0.1 if shape.groups > 1 and shape.by_tenant else 0, CLIENTS_PER_NODE * shape.nodes)
 
 
-def idle_s() -> float:
-    """For how long the machine's processors have been idle, all together."""
-    return float(Path("/proc/uptime").read_text().split()[1])
+def paced(shape: Shape) -> list[Load]:
+    """The loads that all clusters get alike."""
+    return [replace(usual(shape), clients=rate // 2, rate=rate) for rate in RATES]
 
 
-def saturate(cluster: Plimsoll, across: float | None, seconds: int) -> str:
-    """The cells for the highest rate with which the cluster keeps up."""
-    rate, best, idle = 500.0, 0.0, 0.0
-    while True:
-        began, idle_before = time.monotonic(), idle_s()
-        commits = offer(cluster, round(rate), across, seconds)
-        if commits > best:
-            best, idle = commits, (idle_s() - idle_before) / (time.monotonic() - began)
-        if commits < 0.9 * rate:
-            return f"{best:,.0f} | {idle:.1f}"
-        rate *= 1.5
+def shares(shape: Shape) -> list[float]:
+    """The shares of transfers that are made to span two groups."""
+    return [0, 0.1, 1] if usual(shape).across else [0]
 
 
-def stored(cluster: Plimsoll) -> int:
-    """The most bytes of rows that a node has on disk, once all are flushed."""
-    time.sleep(6)
-    status = cluster.programs.run(cluster.program, "status", "--json", "--cluster=credentials/client", *cluster.nodes)
-    return max(sum(int(table["bytes"]) for table in node["tables"]) for node in json.loads(status)["nodes"])
+def counts(load: Load, result: Result) -> bool:
+    """Whether the cluster has kept up with its rate, or else its quotas were the limit."""
+    return result.idle >= IDLE_MIN if math.isinf(load.rate) else result.rate >= 0.9 * load.rate
 
 
-def used(cluster: Plimsoll) -> list[tuple[float, float]]:
-    """The processor microseconds of each node, and the bytes that it has written to files."""
-    found = []
-    for server, _ in cluster.programs.servers:
-        fields = Path(f"/proc/{server.pid}/stat").read_text().rsplit(")", 1)[1].split()
-        written = Path(f"/proc/{server.pid}/io").read_text().split("wchar:")[1].split()[0]
-        found.append((1e6 * (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"), float(written)))
-    return found
+class Measurements:
+    """The results of all rounds. A file keeps them, so that a later call can add to them."""
+
+    def __init__(self, path: Path | None) -> None:
+        self.path = path
+        kept = json.loads(path.read_text()) if path and path.exists() else {"runs": {}, "stored": {}}
+        self.runs = {name: [Result(**one) for one in runs] for name, runs in kept["runs"].items()}
+        self.stored: dict[str, int] = kept["stored"]
+
+    def add(self, shape: Shape, load: Load, result: Result) -> None:
+        """Keeps one result."""
+        print(f"{shape} {load}: {result.rate:,.0f}/s, {result.idle:.1f} idle cores", file=sys.stderr)
+        self.runs.setdefault(f"{shape} {load}", []).append(result)
+        if self.path:
+            self.path.write_text(json.dumps({"runs": self.runs, "stored": self.stored}, default=asdict))
+
+    def median(self, shape: Shape, load: Load, what: str = "rate") -> float:
+        """The median of the rate or of something used. It is NaN if no run counts."""
+        runs = [one for one in self.runs.get(f"{shape} {load}", []) if counts(load, one)]
+        return statistics.median([one.rate if what == "rate" else one.used[what] for one in runs] or [math.nan])
 
 
-def offer(cluster: Plimsoll, rate: int, across: float | None, seconds: int) -> float:
-    """Offers so many transfers a second, and returns how many have committed in each."""
-    bench = [cluster.program, "bench", "--json", "--cluster=credentials/client", *cluster.nodes]
-    bench += ["--clients=2048", "--reads=0", "--warm-up=0", f"--seconds={seconds}"]
-    shares = [(1.0, [])] if across is None else [(1 - across, ["--parts=1"]), (across, ["--parts=2"])]
+def measure(shape: Shape, options: argparse.Namespace, found: Measurements) -> None:
+    """Runs the loads on a new cluster."""
+    with ExitStack() as stack:
+        bank = Bank(stack, options.build.resolve(), shape)
+        for load in paced(shape):
+            found.add(shape, load, bank.measure(load, 1, options.seconds))
+        if str(shape) not in found.stored:
+            found.stored[str(shape)] = bank.stored()
+        if options.cgroup:
+            bank.limit(options.cgroup)
+            loads = [replace(usual(shape), keys=keys, across=across) for keys in KEYS for across in shares(shape)]
+            for load in [usual(shape)] if options.brief else loads:
+                found.add(shape, load, bank.measure(load, 2, options.seconds))
 
-    def run(share: float, parts: list[str]) -> float:
-        options = [f"--rate={rate * share}", f"--seed={int.from_bytes(os.urandom(4))}", *parts]
-        return float(json.loads(cluster.programs.run(*bench, *options))["throughput"])
 
-    with ThreadPoolExecutor() as pool:
-        runs = [pool.submit(run, share, parts) for share, parts in shares if share]
-        return sum(one.result() for one in runs)
+def table(title: str, columns: list[str], rows: Iterable[tuple[Shape, float, list[str]]]) -> None:
+    """Prints the cells for some clusters and shares."""
+    print(f"\n{title}\n\n| nodes | groups | across | {' | '.join(columns)} |\n{'|---' * (3 + len(columns))}|")
+    for shape, across, cells in rows:
+        share = f"{100 * across:.0f} %" if shape.by_tenant else "hashed singly"
+        print(f"| {shape.nodes} | {shape.groups} | {share} | {' | '.join(cells)} |", flush=True)
 
 
-def measure(cluster: Plimsoll, rate: int, across: float | None, seconds: int) -> str:
-    """The cells for one load."""
-    before = used(cluster)
-    commits = offer(cluster, rate, across, seconds) * seconds
-    costs = [(new[0] - old[0], new[1] - old[1]) for old, new in zip(before, used(cluster), strict=True)]
-    times, written = zip(*costs, strict=True)
-    return f"{commits / seconds:,.0f} | {max(times) / commits:.0f} | {max(written) / commits:,.0f}"
+def report(found: Measurements) -> None:
+    """Prints what was measured."""
+
+    def work(shape: Shape) -> list[str]:
+        used = [[found.median(shape, load, what) for load in paced(shape)] for what in ("cores", "sent", "logged")]
+        return [*(f"{low:,.0f}; {high:,.0f}" for low, high in used), f"{found.stored[str(shape)] // 1000:,}"]
+
+    def rates(shape: Shape, across: float) -> list[str]:
+        return [f"{found.median(shape, replace(usual(shape), keys=keys, across=across)):,.0f}" for keys in KEYS]
+
+    columns = ["processor µs", "bytes sent", "bytes logged", "kB stored"]
+    title = f"The busiest node's work for each commit, at {RATES[0]} and {RATES[1]} a second"
+    table(title, columns, ((shape, usual(shape).across, work(shape)) for shape in SHAPES))
+    rows = ((shape, across, rates(shape, across)) for shape in SHAPES for across in shares(shape))
+    table("Commits a second under equal quotas", KEYS, rows)
+
+
+def predict(simulator: Simulator, found: Measurements) -> None:
+    """Fits the simulator, and prints its errors and what it predicts for separate machines."""
+
+    def errors(shape: Shape) -> list[str]:
+        ratios = [simulator.here(shape, one).used["cores"] / found.median(shape, one, "cores") for one in paced(shape)]
+        ratios.append(simulator.here(shape, usual(shape)).rate / found.median(shape, usual(shape)))
+        return [f"{100 * ratio - 100:+.0f} %" for ratio in ratios]
+
+    simulator.fit([(shape, load) for shape in SHAPES[:3] for load in paced(shape)], found.median)
+    print(f"\nFactors on the prices of two-cores: {simulator.factors}")
+    columns = [*(f"processor time at {rate}/s" for rate in RATES), "rate under quotas"]
+    table("Errors of the simulator", columns, ((shape, usual(shape).across, errors(shape)) for shape in SHAPES))
+    loads = [(shape, replace(usual(shape), across=across)) for shape in SHAPES for across in shares(shape)]
+    rows = ((shape, load.across, [f"{simulator.apart(shape, load).rate:,.0f}"]) for shape, load in loads)
+    table("Simulated, with a machine for each node", ["commits/s"], rows)
 
 
 def main() -> None:
-    """Reads the options, and prints a table."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("plimsoll", type=Path, help="a release build")
-    parser.add_argument("--rates", type=int, nargs="+", default=[500, 3000], help="(default: 500 3000)")
-    parser.add_argument("--seconds", type=int, default=5, help="of each load (default: 5)")
+    """Reads the options, measures, and prints the tables."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("build", type=Path, help="a directory with plimsoll, plimsoll-bank and plimsoll-sim")
     parser.add_argument("--cgroup", type=Path, help="a control group with the cpu controller, to make others in")
+    parser.add_argument("--seconds", type=float, default=5, help="of each load (default: 5)")
+    parser.add_argument("--rounds", type=int, default=1, help="how often the clusters take turns (default: 1)")
+    parser.add_argument("--brief", action="store_true", help="under quotas, only declared keys with a tenth across")
+    parser.add_argument("--measurements", type=Path, help="a file to whose results the rounds are added")
+    parser.add_argument("--predict", action="store_true", help="fit and run the simulator too")
     options = parser.parse_args()
     # An exception, unlike the default action, stops the servers and removes their data.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-    loads = ["commits/s", "processor µs", "bytes written"] * len(options.rates)
-    columns = ["commits/s", "idle cores"] if options.cgroup else [*loads, "kB stored"]
-    print("| nodes | groups | across | " + " | ".join(columns) + " |")
-    print("|---" * (3 + len(columns)) + "|")
     try:
-        for nodes, groups, shares in CLUSTERS:
-            for across in shares:
-                with ExitStack() as stack:
-                    cluster = start(stack, options.plimsoll, nodes, groups)
-                    if options.cgroup:
-                        limit(stack, cluster, options.cgroup)
-                        cells = saturate(cluster, across, options.seconds)
-                    else:
-                        cells = " | ".join(measure(cluster, rate, across, options.seconds) for rate in options.rates)
-                        cells += f" | {stored(cluster) // 1000:,}"
-                    share = 1 - 1 / groups if across is None else across
-                    print(f"| {nodes} | {groups} | {100 * share:.0f} % | {cells} |", flush=True)
+        found = Measurements(options.measurements)
+        for shape in SHAPES * options.rounds:
+            measure(shape, options, found)
+        if len(found.stored) < len(SHAPES):
+            raise BenchError("not all clusters are measured: give --rounds 1 or more")
+        report(found)
+        if options.predict:
+            with ExitStack() as stack:
+                predict(Simulator(stack, options.build.resolve()), found)
     except (BenchError, OSError) as error:
         sys.exit(f"error: {error}")
 

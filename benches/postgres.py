@@ -144,22 +144,19 @@ def free_ports(kind: socket.SocketKind, nodes: Iterable[int] = NODES) -> dict[in
 class Plimsoll:
     """A cluster of `plimsoll serve` processes."""
 
-    def __init__(
-        self, stack: ExitStack, program: str, count: int = 3, groups: int = 1, options: Iterable[str] = ()
-    ) -> None:
-        self.program, self.programs, numbers = program, Programs(stack), range(1, count + 1)
-        divided = [f"--groups={groups}"] if groups > 1 else []
-        self.programs.run(program, "certs", "all", f"--nodes={count}", "--out=credentials")
-        self.programs.run(program, "init", f"--nodes={count}", *divided, "--out=data")
-        at = {n: f"127.0.0.1:{port}" for n, port in free_ports(socket.SOCK_DGRAM, numbers).items()}
-        peers = [f"--peer={n}={at[n]}" for n in numbers]
-        self.nodes = [f"--node={n}={at[n]}" for n in numbers]
-        http = free_ports(socket.SOCK_STREAM, numbers)
+    def __init__(self, stack: ExitStack, program: str) -> None:
+        self.program, self.programs = program, Programs(stack)
+        self.programs.run(program, "certs", "all", f"--nodes={len(NODES)}", "--out=credentials")
+        self.programs.run(program, "init", f"--nodes={len(NODES)}", "--out=data")
+        at = {n: f"127.0.0.1:{port}" for n, port in free_ports(socket.SOCK_DGRAM).items()}
+        peers = [f"--peer={n}={at[n]}" for n in NODES]
+        self.nodes = [f"--node={n}={at[n]}" for n in NODES]
+        http = free_ports(socket.SOCK_STREAM)
         self.http = f"127.0.0.1:{http[1]}"
-        for n in numbers:
+        for n in NODES:
             own = [f"--folder=data/node-{n}", f"--credentials=credentials/node-{n}"]
             own += [f"--listen={at[n]}", f"--http=127.0.0.1:{http[n]}"]
-            self.programs.serve(program, "serve", *own, *peers, *options, stop_with=signal.SIGKILL)
+            self.programs.serve(program, "serve", *own, *peers, stop_with=signal.SIGKILL)
         put = [program, "put", "--cluster=credentials/client", *self.nodes, "ready", "yes"]
         self.programs.wait_until(lambda: self.programs.run(*put) is not None)
 

@@ -189,7 +189,9 @@ async fn a_registered_table_is_built_while_jobs_write_it_and_its_rows_expire() {
 async fn a_dry_run_sees_expired_rows_in_other_groups_as_the_transaction_would() {
     let cluster = cluster("groups-expired");
     let (nodes, client) = open(&cluster, false).await;
-    let end = client.snapshot(ReadMode::Strict).await.unwrap().at();
+    let now = client.snapshot(ReadMode::Strict).await.unwrap().at();
+    // The index rounds ends up.
+    let end = now.minus(Duration::from_secs(3_600));
     for tenant in 0..6 {
         let drawn = client.submit(&draw(tenant, Some(end))).await.unwrap();
         let before_collection = ReadMode::At(drawn.timestamp.hlc);

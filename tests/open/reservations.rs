@@ -130,7 +130,14 @@ async fn staged_transactions_end_beside_open_writers_and_none_of_those_fails() {
             while !is_over.load(Ordering::Relaxed) {
                 let committed = database.submit(&insert(0)).await.unwrap();
                 assert_eq!(committed.output.1, committed.id.as_u128());
-                let status = database.status(committed.id).await.unwrap().known;
+                // On a loaded machine, a commit may be answered before any replica has applied it.
+                let status = loop {
+                    let status = database.status(committed.id).await.unwrap();
+                    if status.known != Known::NotYet || status.evaluated >= committed.timestamp.hlc {
+                        break status.known;
+                    }
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                };
                 assert!(matches!(status, Known::Settled { effective, .. } if effective == committed.timestamp));
                 count += 1;
             }

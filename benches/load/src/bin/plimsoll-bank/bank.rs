@@ -44,8 +44,8 @@ pub(crate) fn found(tx: &mut Evaluation<'_>, from: Account, to: Account) -> Resu
 
 pub(crate) async fn transfer(bank: &Plimsoll, keys: Keys, [from, to]: [Account; 2]) -> Result<(), Box<dyn Error>> {
     match keys {
-        Keys::Declared => drop(bank.submit(&declared(from, to)).await?),
-        Keys::Found => drop(bank.submit(&found(from, to)).await?),
+        Keys::Declared => bank.submit(&declared(from, to)).await?.output,
+        Keys::Found => bank.submit(&found(from, to)).await?.output,
         Keys::Staged => {
             let stages = move |stage: Stage| async move {
                 match stage.get_as::<i64>(ACCOUNTS.key(from)).await? {

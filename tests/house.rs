@@ -23,6 +23,7 @@ const FLOORS: &[&[&str]] = &[
     &["protocol", "executor"],
     &["client", "replica"],
     &["driver"],
+    &["internal"],
 ];
 
 /// The roof: it may name every floor, and what is impure.

@@ -1,6 +1,7 @@
 //! Where backups lie: objects in a folder or an object store.
 
 use std::ffi::OsString;
+use std::future::ready;
 use std::path::{Component, PathBuf, absolute};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, parse_url_opts};
 use plimsoll::codec::{self, Decode, Encode, Kind};
 use plimsoll::store::disk::FolderDisk;
+use plimsoll_core::internal::is_stray_file;
 use tokio::time::{Instant, sleep};
 use url::Url;
 
@@ -200,15 +202,22 @@ impl Archive {
         name.split('/').fold(self.prefix.clone(), Path::join)
     }
 
-    /// The names of all objects.
+    /// The names of all objects, without those that a file manager has left.
     pub(crate) async fn names(&self) -> Result<Vec<String>, BackupError> {
+        // A directory may hold a file whose name no object can have.
+        let is_object = |found: &Result<_, _>| ready(!matches!(found, Err(object_store::Error::InvalidPath { .. })));
         let found = self
-            .request(|| self.store.list(Some(&self.prefix)).try_collect::<Vec<_>>())
+            .request(|| {
+                self.store
+                    .list(Some(&self.prefix))
+                    .filter(is_object)
+                    .try_collect::<Vec<_>>()
+            })
             .await?;
         let name = |object: object_store::ObjectMeta| {
             let parts = object.location.prefix_match(&self.prefix)?;
             let parts: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
-            Some(parts.join("/"))
+            (!is_stray_file(parts.last()?)).then(|| parts.join("/"))
         };
         Ok(found.into_iter().filter_map(name).collect())
     }

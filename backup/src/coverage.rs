@@ -77,10 +77,11 @@ pub(crate) fn name_of_changes(span: Span) -> String {
     format!("changes/{}_{}", span.after, span.upto)
 }
 
-/// Where the base of an object began, and the rest of its name.
+/// Where the base of an object began, and the rest of its name. `None` for any other file.
 pub(crate) fn base_of(name: &str) -> Option<(Hlc, &str)> {
     let (begun, object) = name.strip_prefix("base-")?.split_once('/')?;
-    Some((begun.parse().ok()?, object))
+    let is_own = object == "index" || object.parse().is_ok_and(|number: u64| format!("{number:06}") == object);
+    is_own.then_some((begun.parse().ok()?, object))
 }
 
 /// The objects of a base.

@@ -1,9 +1,9 @@
 //! The core of Plimsoll: its protocol, executor and storage, as state machines without threads,
 //! clocks or network.
 //!
-//! Programs depend on the crate `plimsoll`, which runs these machines and re-exports every module
-//! of this crate under the same name. Depend on this crate alone to drive the protocol yourself, as
-//! a model checker does.
+//! Programs depend on the crate `plimsoll`, which runs these machines and re-exports the
+//! documented modules of this crate under the same names. Depend on this crate alone to drive the
+//! protocol yourself, as a model checker does.
 
 // -- floor 0: words
 #[doc(hidden)]
@@ -36,3 +36,5 @@ pub mod client;
 pub mod replica;
 // -- floor 6: one driver for every process
 pub mod driver;
+#[doc(hidden)]
+pub mod internal;

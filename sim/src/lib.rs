@@ -10,6 +10,8 @@ pub mod clock;
 pub mod cost;
 pub mod delays;
 pub mod export;
+#[doc(hidden)]
+pub mod internal;
 mod jobs;
 pub mod kit;
 pub mod network;

@@ -60,12 +60,13 @@ pub(super) fn lines(nodes: &[ReplicaStatus], code: &BTreeMap<NodeId, CodeStatus>
     }
     let release = |(release, nodes): (String, Vec<NodeId>)| format!("release {release} on {}", names(nodes).join(" "));
     let mut lines: Vec<String> = releases.into_iter().map(release).collect();
-    lines.extend(code.values().map(|code| code.level).max().map(|level| match level {
-        Level::CURRENT => format!("the cluster is at level {level}"),
-        _ => format!(
-            "the cluster is at level {level} until every member runs level {}; until then a node can go back",
-            Level::CURRENT
+    let highest = |level: fn(&CodeStatus) -> Level| code.values().map(level).max();
+    let levels = highest(|code| code.level).zip(highest(|code| code.level_max));
+    lines.extend(levels.map(|(level, next)| match level < next {
+        true => format!(
+            "the cluster is at level {level} until every member runs level {next}; until then a node can go back"
         ),
+        false => format!("the cluster is at level {level}"),
     }));
     lines.extend(edited(code));
     lines.extend(removable(nodes, code));

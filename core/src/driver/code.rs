@@ -2,7 +2,7 @@
 //! that are no longer needed, and the suspects of a divergence.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -46,8 +46,8 @@ pub struct CodeStatus {
 /// What the worker finds out for the driver.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// Whether the cluster has the level of this release.
-    is_current: AtomicBool,
+    /// The number of the highest level that the cluster is known to have, or 0.
+    level: AtomicU32,
     suspects: Mutex<BTreeSet<ThunkId>>,
     /// The schedule of each group here that has one, and whether there is any.
     outlooks: Mutex<BTreeMap<GroupId, Outlook>>,
@@ -55,12 +55,12 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    pub(super) fn is_current(&self) -> bool {
-        self.is_current.load(Ordering::Relaxed)
+    pub(super) fn level(&self) -> Level {
+        Level::new(self.level.load(Ordering::Relaxed)).max(Level::OLDEST)
     }
 
-    pub(super) fn set_current(&self) {
-        self.is_current.store(true, Ordering::Relaxed);
+    pub(super) fn raise_to(&self, level: Level) {
+        self.level.fetch_max(level.number(), Ordering::Relaxed);
     }
 
     /// When the next job of each group is due.
@@ -148,14 +148,6 @@ impl CodeWatch {
         *known = edited;
     }
 
-    pub(super) fn level(&self) -> Level {
-        if self.findings.is_current() {
-            Level::CURRENT
-        } else {
-            Level::OLDEST
-        }
-    }
-
     /// The status of `node`. No member needs records at or below `floor` any more.
     pub(super) fn status(&self, node: NodeId, floor: Hlc, is_deadlocked: bool, now: Monotonic) -> CodeStatus {
         let mut edited = BTreeMap::<_, Vec<_>>::new();
@@ -175,7 +167,7 @@ impl CodeWatch {
             node,
             release: env!("CARGO_PKG_VERSION").to_owned(),
             commit: self.commit.to_owned(),
-            level: self.level(),
+            level: self.findings.level(),
             level_max: Level::CURRENT,
             hashes: self.hashes.clone(),
             edited,

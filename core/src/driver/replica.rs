@@ -193,7 +193,7 @@ enum Waiting<C> {
     /// A dry run over groups elsewhere. While it runs, the reader has the trial.
     Trial(gathering::Asker<C>, Option<Box<Trial>>),
     /// The record that raises the level, which has no caller.
-    Raise,
+    Raise(Level),
     /// The run of a job, or another transaction of the same round.
     Job(Option<Box<jobs::Attempt>>),
     /// A request whose caller was sent to another replica.
@@ -210,13 +210,11 @@ impl<C: Caller> Driver<C> {
         gate: Arc<Gate>,
     ) -> Self {
         let code = CodeWatch::default();
-        // The release before had no clusters with groups.
-        if Level::at_genesis(config.genesis) == Level::CURRENT || matches!(shape, Shape::Groups(_)) {
-            code.findings.set_current();
-        }
+        code.findings.raise_to(Level::at_genesis(config.genesis));
         let (node, groups) = match shape {
             Shape::Whole(first) => (Restart::node(restart, GroupId::ROOT, config, first), None),
             Shape::Groups(layout) => {
+                code.findings.raise_to(Level::GROUPS);
                 let (host, root) = Host::new(&config, layout, restart);
                 (root, Some(Box::new(groups::Groups::new(host))))
             }
@@ -272,9 +270,7 @@ impl<C: Caller> Driver<C> {
     pub fn watch_over<S: ReplicaState>(&mut self, worker: &Worker<S>) {
         self.watchdog = Watchdog::over(worker.pipeline());
         let before = std::mem::replace(&mut self.code.findings, worker.findings());
-        if before.is_current() {
-            self.code.findings.set_current();
-        }
+        self.code.findings.raise_to(before.level());
         self.gate.count_answers(worker.answers());
         self.publisher = Publisher::new(Arc::clone(worker.shared().published()));
         self.table_sizes = Arc::clone(worker.shared().table_sizes());
@@ -640,10 +636,7 @@ impl<C: Caller> Driver<C> {
                 Some(Waiting::Trial(asker, _)) => return self.end_trial(asker, Answer::Reply(reply), now, effects),
                 Some(Waiting::Job(attempt)) => return self.jobs.on_reply(attempt, reply, now.monotonic),
                 Some(Waiting::Abandoned) => return,
-                Some(Waiting::Raise) => {
-                    self.raise_at = now.monotonic.plus(levels::RAISE_AGAIN);
-                    return;
-                }
+                Some(Waiting::Raise(level)) => return self.on_raised(level, &reply, now),
                 None => self.halt(format!(
                     "the node answers {request:?}, which is not open, with {reply:?}"
                 )),

@@ -197,7 +197,7 @@ impl Pressure {
     }
 
     pub(super) fn is_disk_low(&self) -> bool {
-        self.space.is_some_and(|space| space.is_low())
+        self.space.is_some_and(|space| space.needs_warning())
     }
 
     /// What the driver must know at once when it changes.

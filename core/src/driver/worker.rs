@@ -34,7 +34,7 @@ use crate::protocol::{Divergence, SyncMark};
 use crate::replica::{Notes, Recent, ReplicaState};
 use crate::store::versions::Flushed;
 use crate::store::{StoreError, TableSizes, Versions};
-use crate::thunk::{Level, Raise};
+use crate::thunk::Level;
 use crate::time::Hlc;
 use crate::time::Timestamp;
 use crate::transaction::ThunkId;
@@ -120,25 +120,22 @@ impl<S: ReplicaState> Worker<S> {
             schedule_seen: None,
         };
         worker.note_table_sizes();
+        worker.findings.raise_to(worker.shared.pipeline().notes().level());
         worker.look_for_level();
         worker.look_at_schedule();
         worker
     }
 
-    /// Notes if the state shows that the cluster has the level of this release.
+    /// Notes if the state of any group shows that the cluster has a higher level.
     fn look_for_level(&self) {
-        let is_raised = || {
-            let state = self.shared.read();
-            state
-                .executor()
-                .versions()
-                .get(&Raise::key(), Timestamp::last_at(Hlc::MAX))
-                .is_some()
+        let is_reached = |level: &Level| {
+            let (key, last) = (level.key(), Timestamp::last_at(Hlc::MAX));
+            self.states()
+                .any(|(_, state)| state.executor().versions().get(&key, last).is_some())
         };
-        if !self.findings.is_current() && is_raised() {
-            tracing::info!(node = %self.node, level = %Level::CURRENT, "every member has this release, and the cluster uses its level");
-            self.shared.pipeline().notes().raise_format();
-            self.findings.set_current();
+        if let Some(level) = self.findings.level().above().rfind(is_reached) {
+            self.shared.pipeline().notes().raise_level(level);
+            self.findings.raise_to(level);
         }
     }
 

@@ -9,7 +9,7 @@ use super::set::GroupSet;
 use crate::id::{GroupId, TransactionId};
 use crate::key::Key;
 use crate::thunk::marks::{Mark, is_copied};
-use crate::thunk::{Collect, Guarded, Order, Registry, Reservations, Thunk, Wrapped};
+use crate::thunk::{Collect, Guarded, Level, Order, Registry, Reservations, Thunk, Wrapped};
 use crate::transaction::{Footprint, Transaction};
 
 impl Layout {
@@ -49,8 +49,9 @@ impl Layout {
         let Transaction {
             id, thunk, footprint, ..
         } = transaction;
+        let is_for_all = |key: &Key| is_copied(key) || Level::is_under(key);
         let is_plain =
-            footprint.reads.last().is_none_or(|key| !key.is_system()) && !footprint.writes.iter().any(is_copied);
+            footprint.reads.last().is_none_or(|key| !key.is_system()) && !footprint.writes.iter().any(is_for_all);
         let is_guarded = Guarded::is(thunk);
         if wrapped.is_none() && is_plain && !is_guarded && !Order::is_given_by(thunk) {
             return false;
@@ -61,7 +62,7 @@ impl Layout {
         }
         // Guards may name any key.
         marked.reads.retain(|key| Mark::of(key).is_none());
-        let mut marks = Vec::from_iter(marked.writes.iter().any(is_copied).then_some(Mark::Everywhere));
+        let mut marks = Vec::from_iter(marked.writes.iter().any(is_for_all).then_some(Mark::Everywhere));
         let home = match self.is_planted(GroupBug::HomeByKey) {
             true => self.map().touched_by(&marked).iter().last().unwrap_or(GroupId::FIRST),
             false => self.home_of(*id),

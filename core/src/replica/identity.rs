@@ -9,13 +9,16 @@ use crate::codec::{Decode, Encode, decode_plain, encode_plain};
 use crate::id::{ClusterId, NodeId, StorageId};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
+use crate::thunk::Level;
 
-/// The latest format of a data directory, which is that of level 3. It differs from the first one
-/// only in the records that its log may hold.
-const FORMAT: u32 = 2;
+/// The latest format of a data directory.
+const FORMAT: u32 = format_of(Level::CURRENT);
 
-/// The format that releases of level 2 open too.
-const FIRST_FORMAT: u32 = 1;
+/// The format that the identity file states at a level. Formats differ only in the records that the
+/// log may hold.
+const fn format_of(level: Level) -> u32 {
+    level.number() - 1
+}
 
 const NAME: &str = "identity";
 const MAGIC: [u8; 8] = *b"plimsoll";
@@ -89,19 +92,37 @@ impl Identity {
 
     /// Creates a storage of this identity, durably. There must be none on `disk` yet.
     pub fn create(self, disk: &dyn Disk) -> Result<(), StoreError> {
-        self.write(disk, FIRST_FORMAT)
+        self.write(disk, format_of(Level::OLDEST))
     }
 
     /// Gives the storage on `disk` the latest format, durably. Earlier releases refuse it then.
     ///
     /// # Errors
     ///
-    /// The same as for [`Identity::load`]. The storage has one of the two formats.
+    /// The same as for [`Identity::load`]. The storage has its old format or the new one.
     pub fn raise_format(disk: &dyn Disk) -> Result<(), StoreError> {
+        Self::raise_level(disk, Level::CURRENT)
+    }
+
+    /// The same for the format of `level`, unless the storage has a later one.
+    pub(crate) fn raise_level(disk: &dyn Disk, level: Level) -> Result<(), StoreError> {
+        if level > Level::CURRENT {
+            return Err(StoreError::Future {
+                file: disk.path(),
+                found: format_of(level),
+                known: FORMAT,
+            });
+        }
         match Self::load_with_format(disk)? {
-            Some((identity, format)) if format < FORMAT => identity.write(disk, FORMAT),
+            Some((identity, format)) if format < format_of(level) => identity.write(disk, format_of(level)),
             _ => Ok(()),
         }
+    }
+
+    /// The level whose format the storage on `disk` has, if that can be read.
+    pub(super) fn level(disk: &dyn Disk) -> Option<Level> {
+        let (_, format) = Self::load_with_format(disk).ok()??;
+        Level::OLDEST.above().find(|level| format_of(*level) == format)
     }
 
     fn write(self, disk: &dyn Disk, format: u32) -> Result<(), StoreError> {

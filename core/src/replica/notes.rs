@@ -31,6 +31,7 @@ use crate::names::tracing;
 use crate::protocol::Recovered;
 use crate::store::StoreError;
 use crate::store::disk::{Disk, File};
+use crate::thunk::Level;
 use crate::time::{Hlc, Timestamp};
 use file::{Life, Note, UnderWay};
 
@@ -61,6 +62,7 @@ pub struct Notes {
     journal: Journal,
     /// The folder of the journal.
     disk: Option<Arc<dyn Disk>>,
+    level: Option<Level>,
 }
 
 impl Notes {
@@ -105,6 +107,7 @@ impl Notes {
             // After a power cut the file must not claim that this process has closed it.
             let _ = notes.file.as_ref().map(|file| file.sync().and_then(|()| disk.sync()));
         }
+        notes.level = Identity::level(&*disk);
         notes.disk = Some(disk);
         Ok(notes)
     }
@@ -147,10 +150,22 @@ impl Notes {
         }
     }
 
-    /// Marks the folder as one that releases of a lower level must not open.
-    pub(crate) fn raise_format(&self) {
-        if let Some(Err(error)) = self.disk.as_deref().map(Identity::raise_format) {
-            tracing::warn!(%error, "cannot record the new level in the data directory; the next start will try again");
+    /// The level with which the data directory is marked. The cluster has at least that one.
+    pub(crate) fn level(&self) -> Level {
+        self.level.unwrap_or(Level::OLDEST)
+    }
+
+    /// Marks the data directory as one that releases below this level must not open.
+    pub(crate) fn raise_level(&mut self, level: Level) {
+        let Some(disk) = self.disk.as_deref().filter(|_| level > self.level()) else {
+            return;
+        };
+        tracing::info!(folder = %disk.path(), %level, "every member supports this level, and the cluster uses it");
+        match Identity::raise_level(disk, level) {
+            Ok(()) => self.level = Some(level),
+            Err(error) => {
+                tracing::warn!(%error, "cannot record the new level in the data directory; the next start will try again")
+            }
         }
     }
 

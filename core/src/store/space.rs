@@ -54,6 +54,13 @@ impl Space {
         self.free < self.reserve() + self.usable / LOW_SHARE
     }
 
+    /// Whether an operator should be warned. Other files can make any disk look tiny, so this counts
+    /// the whole reserve for the log.
+    pub(crate) fn needs_warning(&self) -> bool {
+        let free = self.free.saturating_sub(LOG_BYTES - self.log_bytes());
+        free == 0 || Self { free, ..*self }.is_low()
+    }
+
     /// Whether the unflushed versions would soon make a run that is too large.
     pub(crate) fn wants_flush(&self) -> bool {
         self.unflushed > self.run_bytes_max() / 2
@@ -70,5 +77,21 @@ impl Space {
 
     fn log_bytes(&self) -> u64 {
         LOG_BYTES.min(self.usable / 4)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_other_files_have_filled_needs_a_warning() {
+        for runs in [&[][..], &[10_000]] {
+            let warns = |free_mib: u64| Space::new(free_mib << 20, runs.iter().copied(), 0).needs_warning();
+            assert_eq!(
+                [0, 1, 14, 32, 40, 400].map(warns),
+                [true, true, true, true, false, false]
+            );
+        }
     }
 }

@@ -62,7 +62,6 @@ pub use guards::{Guards, Seen};
 #[doc(hidden)]
 pub use job::Agenda;
 pub use level::Level;
-pub(crate) use level::Raise;
 pub use operator::{Operator, OperatorError};
 /// The traits with the methods of [`Evaluation::rng`]. Their version is fixed, and so are their
 /// results.

@@ -20,7 +20,7 @@ use super::live::Live;
 use super::twice;
 use super::unwind::catch;
 use super::{
-    Evaluation, Guarded, Order, Raise, Reserve, Resolve, RunFailed, Skipped, Thunk, View, Wrapped, register_builtins,
+    Evaluation, Guarded, Level, Order, Reserve, Resolve, RunFailed, Skipped, Thunk, View, Wrapped, register_builtins,
 };
 use crate::codec::{self, DecodeError, Dialect, EncodeError};
 use crate::key::{Key, Value};
@@ -239,10 +239,16 @@ impl Registry {
     #[doc(hidden)]
     pub fn without_wrapper(mut self) -> Self {
         self.thunks.shift_remove(&Wrapped::id());
-        self.thunks.shift_remove(&ThunkId::of::<Raise>());
         self.thunks.shift_remove(&ThunkId::of::<RunFailed>());
         self.thunks.retain(|thunk, _| !Order::is_given_by(thunk));
         self.wraps = false;
+        self.without_levels_above(Level::OLDEST)
+    }
+
+    pub(crate) fn without_levels_above(mut self, level: Level) -> Self {
+        for higher in level.above() {
+            self.thunks.shift_remove(&higher.thunk());
+        }
         self
     }
 

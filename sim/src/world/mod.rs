@@ -213,10 +213,14 @@ impl<C: Clients> World<C> {
         self.keeps_journals = Some(false);
     }
 
-    /// Makes the cluster one that the release before has begun, at that release's level. Its nodes
+    /// Makes the cluster one that release 0.1.0 has begun, at that release's level. Its nodes
     /// have that release if their registry is [without the wrapper](Registry::without_wrapper).
     pub fn begin_at_oldest_level(&mut self) {
-        self.outside.first_level = Level::OLDEST;
+        self.begin_at(Level::OLDEST);
+    }
+
+    pub(crate) fn begin_at(&mut self, level: Level) {
+        self.outside.first_level = level;
         let genesis = self.outside.genesis();
         self.hosts.iter_mut().for_each(|host| host.begin_as(genesis));
     }

@@ -105,13 +105,15 @@ fn group_limit(read: impl Fn(&std::path::Path) -> Option<String>) -> Option<u64>
     use std::path::Path;
     let limit_of = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-        let (root, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
-            "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+        let (root, files): (_, &[_]) = match controllers {
+            // Beyond `memory.high` the kernel throttles the process instead of killing it.
+            "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
+            "memory" => ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
             _ => return None,
         };
-        let limit = |group| read(&Path::new(root).join(group).join(file))?.trim().parse().ok();
-        Path::new(group).ancestors().filter_map(limit).min()
+        let of_group = |group| files.iter().map(move |file| Path::new(root).join(group).join(file));
+        let paths = Path::new(group).ancestors().flat_map(of_group);
+        paths.filter_map(|path| read(&path)?.trim().parse().ok()).min()
     };
     read(Path::new("/proc/self/cgroup"))?.lines().filter_map(limit_of).min()
 }
@@ -142,6 +144,8 @@ mod tests {
         assert_eq!(limit("0::/a/b\n", &nested), Some(70));
         assert_eq!(limit("0::/\n", &nested), Some(90));
         assert_eq!(limit("0::/a/b\n", &nested[..1]), None);
+        let throttled = [nested[1], ("a/b/memory.high", "max\n"), ("memory.high", "60\n")];
+        assert_eq!(limit("0::/a/b\n", &throttled), Some(60));
         let older = [("memory/memory.limit_in_bytes", "50\n")];
         assert_eq!(limit("4:cpu:/x\n3:memory:/x\n", &older), Some(50));
     }

@@ -399,9 +399,7 @@ impl Starting {
             let (folder, registry, genesis) = (self.folder.clone(), served.code.current(), genesis.clone());
             move || {
                 let opened = storage::open_one(&folder, (own, layout.as_ref()), cluster, &registry, options)?;
-                if Level::at_genesis(genesis.id) == Level::CURRENT {
-                    opened.raise_format()?;
-                }
+                opened.raise_level(Level::at_genesis(genesis.id))?;
                 let members = opened.recovered.members().unwrap_or(&genesis.first.members);
                 deploy::to_one(&opened, members, &registry).map(|heir| (opened, heir))
             }

@@ -64,8 +64,8 @@ impl Opened {
     }
 
     /// Keeps the release before from opening the folder. On a full disk the next start does it.
-    pub(crate) fn raise_format(&self) -> Result<(), StoreError> {
-        unless_full(Identity::raise_format(&*self.disk))
+    pub(crate) fn raise_level(&self, level: Level) -> Result<(), StoreError> {
+        unless_full(plimsoll_core::internal::raise_level(&*self.disk, level))
     }
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn open_all(
     let found = fs::read_dir(folder).map_or(0, |entries| {
         let names = entries.flatten().map(|entry| entry.file_name());
         names
-            .filter(|name| name.to_string_lossy().starts_with("replica-"))
+            .filter_map(|name| name.to_str()?.strip_prefix("replica-")?.parse::<u32>().ok())
             .count()
     });
     if found > 0 && found != nodes.len() {
@@ -135,7 +135,7 @@ pub(crate) fn open_all(
         .into());
     }
     // All replicas are in this process, so all have this release.
-    stores.iter().try_for_each(Opened::raise_format)?;
+    stores.iter().try_for_each(|store| store.raise_level(Level::CURRENT))?;
     let genesis = match genesis {
         Some(genesis) => genesis,
         None => {

@@ -320,7 +320,7 @@ impl<C: Caller> Driver<C> {
             coordinators.position(|coordinator| *coordinator == self.node.id()),
             node.evaluated(),
         );
-        let Some(rank) = rank.filter(|_| self.level() >= Level::CURRENT) else {
+        let Some(rank) = rank.filter(|_| self.level() >= Level::JOBS) else {
             return Monotonic::NEVER;
         };
         if time <= due {

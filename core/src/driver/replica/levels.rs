@@ -10,24 +10,24 @@ use super::super::observer::Observer;
 use super::super::work::Work;
 use super::{Driver, Effect, Waiting};
 use crate::id::{RequestId, TransactionId};
-use crate::protocol::{self, Refusal};
-use crate::thunk::{Level, Order, Raise, Wrapped};
+use crate::protocol::{self, Refusal, Reply};
+use crate::thunk::{Level, Order, Wrapped};
 use crate::time::{Monotonic, Now};
-use crate::transaction::ThunkId;
+use crate::transaction::Outcome;
 
 /// The pause between two attempts to raise the level.
-pub(super) const RAISE_AGAIN: Duration = Duration::from_millis(100);
+const RAISE_AGAIN: Duration = Duration::from_millis(100);
 
 impl<C: Caller> Driver<C> {
     /// The level of the cluster, as far as this replica has evaluated.
     pub fn level(&self) -> Level {
-        self.code.level()
+        self.code.findings.level()
     }
 
     /// Uses the level of this release from the start. Every replica of the database must be in
     /// this process.
     pub fn assume_current_level(&mut self) {
-        self.code.findings.set_current();
+        self.code.findings.raise_to(Level::CURRENT);
     }
 
     /// Sets the commit that the replica reports as that of its program.
@@ -35,12 +35,14 @@ impl<C: Caller> Driver<C> {
         self.code.commit = commit;
     }
 
-    /// Refuses what a member of the release before could not evaluate. Handles then submit the
-    /// transaction as that release did.
+    /// Refuses what the cluster's level does not have yet. Handles then submit the transaction as
+    /// the release of that level did.
     pub(super) fn check_level(&self, call: &Call, now: Now) -> Result<(), Refusal> {
-        let is_new = |thunk| Wrapped::is(thunk) || Order::is_given_by(thunk);
+        let level = self.level();
+        let is_new =
+            |thunk| level < Level::WRAPPER && Wrapped::is(thunk) || level < Level::ORDERS && Order::is_given_by(thunk);
         match call {
-            Call::Submit { transaction, .. } if self.level() < Level::CURRENT && is_new(&transaction.thunk) => {
+            Call::Submit { transaction, .. } if is_new(&transaction.thunk) => {
                 let thunk = transaction.thunk.clone();
                 let nodes = self.node.lacking(&thunk, now.monotonic);
                 Err(Refusal::Lacking { thunk, nodes })
@@ -49,22 +51,32 @@ impl<C: Caller> Driver<C> {
         }
     }
 
-    /// Submits the record that raises the level, once every member supports it.
+    /// Submits the record that raises the level by one, once every member supports that.
     pub(super) fn raise_level(&mut self, observer: &mut impl Observer, now: Now, effects: &mut Vec<Effect<C>>) {
-        if self.level() == Level::CURRENT || now.monotonic < self.raise_at {
+        let Some(next) = self.level().above().next().filter(|_| now.monotonic >= self.raise_at) else {
             return;
-        }
-        if !self.node.is_member() || !self.node.is_everywhere(&ThunkId::of::<Raise>(), now.monotonic) {
+        };
+        if !self.node.is_member() || !self.node.is_everywhere(&next.thunk(), now.monotonic) {
+            self.raise_at = now.monotonic.plus(RAISE_AGAIN);
             return;
         }
         self.raise_at = Monotonic::NEVER;
         self.requests += 1;
         let request = RequestId(self.requests);
-        self.waiting.insert(request, Waiting::Raise);
+        self.waiting.insert(request, Waiting::Raise(next));
         let unique = [self.node.id().number().into(), now.wall.0].map(u64::to_le_bytes);
         let [random @ .., _, _, _, _, _, _] = xxh3_128(unique.as_flattened()).to_le_bytes();
-        let transaction = Raise::transaction(TransactionId::from_parts(self.node.time(now).unix_millis(), random));
+        let transaction = next.raising(TransactionId::from_parts(self.node.time(now).unix_millis(), random));
         self.step_node(observer, now, protocol::Input::Submit { request, transaction }, effects);
+    }
+
+    /// Takes the answer to that record. A node that holds no group learns of the level only so.
+    pub(super) fn on_raised(&mut self, level: Level, reply: &Reply, now: Now) {
+        self.raise_at = now.monotonic.plus(RAISE_AGAIN);
+        if matches!(reply, Reply::Settled(settlement) if matches!(settlement.outcome, Outcome::Committed(_))) {
+            self.watchdog.pipeline().notes().raise_level(level);
+            self.code.findings.raise_to(level);
+        }
     }
 
     /// Has the worker name the suspects of a dispute that has just begun, while it remembers them.

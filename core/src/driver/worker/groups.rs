@@ -150,6 +150,7 @@ impl<S: ReplicaState> Worker<S> {
         }
         let mut news = Vec::new();
         self.evaluate_groups(due, &mut news)?;
+        self.look_for_level();
         self.delete_given_up(&mut news)?;
         for (group, part) in &mut self.parts {
             if let Some(outlook) = part.worker.new_outlook(*group) {

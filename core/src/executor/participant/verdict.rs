@@ -15,7 +15,7 @@ use crate::limits::CONTRIBUTION_BYTES_MAX;
 use crate::query::Scan;
 use crate::store::Versions;
 use crate::thunk::marks::{Mark, copy_of, is_copied, original_of};
-use crate::thunk::{Effects, Order, Resolve};
+use crate::thunk::{Effects, Level, Order, Resolve};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Ended, Transaction};
 
@@ -124,7 +124,9 @@ impl<V: Versions> Case<'_, V> {
             computed = computed.writing(copies);
         }
         if self.route.is_across() {
-            computed.retain_writes(|key| self.layout.map().owner(key) == group || Order::is_under(key));
+            computed.retain_writes(|key| {
+                self.layout.map().owner(key) == group || Order::is_under(key) || Level::is_under(key)
+            });
         }
         match self.is_home() {
             true => Verdict::Ended(computed),

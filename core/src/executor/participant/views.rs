@@ -10,14 +10,18 @@ use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES};
 use crate::query::Scan;
 use crate::store::{Portion, Versions};
 use crate::thunk::marks::{copies, copy_of, original_of};
-use crate::thunk::{Order, Reservations, View};
+use crate::thunk::{Level, Order, Reservations, View};
 use crate::time::Timestamp;
 use crate::transaction::{Footprint, Versioned};
 
 /// Whether a group shows this key. No record declares the rows of its contribution, so no reader
 /// would wait for them.
 pub(crate) fn is_readable(key: &Key) -> bool {
-    !key.is_system() || Reservations::is_under(key) || Order::is_under(key) || original_of(key).is_some()
+    !key.is_system()
+        || Reservations::is_under(key)
+        || Order::is_under(key)
+        || Level::is_under(key)
+        || original_of(key).is_some()
 }
 
 /// The keys of one group below a timestamp, with the writes that are not applied yet.

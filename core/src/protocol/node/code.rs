@@ -23,20 +23,25 @@ impl Node {
     /// The members because of which this node refuses a transaction of the thunk. With groups,
     /// these are the members of all of them.
     pub fn lacking(&self, thunk: &ThunkId, now: Monotonic) -> Vec<NodeId> {
+        self.process
+            .declarations
+            .lacking(thunk, self.state.present(&self.process, &self.all_members(), now))
+    }
+
+    /// The members of all groups, ascending.
+    fn all_members(&self) -> Vec<NodeId> {
         let mut members = self.membership().members.clone();
         members.extend(self.state.hosted.iter().flat_map(|hosted| &hosted.peers));
         members.sort_unstable();
         members.dedup();
-        self.process
-            .declarations
-            .lacking(thunk, self.state.present(&self.process, &members, now))
+        members
     }
 
-    /// Whether every member is heard, and has declared this thunk.
+    /// Whether every member of every group is heard, and has declared this thunk.
     pub(crate) fn is_everywhere(&self, thunk: &ThunkId, now: Monotonic) -> bool {
         let has =
             |member: &NodeId| self.process.declarations.is_declared_by(*member, thunk) && self.hears_at(*member, now);
-        self.membership().members.iter().all(has)
+        self.all_members().iter().all(has)
     }
 
     /// The transaction at this timestamp, if this node holds its record and has not evaluated it

@@ -140,10 +140,8 @@ fn is_private(path: &Path) -> io::Result<bool> {
     if !is_exposed(path)? {
         return Ok(true);
     }
-    for entry in fs::read_dir(path)? {
-        if entry?.file_name() != LOCK {
-            return Ok(false);
-        }
+    if !super::stray::is_empty_directory(path)? {
+        return Ok(false);
     }
     make_private(path)?;
     Ok(true)

@@ -9,6 +9,7 @@
 mod folder;
 mod platform;
 mod simulated;
+pub(crate) mod stray;
 mod verified;
 
 pub use folder::FolderDisk;

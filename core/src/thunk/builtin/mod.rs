@@ -27,7 +27,7 @@ pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
 use super::wrapped::Declaration;
-use super::{Guarded, Raise, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
+use super::{Guarded, Level, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
 
 /// Adds every thunk of this module, [`Resolve`], and the thunks of staged transactions to
 /// `registry`.
@@ -45,7 +45,8 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<Append>()?.add::<Merge>()?.add::<Operations>()?;
     registry.add::<Resolve>()?;
     registry.add::<Guarded>()?.add::<Refuse>()?.add::<Reserve>()?;
-    registry.add::<Declaration>()?.add::<Raise>()?;
+    registry.add::<Declaration>()?;
+    Level::register(registry)?;
     registry.add::<DeleteRange>()?.add::<Restoring>()?.add::<RunFailed>()?;
     registry.add::<DeleteRanges>()?.add::<Collect>()?;
     Ok(())

@@ -23,10 +23,9 @@ pub(in super::super) fn failed(folder: &Path, action: &'static str) -> impl FnOn
     }
 }
 
-/// Checks that a folder is missing, or holds nothing but its lock.
+/// Checks that a folder is missing, or as good as empty.
 pub(super) fn check_empty(folder: &Path) -> Result<(), OpenError> {
-    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    match entries.any(|entry| entry.file_name() != "lock") {
+    match plimsoll_core::internal::is_empty_directory(folder).is_ok_and(|is_empty| !is_empty) {
         true => Err(OpenError::NotRebuilt {
             folder: folder.to_owned(),
             reason: "it is not empty; rebuild into a new directory".to_owned(),

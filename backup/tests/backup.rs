@@ -505,3 +505,27 @@ async fn a_new_folder_is_private_and_memory_is_no_place() {
     assert_eq!(folder.metadata().unwrap().permissions().mode() & 0o777, 0o700);
     assert!(matches!(Archive::open("memory:///x"), Err(BackupError::Place { .. })));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_of_other_programs_in_an_archive_are_ignored() {
+    let (source, folder) = (database().await, tempfile::tempdir().unwrap());
+    write(&source, &mut 1, 20).await;
+    let archive = Archive::open(folder.path().to_str().unwrap()).unwrap();
+    archive.backup(&source).await.unwrap();
+    let entries = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
+    for directory in entries.filter(|path| path.is_dir()).chain([folder.path().to_owned()]) {
+        for name in [
+            ".DS_Store",
+            "._000000",
+            "Thumbs.db",
+            "Icon\r",
+            "000000 (1)",
+            "index~",
+            "7",
+        ] {
+            std::fs::write(directory.join(name), "view").unwrap();
+        }
+    }
+    let listing = archive.verify().await.unwrap();
+    assert_eq!((listing.backups.len(), listing.faults), (1, Vec::new()));
+}

@@ -24,10 +24,11 @@ pub struct Batch {
     pub upto: Hlc,
 }
 
-/// What the executor reports of a finished batch.
+/// What the executor reports of a batch, or of its next slice.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Evaluated {
-    /// The batch's `upto`.
+    /// The batch's `upto`. If it is lower and nothing is `blocked`, the rest of the batch stays with
+    /// the executor, and further reports follow.
     pub upto: Hlc,
     /// How the records of the batch ended, in order.
     pub settlements: Vec<Settlement>,
@@ -38,6 +39,13 @@ pub struct Evaluated {
     /// A thunk that is not registered here. The executor stopped before the first record that needs
     /// it, and `upto` lies below that record.
     pub blocked: Option<ThunkId>,
+}
+
+impl Evaluated {
+    /// Whether this is the last report of the batch with this bound.
+    pub(crate) fn ends(&self, upto: Hlc) -> bool {
+        self.upto >= upto || self.blocked.is_some()
+    }
 }
 
 /// How far a replica may have evaluated and reported outcomes, in this run and in earlier ones.

@@ -375,7 +375,7 @@ impl HybridClock {
             self.generator.set_current_timestamp(0);
             let _ = self.generator.update(&told);
         }
-        debug_assert_eq!(self.last(), position);
+        assert_eq!(self.last(), position);
     }
 }
 

@@ -20,5 +20,6 @@ mod outages;
 mod pages;
 mod planted;
 mod tables;
+mod tight;
 mod tpcc;
 mod upgrade;

@@ -1,5 +1,7 @@
-//! A cluster takes on the level of this release once every member has it. A registry without the
-//! wrapper stands for the release before; `tests/compat/tests/rolling.rs` runs the real one.
+//! A cluster takes on a level once every member supports it. Registries without some thunks stand
+//! for earlier releases; `tests/compat/tests/rolling.rs` runs the real ones.
+
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::fs;
 
@@ -7,7 +9,8 @@ use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
 use plimsoll::replica::Genesis;
 use plimsoll::store::disk::FolderDisk;
-use plimsoll::thunk::{Level, Registry};
+use plimsoll::thunk::{DeleteRange, Level, Registry};
+use plimsoll_core::internal;
 
 use super::clusters::{node, three};
 use super::ledger::{Pay, balance, embedded, files, pay_thousand, soon};
@@ -17,20 +20,59 @@ async fn level(db: &Plimsoll) -> Level {
     db.code().await.pop_first().expect("it answers").1.level
 }
 
+/// Three nodes that a release of this level has initialised.
+fn begun_at(name: &str, level: Level, groups: u32) -> Cluster {
+    let cluster = Cluster::begun(
+        &format!("{name}-{level}-{groups}"),
+        3,
+        3,
+        Plimsoll::cluster().groups(groups),
+    );
+    let genesis = Genesis::new(level.genesis(7), [1, 2, 3].map(NodeId::new)).unwrap();
+    for number in 1..=3 {
+        genesis
+            .save(&FolderDisk::open(cluster.folder.join(format!("node-{number}"))).unwrap())
+            .unwrap();
+    }
+    cluster
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_level_rises_when_the_last_member_has_it_and_stays_after_a_restart() {
-    let cluster = Cluster::new("levels", 3);
+    let [two, three] = [2, 3].map(internal::level);
+    tokio::join!(upgrade(two, 1), upgrade(three, 1), upgrade(three, 2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_was_raised_once_keeps_that_level_beside_a_newer_node() {
+    let (cluster, middle) = (begun_at("raised-once", Level::OLDEST, 1), internal::level(3));
+    let earlier = || internal::registry_at(Registry::with_builtins(), middle);
+    let mut nodes = three(&cluster, |node| node.registry(earlier())).await;
+    soon(async || (level(&nodes[0]).await == middle).then_some(())).await;
+    drop(nodes.remove(0));
+    let newer = node(&cluster, 1).open().await.unwrap();
+    let range = KeyRange::prefix("row/".into());
+    newer.submit(&DeleteRange { range }).await.expect("level 3 has it");
+    assert_eq!(level(&newer).await, middle);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_began_at_a_later_level_is_refused() {
+    let cluster = begun_at("later-level", internal::level(9), 1);
+    let error = node(&cluster, 1).open().await.unwrap_err().to_string();
+    assert!(error.contains("version that wrote it"), "{error}");
+}
+
+async fn upgrade(first: Level, groups: u32) {
+    let cluster = begun_at("levels", first, groups);
     let folder = |number: u32| cluster.folder.join(format!("node-{number}"));
-    fs::remove_dir_all(&cluster.folder).unwrap();
-    let genesis = Genesis::new(Level::OLDEST.genesis(7), [1, 2, 3].map(NodeId::new)).unwrap();
-    (1..=3).for_each(|number| genesis.save(&FolderDisk::open(folder(number)).unwrap()).unwrap());
-    let earlier = || Registry::with_builtins().without_wrapper();
+    let earlier = || internal::registry_at(Registry::with_builtins(), first);
     let mut nodes = three(&cluster, |node| node.registry(earlier()).thunk::<Pay>()).await;
     pay_thousand(&nodes[0]).await;
     let first_format = fs::read(folder(1).join("identity")).unwrap();
 
     for number in 1..=3 {
-        assert_eq!(level(&nodes[0]).await, Level::OLDEST);
+        assert_eq!(level(&nodes[0]).await, first);
         assert_eq!(
             fs::read(folder(1).join("identity")).unwrap(),
             first_format,

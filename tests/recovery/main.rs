@@ -6,6 +6,8 @@ mod health;
 mod majority;
 mod memory;
 mod ranges;
+mod slices;
+mod stray;
 
 use futures_util::future::join_all;
 use plimsoll::Plimsoll;

@@ -3,7 +3,9 @@
 //! The shares leave room for the program itself, and for memory that the allocator has not given
 //! back. See `docs/internals/storage.md#memory`. Tests: `tests/recovery/memory.rs`.
 
-use crate::limits::{ANSWERS_BYTES_MAX, CHANGES_RECENT_BYTES_MAX, PAGE_BYTES_MAX};
+use crate::limits::{
+    AHEAD_BYTES_MAX, ANSWERS_BYTES_MAX, CHANGES_RECENT_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX, PAGE_BYTES_MAX,
+};
 use crate::replica::StateOptions;
 
 /// About what a process takes without any data. It comes out of the cache's share.
@@ -56,7 +58,31 @@ impl Budget {
         (self.0 / 16).clamp(4 * PAGE_BYTES_MAX, ANSWERS_BYTES_MAX)
     }
 
-    /// Versions that wait for a flush. One begins at half of this, and evaluation pauses at all.
+    /// What the worker may read, write and return before the driver has to renew its credit.
+    pub(super) fn credit_bytes(self) -> u64 {
+        match self == Self::default() {
+            true => u64::MAX,
+            false => (self.0 / 64).clamp(1, ANSWERS_BYTES_MAX / 4) as u64,
+        }
+    }
+
+    /// Results that were computed before their turn.
+    pub(super) fn ahead_bytes(self) -> usize {
+        (self.0 / 64).clamp(1, AHEAD_BYTES_MAX)
+    }
+
+    /// What other groups have given for records that are not evaluated yet.
+    pub(super) fn received_bytes(self) -> usize {
+        (self.0 / 16).clamp(PAGE_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX)
+    }
+
+    /// An equal part of the budget, for one of so many groups.
+    pub(super) fn of_each(self, groups: usize) -> Self {
+        Self(self.0 / groups.max(1))
+    }
+
+    /// Versions and outcomes that wait for a flush. One begins at half of this, and evaluation
+    /// pauses at all.
     pub(super) fn unflushed_versions_bytes(self) -> u64 {
         self.0 as u64 / 16
     }

@@ -219,6 +219,13 @@ impl Gate {
         self.answers.get().map(held).unwrap_or_default()
     }
 
+    /// Whether these answers take more than so many times their share.
+    pub(super) fn answers_exceed(&self, shares: usize) -> bool {
+        self.answers
+            .get()
+            .is_some_and(|answers| answers.bytes() / shares > answers.bytes_max())
+    }
+
     pub(super) fn set_behind(&self, is_behind: bool) {
         self.is_behind.store(is_behind, Ordering::Relaxed);
     }
@@ -276,7 +283,7 @@ impl Drop for Ticket {
             share.end(entry, None, false, true, Monotonic::default());
         }
         let before = self.gate.submitted.fetch_sub(1, Ordering::Relaxed);
-        debug_assert!(before > 0, "a ticket is given back once");
+        assert!(before > 0, "a ticket is given back once");
     }
 }
 

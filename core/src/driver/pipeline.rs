@@ -13,13 +13,13 @@ use std::collections::VecDeque;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use super::budget::Budget;
 use super::speculation::{Speculation, Speculations};
 use super::sync::{Condvar, Mutex, MutexGuard};
 use crate::executor::{BatchRun, Computed, Journal, Schedule, Turn, lacking, merged};
 use crate::handoff::Batch;
 use crate::id::NodeId;
 use crate::key::{Direction, Key, KeyRange};
-use crate::limits::AHEAD_BYTES_MAX;
 use crate::query::Query;
 use crate::replica::Notes;
 use crate::store::Portion;
@@ -76,6 +76,7 @@ struct Line {
     /// The record that the worker evaluates before its turn, while a helper evaluates the one at
     /// `turn`.
     aside: Option<Timestamp>,
+    budget: Budget,
     schedule: Schedule,
     speculations: Speculations,
     errands: errands::Errands,
@@ -194,6 +195,11 @@ impl Pipeline {
         self.line().registry = registry;
     }
 
+    /// Keeps the results that wait for their turn within their share of this budget.
+    pub(super) fn limit(&self, budget: Budget) {
+        self.line().budget = budget;
+    }
+
     /// Adds a batch that the driver hands out.
     pub fn push(&self, batch: Arc<Batch>) {
         let mut line = self.line();
@@ -287,8 +293,24 @@ impl Pipeline {
     /// evaluation has stopped (`stands`), all other batches that are out are void.
     pub(super) fn finish(&self, evaluated: Hlc, stands: bool) {
         let mut line = self.line();
-        line.turn = None;
         line.batches.pop_front();
+        self.pass(line, evaluated, stands);
+    }
+
+    /// The same if the worker stops in the middle of its batch. Returns the rest, which is a batch
+    /// of its own from now on.
+    pub(super) fn cut(&self, evaluated: Hlc) -> Arc<Batch> {
+        let mut line = self.line();
+        let Batch { records, upto } = &*line.batches[0];
+        let records = records[records.partition_point(|(at, _)| at.hlc <= evaluated)..].to_vec();
+        let rest = Arc::new(Batch { records, upto: *upto });
+        line.batches[0] = Arc::clone(&rest);
+        self.pass(line, evaluated, false);
+        rest
+    }
+
+    fn pass(&self, mut line: MutexGuard<'_, Line>, evaluated: Hlc, stands: bool) {
+        line.turn = None;
         line.ahead.retain(|(settlement, _)| settlement.record.hlc > evaluated);
         if stands {
             line.is_closed = true;
@@ -483,7 +505,7 @@ impl Line {
     }
 
     fn take(&mut self) -> Option<(Timestamp, Arc<Record>)> {
-        if self.is_closed || self.schedule.bytes() >= AHEAD_BYTES_MAX {
+        if self.is_closed || self.schedule.bytes() >= self.budget.ahead_bytes() {
             return None;
         }
         loop {
@@ -505,7 +527,7 @@ impl Line {
     }
 
     fn next_to_speculate(&self) -> Option<&Stamped> {
-        if self.is_closed || !self.speculations.has_room() || !self.is_at_barrier() {
+        if self.is_closed || !self.speculations.has_room(self.budget.ahead_bytes()) || !self.is_at_barrier() {
             return None;
         }
         let is_free = |(at, _): &&Stamped| Some(*at) > self.turn && self.speculations.get(*at).is_none();
@@ -632,41 +654,4 @@ impl Drop for Task<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::client;
-    use crate::id::TransactionId;
-    use crate::thunk::Put;
-    use crate::time::at;
-    use crate::transaction::ThunkId;
-
-    #[test]
-    fn what_the_worker_evaluates_while_it_waits_for_a_helper_is_told_as_its_record() {
-        let registry = Arc::new(Registry::with_builtins());
-        let record = |number: u64| {
-            let put = Put {
-                entries: vec![(number.to_string().as_str().into(), "x".into())],
-            };
-            let (id, thunk) = (TransactionId::from_u128(number.into()), ThunkId::of::<Put>());
-            let transaction = client::admit(&registry, id, thunk, client::arguments(&put).unwrap()).unwrap();
-            let hlc = at(number).hlc;
-            (at(number), Arc::new(Record { hlc, transaction }))
-        };
-        let pipeline = Pipeline::new(Arc::clone(&registry), Notes::default());
-        let (records, upto) = (vec![record(1), record(2)], at(9).hlc);
-        let batch = Arc::new(Batch { records, upto });
-        pipeline.push(Arc::clone(&batch));
-        pipeline.begin(&batch, Some(at(1)));
-        pipeline.hold_up(true);
-        let of_helper = pipeline.take().expect("the first record");
-        assert!(!pipeline.hold(at(1)), "the helper has it");
-        let of_worker = pipeline.await_turn(at(1)).expect("the second record");
-        assert_eq!((of_helper.at, of_worker.at), (at(1), at(2)));
-        assert_eq!([pipeline.turn(), pipeline.look().turn], [Some(at(1)); 2]);
-        drop(of_helper);
-        assert_eq!([pipeline.turn(), pipeline.look().turn], [Some(at(2)); 2]);
-        drop(of_worker);
-        assert!(pipeline.await_turn(at(1)).is_none());
-        assert_eq!(pipeline.turn(), Some(at(1)));
-    }
-}
+mod tests;

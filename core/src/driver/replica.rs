@@ -4,6 +4,7 @@
 //! until the shell has no more inputs, so one sync covers all of them. A flush waits for the log
 //! entries before it. `room.rs` says what happens when memory or disk space is short.
 
+mod answers;
 mod calls;
 mod closing;
 mod gathering;
@@ -52,7 +53,7 @@ use crate::store::TableSizes;
 use crate::store::versions::Flush;
 use crate::thunk::{Level, Registry};
 use crate::time::{Hlc, Monotonic, Now};
-use crate::transaction::{Outcome, Settlement, ThunkId, Transaction};
+use crate::transaction::{ThunkId, Transaction};
 
 /// An input of a driver.
 #[derive(Debug)]
@@ -151,6 +152,7 @@ pub struct Driver<C> {
     /// Everything up to this mark is durable.
     durable: SyncMark,
     room: room::Room<C>,
+    backpressure: answers::Backpressure,
     vitals: vitals::Vitals,
     jobs: jobs::Jobs,
     watchdog: Watchdog,
@@ -235,6 +237,7 @@ impl<C: Caller> Driver<C> {
             unpruned_bytes: 0,
             durable: SyncMark::default(),
             room: room::Room::new(Default::default()),
+            backpressure: answers::Backpressure::default(),
             vitals: vitals::Vitals::default(),
             jobs: jobs::Jobs::default(),
             watchdog: Watchdog::default(),
@@ -295,6 +298,7 @@ impl<C: Caller> Driver<C> {
         of_core
             .min(self.watchdog.wake_at())
             .min(self.room.wake_at())
+            .min(self.backpressure.wake_at())
             .min(self.jobs.wake_at)
     }
 
@@ -333,6 +337,7 @@ impl<C: Caller> Driver<C> {
         self.raise_level(observer, now, effects);
         self.tend_jobs(observer, now, effects);
         self.tend_groups(observer, now, effects);
+        self.grant_credit(now, effects);
         self.look_for_disputes(effects);
         // This happens before the effects are carried out. So a caller that is told of a commit
         // finds it in every snapshot that is read here.
@@ -524,7 +529,7 @@ impl<C: Caller> Driver<C> {
                     self.gate.note(None, now.monotonic);
                 }
                 self.prices = prices;
-                self.watchdog.on_evaluated();
+                self.watchdog.on_evaluated(&evaluated);
                 self.jobs.on_evaluated(&evaluated.settlements);
                 Some(protocol::Input::Evaluated(evaluated))
             }
@@ -573,20 +578,6 @@ impl<C: Caller> Driver<C> {
         let durable = self.durable;
         let due = self.flush.take_if(|(behind, _)| *behind <= durable);
         effects.extend(due.map(|(_, flush)| Effect::Flush(flush)));
-    }
-
-    /// The answer to the caller of a transaction. It frees the transaction's place before the
-    /// caller wakes up, because the caller may need one for its next transaction.
-    fn end_of(&self, mut ticket: Ticket, reply: Reply, now: Now) -> Answer {
-        let Reply::Settled(settlement) = reply else {
-            return Answer::Reply(reply);
-        };
-        let costly = &self.prices.costly;
-        let found = costly.binary_search_by_key(&settlement.record, |(record, _)| *record);
-        let price = found.map_or(0, |place| costly[place].1);
-        let is_committed = matches!(settlement.outcome, Outcome::Committed(_));
-        let held = ticket.end((price, is_committed), counted_bytes(&settlement), now.monotonic);
-        Answer::Settled(settlement, held)
     }
 
     /// Converts an effect of the core into effects for the shell.
@@ -671,14 +662,4 @@ fn read_at<C>(at: Hlc, query: Query, caller: C) -> Effect<C> {
     }
     let (found, end) = (executor::Answer::default(), None);
     Effect::Answer(caller, Answer::Rows(Ok(Page { at, found, end }), HeldBytes::default()))
-}
-
-/// The bytes of an output that count as held answers. Short outputs do not count: the number of
-/// waiting transactions bounds them.
-fn counted_bytes(settlement: &Settlement) -> usize {
-    const COUNTED_FROM: usize = 4 << 10;
-    match &settlement.outcome {
-        Outcome::Committed(output) if output.as_bytes().len() >= COUNTED_FROM => output.as_bytes().len(),
-        Outcome::Committed(_) | Outcome::Aborted(_) => 0,
-    }
 }

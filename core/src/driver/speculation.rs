@@ -12,7 +12,6 @@ use std::sync::{Arc, PoisonError};
 
 use super::sync::{AtomicU64, Condvar, Mutex, MutexGuard, Ordering};
 use crate::key::{Direction, Key, KeyRange};
-use crate::limits::AHEAD_BYTES_MAX;
 use crate::thunk::{Effects, Portion, View};
 use crate::time::Timestamp;
 use crate::transaction::Versioned;
@@ -110,9 +109,9 @@ impl Speculations {
     }
 
     /// Whether another one may begin.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self, bytes_max: usize) -> bool {
         let costs = self.waiting.values().map(|one| one.cost.load(Ordering::Relaxed));
-        self.pause == 0 && self.waiting.len() < self.depth && costs.sum::<u64>() < AHEAD_BYTES_MAX as u64
+        self.pause == 0 && self.waiting.len() < self.depth && costs.sum::<u64>() < bytes_max as u64
     }
 
     pub(super) fn begin(&mut self, at: Timestamp) {
@@ -263,7 +262,7 @@ mod tests {
                 count += 1;
             }
             next = next.max(turn + 1);
-            if speculations.has_room() && next < 1_000 {
+            if speculations.has_room(usize::MAX) && next < 1_000 {
                 speculations.begin(at(next));
                 next += 1;
             }

@@ -1,12 +1,13 @@
 //! Watches over the worker, which cannot answer while a thunk runs. It lets helpers in while
 //! records take long, and reports a record that does not end.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::pipeline::{Look, Pipeline};
-use crate::handoff::Batch;
-use crate::time::{Monotonic, Timestamp};
+use crate::handoff::{Batch, Evaluated};
+use crate::time::{Hlc, Monotonic, Timestamp};
 
 /// After this time the evaluation of a record is worth a report. No record within the cost bound
 /// takes even a second.
@@ -25,8 +26,8 @@ pub(super) struct Watchdog {
     pipeline: Arc<Pipeline>,
     /// The next time to check which reads can be answered.
     reads_at: Monotonic,
-    /// How many batches are out.
-    out: usize,
+    /// The bounds of the batches that are out.
+    out: VecDeque<Hlc>,
     /// The record that was last seen under evaluation, and since when.
     seen: Option<(Timestamp, Monotonic)>,
     /// After how long this record is reported next.
@@ -54,22 +55,22 @@ impl Watchdog {
 
     /// Hands out a batch.
     pub(super) fn on_batch(&mut self, batch: Arc<Batch>, now: Monotonic) {
+        self.out.push_back(batch.upto);
         self.pipeline.push(batch);
-        if self.out == 0 {
+        if self.out.len() == 1 {
             self.look = self.pipeline.look();
             (self.looked_at, self.batch_since, self.turn_since) = (now, now, now);
         }
-        self.out += 1;
     }
 
-    /// Notes that a batch was evaluated.
-    pub(super) fn on_evaluated(&mut self) {
-        self.out -= 1;
+    /// Notes that a batch was evaluated, or a slice of it.
+    pub(super) fn on_evaluated(&mut self, evaluated: &Evaluated) {
+        self.out.pop_front_if(|upto| evaluated.ends(*upto));
     }
 
     /// The time at which to look again.
     pub(super) fn wake_at(&self) -> Monotonic {
-        match self.out {
+        match self.out.len() {
             0 => Monotonic::NEVER,
             _ => self.looked_at.plus(LOOK_EVERY),
         }
@@ -78,7 +79,7 @@ impl Watchdog {
     /// Looks at the worker's progress. Returns whether its batch takes so long that callers should
     /// be told of what is already evaluated.
     pub(super) fn is_held_up(&mut self, now: Monotonic) -> bool {
-        if self.out == 0 || now < self.looked_at.plus(LOOK_EVERY) {
+        if self.out.is_empty() || now < self.looked_at.plus(LOOK_EVERY) {
             return false;
         }
         let before = std::mem::replace(&mut self.look, self.pipeline.look());
@@ -179,7 +180,16 @@ mod tests {
     fn the_driver_is_not_woken_while_nothing_is_out() {
         let (mut watchdog, _) = watched();
         assert_eq!(watchdog.wake_at(), Monotonic(1_000));
-        watchdog.on_evaluated();
+        let upto = |count| Evaluated {
+            upto: at(count).hlc,
+            settlements: Vec::new(),
+            digests: Vec::new(),
+            flushed: Hlc::ZERO,
+            blocked: None,
+        };
+        watchdog.on_evaluated(&upto(4));
+        assert_eq!(watchdog.wake_at(), Monotonic(1_000), "the rest of the batch is out");
+        watchdog.on_evaluated(&upto(9));
         assert_eq!(watchdog.wake_at(), Monotonic::NEVER);
     }
 

@@ -42,7 +42,8 @@ pub enum Work {
     Dump(Divergence),
     /// A flush has ended: its versions were written, or writing failed.
     EndFlush(Flushed),
-    /// Work in the groups that own keys. All other work is the root group's.
+    /// Work in the groups that own keys. All other work is the root group's. Without tasks, it lets
+    /// a worker [within a budget](super::Worker::within) go on evaluating, also without groups.
     Groups {
         /// The tasks, in order.
         tasks: Vec<(GroupId, Task)>,
@@ -62,6 +63,14 @@ pub enum Work {
     Relieve,
     /// Report the first jobs that are due before this time.
     Agenda(Hlc, Vec<GroupId>),
+}
+
+impl Work {
+    /// Renews the credit on which the worker evaluates.
+    pub(super) fn credit() -> Self {
+        let (tasks, behind) = Default::default();
+        Self::Groups { tasks, behind }
+    }
 }
 
 /// A question for a reader.
@@ -186,6 +195,8 @@ pub enum Report {
 pub struct Pressure {
     /// Whether the versions that wait for a flush take all of their share.
     pub(super) is_pressed: bool,
+    /// Whether the worker asks for [`Work::credit`].
+    pub(super) wants_credit: bool,
     pub(super) space: Option<Space>,
     pub(super) stored_bytes: Option<u64>,
     pub(super) flushed: Hlc,

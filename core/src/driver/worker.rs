@@ -6,6 +6,7 @@
 //! while a thunk runs. The worker only begins a flush. The driver has it written once the log
 //! entries before it are durable, and evaluation continues meanwhile.
 
+mod credit;
 mod groups;
 mod jobs;
 mod moves;
@@ -13,11 +14,12 @@ mod pressure;
 
 pub use moves::GroupStores;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use super::budget::Budget;
 use super::code::Findings;
 use super::helper::{self, Helper};
 use super::ledger::AnswerLedger;
@@ -45,6 +47,9 @@ pub struct Worker<S> {
     shared: Arc<Shared<S>>,
     node: NodeId,
     policy: Policy,
+    /// The batches that wait for credit, each with the log entries that were written before it.
+    backlog: VecDeque<(Arc<Batch>, SyncMark)>,
+    credit: credit::Credit,
     /// The recent transactions, for a dump.
     recent: Recent,
     /// The time before which evaluation has stopped, and the thunk that is missing there.
@@ -102,6 +107,8 @@ impl<S: ReplicaState> Worker<S> {
             shared: Shared::new(state, Arc::new(pipeline)),
             node,
             policy,
+            backlog: VecDeque::new(),
+            credit: credit::Credit::new(Budget::default()),
             recent: Recent::default(),
             stands_before: None,
             flush_begun: Hlc::ZERO,
@@ -194,18 +201,8 @@ impl<S: ReplicaState> Worker<S> {
     pub fn step<C>(&mut self, work: Work, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
         match work {
             Work::Evaluate { batch, behind } => {
-                let (evaluated, prices) = self.evaluate(&batch)?;
-                assert!(
-                    evaluated.upto <= batch.upto,
-                    "evaluated {} of a batch up to {}",
-                    evaluated.upto,
-                    batch.upto
-                );
-                self.recent.note(&batch, evaluated.upto);
-                self.look_for_level();
-                self.look_at_schedule();
-                (self.news, self.behind) = (News::Evaluated, behind);
-                done.push(Done::Report(Report::Evaluated(evaluated, prices)));
+                self.backlog.push_back((batch, behind));
+                self.evaluate_next(done)?;
             }
             Work::AddChunk(bytes) => {
                 let taken = self.shared.write().add(&bytes)?;
@@ -254,8 +251,14 @@ impl<S: ReplicaState> Worker<S> {
             }
             Work::Close => self.closing = Some(self.states().map(|(group, _)| group).collect()),
             Work::Groups { tasks, behind } => {
-                self.work_in_groups(tasks, done)?;
-                (self.news, self.behind) = (News::Evaluated, behind);
+                if tasks.is_empty() {
+                    self.credit.renew();
+                    self.evaluate_next(done)?;
+                }
+                if self.shared.has_groups() {
+                    self.work_in_groups(tasks, done)?;
+                    (self.news, self.behind) = (News::Evaluated, self.behind.max(behind));
+                }
             }
         }
         Ok(())
@@ -270,14 +273,36 @@ impl<S: ReplicaState> Worker<S> {
     }
 
     /// Brings what belongs to the whole process into line with a new state of any group.
-    fn on_restored(&self) {
-        self.limit_changes();
+    fn on_restored(&mut self) {
+        self.limit_groups();
         self.note_table_sizes();
     }
 
-    /// Evaluates a batch. The state is shared while a thunk runs, and locked only while the writes
-    /// of a record are taken in.
-    fn evaluate(&mut self, batch: &Arc<Batch>) -> Result<(Evaluated, Prices), StoreError> {
+    /// Evaluates the first batch of the backlog, as far as the credit goes. Only one, because its
+    /// report must not wait for a slow thunk in the next.
+    fn evaluate_next<C>(&mut self, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
+        let is_covered = |(batch, _): &mut (Arc<Batch>, _)| batch.records.is_empty() || !self.credit.is_spent();
+        let Some((batch, behind)) = self.backlog.pop_front_if(is_covered) else {
+            return Ok(());
+        };
+        let (evaluated, prices) = self.evaluate(&batch, behind)?;
+        assert!(
+            evaluated.upto <= batch.upto,
+            "evaluated {} of a batch up to {}",
+            evaluated.upto,
+            batch.upto
+        );
+        self.recent.note(&batch, evaluated.upto);
+        self.look_for_level();
+        self.look_at_schedule();
+        (self.news, self.behind) = (News::Evaluated, self.behind.max(behind));
+        done.push(Done::Report(Report::Evaluated(evaluated, prices)));
+        Ok(())
+    }
+
+    /// Evaluates a batch, and puts back what the credit does not cover. The state is shared while a
+    /// thunk runs, and locked only while the writes of a record are taken in.
+    fn evaluate(&mut self, batch: &Arc<Batch>, behind: SyncMark) -> Result<(Evaluated, Prices), StoreError> {
         if let Some(void) = self.stand_still(batch) {
             return Ok((void, Prices::default()));
         }
@@ -297,9 +322,14 @@ impl<S: ReplicaState> Worker<S> {
             {
                 pipeline.notes().begin_record((next, GroupId::ROOT), batch.upto);
             }
-            match next_of(&shared, &mut run) {
-                Some(computed) => shared.write().apply(&mut run, computed),
-                None => break,
+            let Some(computed) = next_of(&shared, &mut run) else {
+                break;
+            };
+            let time = computed.settlement().record.hlc;
+            self.credit.apply(&mut *shared.write(), &mut run, computed);
+            // A bound covers all records of its time, or none.
+            if let Some(next) = run.upcoming().filter(|next| self.credit.is_spent() && next.hlc > time) {
+                run.cut_before(next);
             }
         }
         // Readers see the outcomes as soon as the batch is finished.
@@ -309,7 +339,10 @@ impl<S: ReplicaState> Worker<S> {
             prices.note(self.node, (settlement.record, *price));
         }
         let evaluated = shared.write().finish(run)?;
-        pipeline.finish(evaluated.upto, evaluated.blocked.is_some());
+        match evaluated.ends(batch.upto) {
+            true => pipeline.finish(evaluated.upto, evaluated.blocked.is_some()),
+            false => self.backlog.push_front((pipeline.cut(evaluated.upto), behind)),
+        }
         pipeline.notes().end(evaluated.upto);
         let stands_before = |thunk: &ThunkId| (evaluated.upto.next(), thunk.clone());
         self.stands_before = evaluated.blocked.as_ref().map(stands_before);
@@ -344,7 +377,8 @@ impl<S: ReplicaState> Worker<S> {
         let pipeline = self.shared.pipeline();
         let next = self.shared.read().executor().begin(batch).upcoming();
         let is_void = self.stands_before.is_some() || pipeline.notes().deadly().next().is_some();
-        next.filter(|_| !is_void).is_some_and(|next| {
+        let has_to_wait = !self.backlog.is_empty() || self.credit.is_spent();
+        next.filter(|_| !is_void && !has_to_wait).is_some_and(|next| {
             pipeline.begin(batch, Some(next));
             pipeline.hold(next)
         })
@@ -387,7 +421,7 @@ impl<S: ReplicaState> Worker<S> {
             }
             done.extend(report.map(Done::Report));
         }
-        done.extend(self.gauge.report().map(Done::Report));
+        done.extend(self.report_pressure().map(Done::Report));
         if matches!(news, News::Evaluated | News::Restored) && self.shared.has_news() {
             done.push(Done::Ask(Question::Changed));
         }

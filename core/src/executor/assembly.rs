@@ -104,7 +104,7 @@ impl Default for Assembly {
 impl Assembly<DiskVersions> {
     /// Writes the entries in memory to the disk, if they have at least `bytes_min` bytes.
     pub(super) fn spill(&mut self, bytes_min: u64) -> Result<(), StoreError> {
-        if self.outcomes.unflushed_bytes_with(&self.versions) >= bytes_min {
+        if self.outcomes.unflushed_bytes() + self.versions.unflushed_bytes() >= bytes_min {
             let flush = self.outcomes.begin_flush(&mut self.versions, Standing::default());
             self.outcomes.end_flush(&mut self.versions, flush.write())?;
         }

@@ -32,7 +32,12 @@ impl SerialExecutor<DiskVersions> {
     /// About how many bytes of versions and outcomes a flush would write. A transaction that writes
     /// nothing counts too: its record stays in the log until its outcome is flushed.
     pub fn unflushed_bytes(&self) -> u64 {
-        self.outcomes.unflushed_bytes_with(&self.versions)
+        self.outcomes.unflushed_bytes() + self.versions.unflushed_bytes()
+    }
+
+    /// About how much memory these versions and outcomes take.
+    pub(crate) fn unflushed_memory_bytes(&self) -> u64 {
+        self.outcomes.unflushed_bytes() + self.versions.unflushed_memory_bytes()
     }
 
     /// Begins to flush everything evaluated so far. The caller writes the flush, on another thread

@@ -19,7 +19,7 @@ use crate::store::disk::Disk;
 use crate::thunk::{Effects, Guarded, RESERVED_PREFIX, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Transaction;
-use files::Files;
+use files::{Files, Stored};
 pub use files::{JournalCursor, JournalPage};
 
 /// The journal of one replica. Clones share it. The default one keeps nothing.
@@ -34,7 +34,7 @@ pub struct WeakJournal(Weak<Shared>);
 struct Shared {
     files: Mutex<Files>,
     /// The encoded results that come from earlier processes or from other replicas.
-    inherited: Mutex<BTreeMap<Timestamp, Value>>,
+    inherited: Mutex<BTreeMap<Timestamp, Stored>>,
     /// The bits of the highest time among them, so that later records need no lock.
     inherited_upto: AtomicU64,
     /// The bits of the bound up to which no replica needs results any more.
@@ -105,10 +105,7 @@ impl Journal {
         let Some(shared) = &self.0 else { return };
         let (mut files, mut inherited) = (lock(&shared.files), lock(&shared.inherited));
         for (at, result) in results {
-            inherited.entry(at).or_insert_with(|| {
-                files.add(at, |bytes| bytes.extend_from_slice(result.as_bytes()));
-                result
-            });
+            inherited.entry(at).or_insert_with(|| files.adopt(at, result));
             shared.inherited_upto.fetch_max(at.hlc.bits(), Ordering::Relaxed);
         }
         files.write();
@@ -135,7 +132,7 @@ impl Journal {
         self.0.as_ref().map(records).unwrap_or_default()
     }
 
-    fn inherited(&self, at: Timestamp) -> Option<Value> {
+    fn inherited(&self, at: Timestamp) -> Option<Stored> {
         let shared = self.0.as_ref()?;
         let may_have = at.hlc.bits() <= shared.inherited_upto.load(Ordering::Relaxed);
         may_have.then(|| lock(&shared.inherited).get(&at).cloned())?
@@ -143,7 +140,9 @@ impl Journal {
 
     /// The effects that a record had when it was evaluated before.
     pub(crate) fn recall(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
-        Self::effects_of(&self.inherited(at).filter(|_| runs_users_code(transaction))?)
+        let stored = self.inherited(at).filter(|_| runs_users_code(transaction))?;
+        let result = lock(&self.0.as_ref()?.files).load(stored)?;
+        Self::effects_of(&result)
     }
 
     /// Notes the effects of a record that was just evaluated. They must not rest on a failed read.

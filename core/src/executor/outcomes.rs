@@ -83,9 +83,9 @@ impl Outcomes {
         self.unflushed.insert(id, ended);
     }
 
-    /// About how many bytes a flush of these outcomes and of `versions` would write.
-    pub(super) fn unflushed_bytes_with(&self, versions: &DiskVersions) -> u64 {
-        self.unflushed.bytes() + versions.unflushed_bytes()
+    /// About how many bytes a flush of these outcomes would write.
+    pub(super) fn unflushed_bytes(&self) -> u64 {
+        self.unflushed.bytes()
     }
 
     /// Begins a flush of `versions`, with the new outcomes since the last one.

@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::journal::Journal;
 use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
+use crate::codec::encoded_len;
 use crate::handoff::{Batch, Evaluated};
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
@@ -40,8 +41,10 @@ pub struct BatchRun<'a> {
     next: usize,
     /// How the records before it ended, each with the bytes that its evaluation has touched.
     settled: Vec<(Settlement, u64)>,
-    /// The thunk that is not registered here, and the bound below the record that needs it.
-    blocked: Option<(Hlc, ThunkId)>,
+    /// The bound at which the run ends: that of the batch, unless it was cut.
+    upto: Hlc,
+    /// The thunk that is not registered here, and that the record behind that bound needs.
+    blocked: Option<ThunkId>,
     journal: Journal,
 }
 
@@ -91,7 +94,13 @@ impl BatchRun<'_> {
 
     /// Stops evaluation before every record of this time.
     fn block(&mut self, at: Timestamp, thunk: ThunkId) {
-        self.blocked = Some((at.hlc.prev(), thunk));
+        self.blocked = Some(thunk);
+        self.cut_before(at);
+    }
+
+    /// Ends the run before the records of this time, none of which may be applied yet.
+    pub(crate) fn cut_before(&mut self, at: Timestamp) {
+        self.upto = at.hlc.prev();
         self.next = self.batch.records.len();
     }
 }
@@ -126,12 +135,16 @@ impl Computed {
         &self.writes
     }
 
-    /// The number of bytes in the writes.
-    pub(super) fn bytes(&self) -> usize {
+    /// The number of bytes in the writes and the outcome.
+    pub(crate) fn bytes(&self) -> usize {
         let bytes = |(key, value): (&Key, &Option<Value>)| {
             key.as_bytes().len() + value.as_ref().map_or(0, |value| value.as_bytes().len())
         };
-        self.writes.iter().map(bytes).sum()
+        let outcome = match &self.settlement.outcome {
+            Outcome::Committed(output) => output.as_bytes().len(),
+            Outcome::Aborted(abort) => encoded_len(abort),
+        };
+        outcome + self.writes.iter().map(bytes).sum::<usize>()
     }
 
     /// The result of a record that has this end and changes nothing.
@@ -221,6 +234,7 @@ impl<V: Versions> SerialExecutor<V> {
             batch,
             next: batch.records.partition_point(|(timestamp, _)| *timestamp <= self.last),
             settled: Vec::with_capacity(batch.records.len()),
+            upto: batch.upto,
             blocked: None,
             journal: Journal::default(),
         }
@@ -360,12 +374,8 @@ impl<V: Versions> SerialExecutor<V> {
     ///
     /// The same as for [`evaluate`](SerialExecutor::evaluate).
     pub fn finish(&mut self, run: BatchRun<'_>) -> V::Checked<Evaluated> {
-        let (upto, blocked) = match run.blocked {
-            Some((upto, thunk)) => (upto, Some(thunk)),
-            None => (run.batch.upto, None),
-        };
         // An executor that is stopped again before the same record has not come further.
-        let upto = upto.max(self.versions.evaluated());
+        let upto = run.upto.max(self.versions.evaluated());
         self.versions.set_evaluated(upto);
         self.digest.pass(upto);
         self.outcomes.expire(upto);
@@ -377,7 +387,7 @@ impl<V: Versions> SerialExecutor<V> {
             settlements: run.settled.into_iter().map(|(settlement, _)| settlement).collect(),
             digests: self.digest.take_passed(),
             flushed: self.versions.flushed(),
-            blocked,
+            blocked: run.blocked,
         };
         self.versions.checked(evaluated)
     }

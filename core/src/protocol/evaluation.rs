@@ -308,15 +308,18 @@ impl Evaluation {
         );
     }
 
-    /// Notes that the executor has finished the first of the batches that are out.
+    /// Notes that the executor has finished the first of the batches that are out, or a slice of it.
     ///
     /// It panics if no batch was out, if the evaluated bound went back, or if it went beyond the
     /// batch.
     pub(crate) fn on_evaluated(&mut self, evaluated: &Evaluated, retry_at: Monotonic) {
-        let Some(Out { upto, records, .. }) = self.out.pop_front() else {
+        let Some(Out { upto, records, .. }) = self.out.front().copied() else {
             panic!("no batch was out, but {evaluated:?} came back")
         };
-        self.records_out -= records;
+        if evaluated.ends(upto) {
+            self.out.pop_front();
+            self.records_out -= records;
+        }
         assert!(
             evaluated.upto >= self.evaluated,
             "I-12: evaluation goes back from {} to {}",

@@ -126,7 +126,7 @@ pub trait ReplicaState: Send + Sync {
     /// the disk count as one byte.
     fn begin_flush(&mut self, bytes_min: u64) -> Option<Flush>;
 
-    /// About how much memory the versions take that the next flush frees.
+    /// About how much memory the versions and outcomes take that the next flush frees.
     fn unflushed_memory_bytes(&self) -> u64 {
         0
     }
@@ -494,7 +494,7 @@ impl ReplicaState for DiskState {
     }
 
     fn unflushed_memory_bytes(&self) -> u64 {
-        self.executor.versions().unflushed_memory_bytes()
+        self.executor.unflushed_memory_bytes()
     }
 
     fn space(&self) -> Option<Space> {

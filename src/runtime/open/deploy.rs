@@ -17,6 +17,7 @@ use super::storage::{Opened, unless_full};
 use crate::driver::{Answer, Call};
 use crate::executor::{Journal, JournalCursor, WeakJournal};
 use crate::id::{GroupId, NodeId};
+use crate::limits::PAGE_BYTES_MAX;
 use crate::quorum::majority;
 use crate::replica::{Deployed, skipping, unjournalled};
 use crate::runtime::elsewhere::wire::{Request, Response};
@@ -52,7 +53,12 @@ pub(super) fn to_all(stores: &[Opened], registry: &Registry) -> Result<(), OpenE
         let own = store.flushed();
         let lowest = own.values().copied().min().unwrap_or_default();
         for other in stores.iter().filter(|other| other.identity != store.identity) {
-            store.notes.journal().adopt(Journal::read(&*other.disk, lowest)?);
+            let mut from = Some(JournalCursor::default());
+            while let Some(cursor) = from {
+                let page = other.notes.journal().page(lowest, cursor, PAGE_BYTES_MAX)?;
+                store.notes.journal().adopt(page.results);
+                from = page.next;
+            }
         }
         flushed
             .iter_mut()

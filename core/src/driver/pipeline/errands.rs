@@ -17,6 +17,8 @@ pub(super) struct Errands {
     waiting: VecDeque<Errand>,
     running: BTreeSet<Timestamp>,
     done: Vec<(Timestamp, Effects)>,
+    /// What these have touched, which bounds the bytes that they hold.
+    cost: u64,
 }
 
 impl Pipeline {
@@ -54,7 +56,7 @@ impl Pipeline {
         };
         self.notes().begin_record((last, group), upto);
         let mut line = self.line();
-        line.errands.waiting = errands.into();
+        (line.errands.waiting, line.errands.cost) = (errands.into(), 0);
         self.changed.notify_all();
         line = self.run_errands(line, true);
         while let Some(running) = line.errands.running.first().copied() {
@@ -75,6 +77,10 @@ impl Pipeline {
             let effects = errand.run();
             line = self.line();
             line.errands.running.remove(&errand.at);
+            line.errands.cost += effects.as_ref().map_or(0, |effects| effects.cost);
+            if line.errands.cost >= line.budget.ahead_bytes() as u64 {
+                line.errands.waiting.clear();
+            }
             line.errands.done.extend(effects.map(|effects| (errand.at, effects)));
             if line.errands.waiting.is_empty() && !is_worker {
                 self.changed.notify_all();

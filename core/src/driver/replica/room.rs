@@ -133,6 +133,9 @@ impl<C: Caller> Driver<C> {
 
     pub(super) fn on_pressure(&mut self, pressure: Pressure, now: Now) -> Option<protocol::Input> {
         let (node, before) = (self.node.id(), std::mem::replace(&mut self.room.told, pressure));
+        if pressure.wants_credit {
+            self.backpressure.on_asked(now.monotonic);
+        }
         let free_mib = pressure.space.map_or(0, |space| space.free() >> 20);
         if pressure.is_disk_full() && !before.is_disk_full() {
             tracing::warn!(%node, free_mib, "the disk is full except for its reserve; only deletions are accepted");
@@ -150,7 +153,7 @@ impl<C: Caller> Driver<C> {
         if pressure.is_disk_low() && pressure.flushed > before.flushed {
             self.unpruned_bytes = self.policy.prune_bytes;
         }
-        // A group that paused would hold up the flushes of those that wait for it.
+        // Only the worker's credit pauses groups, since one may need another before it can be flushed.
         if self.groups.is_some() {
             return None;
         }

@@ -9,16 +9,17 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::super::budget::Budget;
 use super::super::pipeline::Pipeline;
 use super::super::published::Publisher;
 use super::super::work::{Done, Dump, Report};
 use super::Worker;
+use super::credit::Credit;
 use crate::executor::{Computed, Journal, Pager, Participant};
 use crate::groups::{Given, GroupSet, Layout, Route};
 use crate::handoff::{Batch, Gift};
 use crate::id::GroupId;
-use crate::lattice::Digest;
-use crate::limits::{AHEAD_BYTES_MAX, DIGEST_INTERVAL, READS_WAITING_MAX};
+use crate::limits::{DIGEST_INTERVAL, READS_WAITING_MAX};
 use crate::protocol::host::{News, Task};
 use crate::protocol::message::ReadId;
 use crate::protocol::{Effect, Input, SyncMark};
@@ -40,17 +41,16 @@ pub(super) struct Part<S> {
     layout: Arc<Layout>,
     participant: Participant,
     journal: Journal,
-    /// The batches that are out, and what has come of the first one so far.
+    /// The batches that are out, and what has come of the first one since its last report.
     batches: VecDeque<Batch>,
     settled: Vec<(Settlement, u64)>,
-    digests: Vec<Digest>,
     /// Reads that wait for a record, each with the time by which its rows must not have expired.
     reads: BTreeMap<ReadId, (Query, Option<Hlc>)>,
     /// What the host has not been told yet.
     gifts: Vec<Gift>,
     news: Vec<News>,
-    /// How many bytes of contributions had been made at the last report.
-    reported_bytes: u64,
+    /// Whether its evaluation has stopped for lack of credit.
+    awaits_credit: bool,
     is_quarantined: bool,
 }
 
@@ -103,11 +103,10 @@ impl<S: ReplicaState> Worker<S> {
             journal: journal.clone(),
             batches: VecDeque::new(),
             settled: Vec::new(),
-            digests: Vec::new(),
             reads: BTreeMap::new(),
             gifts: Vec::new(),
             news: Vec::new(),
-            reported_bytes: 0,
+            awaits_credit: false,
             is_quarantined: false,
         };
         assert!(self.parts.insert(group, part).is_none(), "{group} has one replica here");
@@ -128,13 +127,21 @@ impl<S: ReplicaState> Worker<S> {
         [(GroupId::ROOT, self)].into_iter().chain(parts)
     }
 
-    /// Carries out tasks, and evaluates until every group waits for another process.
+    /// Carries out tasks, and evaluates until every group waits for another process or for credit.
     pub(super) fn work_in_groups<C>(
         &mut self,
         tasks: Vec<(GroupId, Task)>,
         done: &mut Vec<Done<C>>,
     ) -> Result<(), StoreError> {
-        let due = tasks.iter().map(|(group, _)| *group).collect();
+        let resumed = self
+            .parts
+            .values()
+            .filter(|part| part.awaits_credit && !self.credit.is_spent());
+        let due = tasks
+            .iter()
+            .map(|(group, _)| *group)
+            .chain(resumed.map(|part| part.group))
+            .collect();
         for (group, task) in tasks {
             match task {
                 Task::Create => self.create(group)?,
@@ -170,13 +177,16 @@ impl<S: ReplicaState> Worker<S> {
         let bounds = self.parts.values().filter_map(|part| part.batches.back());
         let handed = bounds.map(|batch| batch.upto).max().unwrap_or_default();
         while !due.is_empty() {
-            for giver in due.iter() {
+            // The group that is furthest behind gets the credit first, so that none starves.
+            let mut givers = Vec::from_iter(due.iter());
+            givers.sort_by_key(|group| self.parts[group].participant.first());
+            for giver in givers {
                 due = due.without(giver);
-                let gifts = self
-                    .parts
-                    .get_mut(&giver)
-                    .expect("only groups here are due")
-                    .evaluate(pipeline, handed)?;
+                let gifts = self.parts.get_mut(&giver).expect("only groups here are due").evaluate(
+                    pipeline,
+                    &mut self.credit,
+                    handed,
+                )?;
                 for gift in gifts {
                     for receiver in gift.receivers.iter() {
                         if let Some(part) = self.parts.get_mut(&receiver) {
@@ -189,6 +199,7 @@ impl<S: ReplicaState> Worker<S> {
             if due.is_empty() {
                 let parts = self.parts.values_mut().filter(|part| touched.contains(part.group));
                 due = parts
+                    .filter(|part| !part.awaits_credit)
                     .filter_map(|part| part.participant.go_ahead().then_some(part.group))
                     .collect();
             }
@@ -241,6 +252,10 @@ impl<S: ReplicaState> Worker<S> {
 }
 
 impl<S: ReplicaState> Part<S> {
+    pub(super) fn limit(&mut self, budget: Budget) {
+        self.participant.limit(budget.ahead_bytes(), budget.received_bytes());
+    }
+
     fn take<C>(&mut self, task: Task, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
         match task {
             Task::Evaluate { batch, void } => {
@@ -314,8 +329,8 @@ impl<S: ReplicaState> Part<S> {
                 self.worker.restore(bound)?;
                 self.participant =
                     Participant::new(self.group, Arc::clone(&self.layout)).journalled(self.journal.clone());
-                (self.reported_bytes, self.is_quarantined) = (0, false);
-                (self.batches, self.settled, self.digests, self.reads) = Default::default();
+                self.is_quarantined = false;
+                (self.batches, self.settled, self.reads) = Default::default();
                 Some(Input::Restored { bound })
             }
             Effect::Quarantine(divergence) => {
@@ -327,10 +342,10 @@ impl<S: ReplicaState> Part<S> {
         })
     }
 
-    /// Evaluates as far as possible. Returns the new contributions. If these are large it stops
-    /// early, so that they can be sent and flushed, and goes on at the next task. No group here has
-    /// a record above `handed`.
-    fn evaluate(&mut self, pipeline: &Pipeline, handed: Hlc) -> Result<Vec<Gift>, StoreError> {
+    /// Evaluates as far as other groups and the credit allow. Returns the new contributions. No group
+    /// here has a record above `handed`.
+    fn evaluate(&mut self, pipeline: &Pipeline, credit: &mut Credit, handed: Hlc) -> Result<Vec<Gift>, StoreError> {
+        self.awaits_credit = false;
         let shared = self.worker.shared();
         while let Some(upto) = self
             .batches
@@ -343,13 +358,13 @@ impl<S: ReplicaState> Part<S> {
             std::mem::swap(run.settled(), &mut self.settled);
             // The state is shared while a thunk runs.
             let mut may_share = true;
-            let mut next = || {
-                let has_room = self.participant.made_bytes() - self.reported_bytes < AHEAD_BYTES_MAX as u64;
-                if self
-                    .participant
-                    .first()
-                    .is_some_and(|first| has_room && may_share && pipeline.wants_errands(first))
-                {
+            while let Some(first) = self.participant.first().filter(|first| first.hlc <= upto) {
+                // A bound covers all records of its time, or none.
+                if credit.is_spent() && run.settled().last().is_none_or(|(last, _)| last.record.hlc < first.hlc) {
+                    self.awaits_credit = true;
+                    break;
+                }
+                if may_share && pipeline.wants_errands(first) {
                     let errands = self.participant.errands(shared.read().executor());
                     // Otherwise each record of a chain would be looked at again for every one
                     // before it.
@@ -359,17 +374,15 @@ impl<S: ReplicaState> Part<S> {
                     }
                 }
                 let announce = |at| pipeline.begin_in(self.group, at, handed);
-                has_room.then(|| self.participant.next(shared.read().executor(), upto, announce))?
-            };
-            while let Some(computed) = next() {
-                shared.write().apply(&mut run, computed);
+                let next = self.participant.next(shared.read().executor(), upto, announce);
+                let Some(computed) = next else { break };
+                credit.apply(&mut *shared.write(), &mut run, computed);
             }
             if self.participant.first().is_some_and(|first| first.hlc <= upto) {
                 std::mem::swap(run.settled(), &mut self.settled);
                 break;
             }
-            let mut evaluated = shared.write().finish(run)?;
-            evaluated.digests.splice(..0, self.digests.drain(..));
+            let evaluated = shared.write().finish(run)?;
             let batch = self.batches.pop_front().expect("it gave the bound");
             self.worker.recent.note(&batch, upto);
             self.news.push(News::Node(Input::Evaluated(evaluated)));
@@ -391,7 +404,7 @@ impl<S: ReplicaState> Part<S> {
     }
 
     /// Raises the bound of the state to just below the record that waits, so that the state can be
-    /// flushed.
+    /// flushed, and reports that slice of the batch.
     fn pause(&mut self) -> Result<(), StoreError> {
         let applied = self.settled.last().map(|(settlement, _)| settlement.record.hlc);
         let below = self.participant.first().map(|first| first.hlc.prev());
@@ -400,8 +413,10 @@ impl<S: ReplicaState> Part<S> {
         let mut state = self.worker.shared.write();
         if let Some(upto) = upto.filter(|upto| *upto > state.evaluated()) {
             let bound = bound_at(upto);
-            let run = state.executor().begin(&bound);
-            self.digests.extend(state.finish(run)?.digests);
+            let mut run = state.executor().begin(&bound);
+            std::mem::swap(run.settled(), &mut self.settled);
+            self.news.push(News::Node(Input::Evaluated(state.finish(run)?)));
+            self.worker.recent.note(&self.batches[0], upto);
         }
         Ok(())
     }
@@ -415,7 +430,6 @@ impl<S: ReplicaState> Part<S> {
         self.check()?;
         self.pause()?;
         self.noted.publish(Some(self.worker.evaluated()));
-        self.reported_bytes = self.participant.made_bytes();
         let (gifts, ended) = (std::mem::take(&mut self.gifts), self.participant.take_ended());
         self.news.extend((!gifts.is_empty()).then_some(News::Gave(gifts)));
         let prices = self.participant.take_prices();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::super::budget::Budget;
 use super::super::work::{Pressure, Report};
 use super::Worker;
+use super::credit::Credit;
 use crate::replica::ReplicaState;
 use crate::store::Versions;
 use crate::time::Hlc;
@@ -37,12 +38,6 @@ impl Gauge {
         self.is_asked |= std::mem::take(&mut self.is_flush_awaited) || self.last.is_disk_low();
         self.ask_disk_at = Hlc::ZERO;
     }
-
-    /// The report of the last measurement, if the driver needs one.
-    pub(super) fn report(&mut self) -> Option<Report> {
-        let has_changed = std::mem::replace(&mut self.told, self.last.flags()) != self.last.flags();
-        (std::mem::take(&mut self.is_asked) || has_changed).then_some(Report::Pressure(self.last))
-    }
 }
 
 impl<S: ReplicaState> Worker<S> {
@@ -53,7 +48,9 @@ impl<S: ReplicaState> Worker<S> {
         self.gauge.budget = budget;
         self.policy.flush_bytes = self.policy.flush_bytes.min(budget.unflushed_versions_bytes() / 2);
         self.shared.answers().set_bytes_max(budget.answers_bytes());
-        self.limit_changes();
+        self.credit = Credit::new(budget);
+        self.shared.pipeline().limit(budget);
+        self.limit_groups();
         self.measure();
         self
     }
@@ -62,10 +59,28 @@ impl<S: ReplicaState> Worker<S> {
         (self.gauge.budget, Arc::clone(&self.gauge.shown))
     }
 
-    pub(super) fn limit_changes(&self) {
-        let bytes = self.gauge.budget.changes_bytes();
+    /// Divides what each group holds for itself among the groups here.
+    pub(super) fn limit_groups(&mut self) {
+        let each = self.gauge.budget.of_each(self.parts.len());
+        self.parts.values_mut().for_each(|part| part.limit(each));
+        let bytes = each.changes_bytes();
         self.states()
             .for_each(|(_, state)| state.executor().limit_changes(bytes));
+    }
+
+    /// The report of the last measurement, if the driver needs one or the worker needs credit.
+    pub(super) fn report_pressure(&mut self) -> Option<Report> {
+        let gauge = &mut self.gauge;
+        // A group that waits for another between two records of one time cannot be flushed. So if
+        // no flush has begun, only further evaluation can free the memory.
+        let awaits_flush = gauge.last.is_pressed && (self.is_flushing || self.was_full);
+        let wants_credit = !awaits_flush && self.credit.ask(!self.backlog.is_empty());
+        let has_changed = std::mem::replace(&mut gauge.told, gauge.last.flags()) != gauge.told;
+        let is_due = std::mem::take(&mut gauge.is_asked) || has_changed || wants_credit;
+        is_due.then_some(Report::Pressure(Pressure {
+            wants_credit,
+            ..gauge.last
+        }))
     }
 
     /// Measures the versions. Returns whether they should be flushed before their time.

@@ -23,11 +23,46 @@ const PREFIX: &str = "results-";
 /// The bytes in front of the content of a frame.
 const HEAD_BYTES: usize = 4 + 8;
 
+/// The bytes in front of a result: its timestamp and its length.
+const RESULT_HEAD_BYTES: usize = 8 + 4 + 4;
+
 /// A frame is written as soon as it has this many bytes, even if nobody waits for it.
 const FRAME_BYTES: usize = 1 << 20;
 
 /// How many bytes of results that are flushed here are kept for replicas that lag.
 const FLUSHED_BYTES_MAX: u64 = 256 << 20;
+
+/// A longer result stays in its file until its record is replayed. The results of a short log can
+/// take more than all memory.
+const IN_MEMORY_BYTES_MAX: usize = 512;
+
+/// A result, or where it is.
+#[derive(Clone, Debug)]
+pub(super) enum Stored {
+    InMemory(Value),
+    OnDisk {
+        from: JournalCursor,
+        length: usize,
+        sum: u64,
+    },
+}
+
+impl Stored {
+    /// A result that ends at this offset of this file.
+    fn new(result: &[u8], file: u64, end: u64) -> Self {
+        match result.len() {
+            ..=IN_MEMORY_BYTES_MAX => Self::InMemory(Value::new(result)),
+            length => Self::OnDisk {
+                from: JournalCursor {
+                    file,
+                    offset: end - length as u64,
+                },
+                length,
+                sum: xxh3_64(result),
+            },
+        }
+    }
+}
 
 /// A place in a journal. The default is its beginning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -113,7 +148,7 @@ pub(super) struct Files {
 
 impl Files {
     /// Opens the files, and returns their results above `flushed`.
-    pub(super) fn open(disk: Arc<dyn Disk>, flushed: Hlc) -> Result<(Self, Vec<(Timestamp, Value)>), StoreError> {
+    pub(super) fn open(disk: Arc<dyn Disk>, flushed: Hlc) -> Result<(Self, Vec<(Timestamp, Stored)>), StoreError> {
         let (mut sealed, mut results, mut is_damaged) = (Vec::new(), Vec::new(), false);
         for name in Name::all(&*disk)? {
             let failed = |error| StoreError::of_medium(&*disk, &name.text(), "read", error);
@@ -125,9 +160,11 @@ impl Files {
                     is_damaged |= offset > start;
                     break;
                 };
+                let mut end = start + HEAD_BYTES as u64;
                 for (at, result) in results_in(&frame) {
+                    end += (RESULT_HEAD_BYTES + result.len()) as u64;
                     highest = highest.max(at.hlc);
-                    results.extend((at.hlc > flushed).then(|| (at, Value::new(result))));
+                    results.extend((at.hlc > flushed).then(|| (at, Stored::new(result, name.number, end))));
                 }
             }
             sealed.push(Kept { name, bytes, highest }.sealed(&*disk));
@@ -166,6 +203,37 @@ impl Files {
         if frame.len() >= FRAME_BYTES {
             self.write();
         }
+    }
+
+    /// Adds a result of another replica.
+    pub(super) fn adopt(&mut self, at: Timestamp, result: Value) -> Stored {
+        self.add(at, |bytes| bytes.extend_from_slice(result.as_bytes()));
+        if result.as_bytes().len() > IN_MEMORY_BYTES_MAX {
+            self.write();
+            if let Some((kept, _)) = self.current.as_ref().filter(|_| !self.is_failing && !self.is_abandoned) {
+                return Stored::new(result.as_bytes(), kept.name.number, kept.bytes);
+            }
+        }
+        Stored::InMemory(result)
+    }
+
+    /// Reads a result. One that has been damaged since the start is lost, like one before.
+    pub(super) fn load(&self, stored: Stored) -> Option<Value> {
+        let (from, mut bytes, sum) = match stored {
+            Stored::InMemory(result) => return Some(result),
+            Stored::OnDisk { from, length, sum } => (from, vec![0; length], sum),
+        };
+        let mut files = self.sealed.iter().chain(self.current.iter().map(|(kept, _)| kept));
+        let name = files.find(|kept| kept.name.number == from.file)?.name.text();
+        let read = self
+            .disk
+            .open(&name)
+            .and_then(|file| file.read(from.offset, &mut bytes));
+        if read.is_err() || xxh3_64(&bytes) != sum {
+            tracing::error!(folder = %self.disk.path(), %name, ?read, "a result in the journal is damaged or unreadable; running its thunk again");
+            return None;
+        }
+        Some(Value::new(bytes))
     }
 
     /// Writes the frame. Returns the highest time of any result that could not be written.

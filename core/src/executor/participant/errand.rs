@@ -64,7 +64,12 @@ impl Participant {
         self.go_ahead();
         let ready = self.woken.iter().copied().chain(self.schedule.ready()).take(AT_ONCE);
         let slots = ready.filter_map(|at| Some(&self.slots[self.place(at)?]));
-        let slots: Vec<&Slot> = slots.filter(|slot| self.is_errand(slot, executor)).collect();
+        let mut slots: Vec<&Slot> = slots.collect();
+        let costs = slots
+            .iter()
+            .filter_map(|slot| Some(slot.effects.as_ref()?.cost as usize));
+        let mut bytes = self.schedule.bytes() + costs.sum::<usize>();
+        slots.retain(|slot| self.is_errand(slot, executor));
         let [first, _, ..] = slots[..] else { return Vec::new() };
         let own = |at| Own {
             group: self.group,
@@ -94,7 +99,11 @@ impl Participant {
                 copies: Arc::clone(&copies),
             })
         };
-        slots.iter().filter_map(errand).collect()
+        let has_room = |errand: &Errand| {
+            bytes += errand.values.weight();
+            bytes < self.ahead_bytes_max
+        };
+        slots.iter().filter_map(errand).take_while(has_room).collect()
     }
 
     /// Whether the thunk of the first record has run.

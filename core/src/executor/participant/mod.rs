@@ -56,6 +56,9 @@ pub struct Participant {
     /// What other groups gave. It may come before its record.
     received: BTreeMap<Timestamp, Vec<(GroupId, Given)>>,
     received_bytes: usize,
+    received_bytes_max: usize,
+    /// The bound of what records hold that have gone ahead.
+    ahead_bytes_max: usize,
     /// The size of the contributions in the slots.
     given_bytes: usize,
     /// The size of all contributions so far.
@@ -104,6 +107,8 @@ impl Participant {
             woken: BTreeSet::new(),
             received: BTreeMap::new(),
             received_bytes: 0,
+            received_bytes_max: CONTRIBUTIONS_WAITING_BYTES_MAX,
+            ahead_bytes_max: AHEAD_BYTES_MAX,
             given_bytes: 0,
             made_bytes: 0,
             highest: Hlc::ZERO,
@@ -120,6 +125,12 @@ impl Participant {
     #[must_use]
     pub fn journalled(self, journal: Journal) -> Self {
         Self { journal, ..self }
+    }
+
+    /// Bounds the bytes of results that wait for their turn, and of contributions that wait for their
+    /// record.
+    pub(crate) fn limit(&mut self, ahead_bytes: usize, received_bytes: usize) {
+        (self.ahead_bytes_max, self.received_bytes_max) = (ahead_bytes, received_bytes);
     }
 
     /// Adds the next batch. `void` are its records outside their coordinators' tenures, ascending.
@@ -153,12 +164,12 @@ impl Participant {
     /// Without room it is dropped, and will be [missing](Participant::missing).
     pub fn receive(&mut self, giver: GroupId, at: Timestamp, given: Given) {
         // A replica that is far behind needs the early ones first.
-        while self.received_bytes >= CONTRIBUTIONS_WAITING_BYTES_MAX
+        while self.received_bytes >= self.received_bytes_max
             && let Some(last) = self.received.last_entry().filter(|last| *last.key() > at)
         {
             self.received_bytes -= last.remove().iter().map(|(_, given)| given.weight()).sum::<usize>();
         }
-        let has_room = self.received_bytes < CONTRIBUTIONS_WAITING_BYTES_MAX || self.first() == Some(at);
+        let has_room = self.received_bytes < self.received_bytes_max || self.first() == Some(at);
         if given == Given::Forgotten || !has_room {
             return;
         }
@@ -235,7 +246,7 @@ impl Participant {
             self.woken.insert(first);
         }
         while !self.schedule.is_evaluated(first) {
-            let has_room = self.schedule.bytes() + self.given_bytes < AHEAD_BYTES_MAX;
+            let has_room = self.schedule.bytes() + self.given_bytes < self.ahead_bytes_max;
             let at = match self.woken.first() {
                 Some(woken) if has_room || *woken == first => self.woken.pop_first()?,
                 _ if has_room || !self.schedule.is_running(first) => self.schedule.take()?.0,
@@ -302,6 +313,7 @@ impl Participant {
             "I-26: results are applied in order"
         );
         self.highest = self.highest.max(slot.at.hlc);
+        self.drop_received(slot.at);
         self.fetched = self.fetched.saturating_sub(1);
         let Some(given) = slot.given else { return computed };
         self.given_bytes -= given.weight();

@@ -247,7 +247,11 @@ impl Watcher {
         }
         run.ahead.retain(|record| record.hlc > evaluated.upto);
         let (due, done) = (run.batches.pop_front().unwrap_or_default(), evaluated.settlements.len());
-        if done > due || done < due && evaluated.blocked.is_none() {
+        let has_rest = done < due && evaluated.blocked.is_none();
+        let next = order.transactions.get(run.settled);
+        if has_rest && next.is_some_and(|next| next.timestamp.hlc > evaluated.upto) {
+            run.batches.push_front(due - done);
+        } else if done > due || has_rest {
             found.add(Invariant::Agreement, node, || {
                 format!("evaluates {done} of the {due} transactions of a batch")
             });

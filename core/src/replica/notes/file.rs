@@ -1,4 +1,8 @@
 //! The file of the notes: one note, behind its checksum and its length.
+//!
+//! The checksum follows once more, which releases before 0.3.0 neither write nor read. They could
+//! run out of memory at an innocent record of a large batch, so each record that they have blamed
+//! gets one more attempt.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -66,6 +70,7 @@ impl Note {
         let (head, content) = bytes.split_at_mut(12);
         head[..8].copy_from_slice(&xxh3_64(content).to_le_bytes());
         head[8..].copy_from_slice(&(content.len() as u32).to_le_bytes());
+        bytes.extend_from_within(..8);
         file.write(0, &bytes)
     }
 
@@ -81,15 +86,28 @@ impl Note {
         let mut bytes = vec![0; file.len()?.min(BYTES_MAX) as usize];
         file.read(0, &mut bytes)?;
         Ok(Self::parse(&bytes)
-            .or_else(|| Self::parse_earlier(&bytes))
+            .or_else(|| Self::parse_earlier(&bytes).map(Self::with_another_attempt))
             .unwrap_or_default())
     }
 
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (sum, rest) = bytes.split_first_chunk()?;
         let (length, rest) = rest.split_first_chunk()?;
-        let content = rest.get(..u32::from_le_bytes(*length) as usize)?;
-        (xxh3_64(content).to_le_bytes() == *sum).then(|| codec::decode_plain(content).ok())?
+        let (content, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        let note: Self = (xxh3_64(content).to_le_bytes() == *sum).then(|| codec::decode_plain(content).ok())??;
+        Some(if rest.starts_with(sum) {
+            note
+        } else {
+            note.with_another_attempt()
+        })
+    }
+
+    fn with_another_attempt(mut self) -> Self {
+        if let UnderWay::Record(at) = self.under_way {
+            self.under_way = UnderWay::Batch(at.hlc);
+        }
+        self.ends.values_mut().for_each(|ends| *ends = 1);
+        self
     }
 
     /// Earlier releases wrote 96 bytes: a length, a note without groups, zeros and a checksum.
@@ -120,6 +138,23 @@ mod tests {
     use crate::time::at;
 
     #[test]
+    fn only_a_record_that_an_earlier_release_has_blamed_gets_another_attempt() {
+        let blaming = |under_way, ends| Note {
+            under_way,
+            ends: [((at(5), GroupId::ROOT), ends)].into(),
+            ..Note::default()
+        };
+        let (file, note) = (
+            SimulatedDisk::new(1).open("note").unwrap(),
+            blaming(UnderWay::Record(at(5)), 2),
+        );
+        note.write(&*file).unwrap();
+        assert_eq!(Note::read(&*file).unwrap(), note);
+        file.write(file.len().unwrap() - 8, &[0; 8]).unwrap();
+        assert_eq!(Note::read(&*file).unwrap(), blaming(UnderWay::Batch(at(5).hlc), 1));
+    }
+
+    #[test]
     fn notes_of_earlier_releases_are_understood() {
         for last_field in [0, 1] {
             let mut bytes = vec![0];
@@ -134,7 +169,7 @@ mod tests {
             file.write(0, &bytes).unwrap();
             let note = Note::read(&*file).unwrap();
             assert_eq!(note.reached[&GroupId::ROOT].upto, at(4).hlc);
-            assert_eq!(note.ends[&(at(5), GroupId::ROOT)], 2);
+            assert_eq!(note.ends[&(at(5), GroupId::ROOT)], 1, "it gets another attempt");
             note.write(&*file).unwrap();
             assert_eq!(Note::read(&*file).unwrap(), note);
         }

@@ -1,0 +1,53 @@
+//! The swarms with so little memory that nearly every batch is cut, in clusters that rise to the
+//! level of this release meanwhile.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
+use std::ops::Range;
+
+use plimsoll_core::internal::level;
+use plimsoll_sim::run::run_prepared;
+use plimsoll_sim::world::World;
+use plimsoll_sim::{bundled, internal};
+
+fn sweep(name: &str, seeds: Range<u64>) {
+    let scenario = bundled::load(name, &[]).unwrap();
+    let violation = |seed: u64| {
+        let prepare = |world: &mut World<_>| {
+            world.limit_memory([128 << 10, 512 << 10][seed as usize % 2]);
+            internal::begin_at(world, level(3));
+        };
+        let report = run_prepared(name, &scenario, seed, prepare, &mut |_| {})
+            .unwrap()
+            .report;
+        Some((seed, report.violations.into_iter().next()?))
+    };
+    let failed = Vec::from_iter(seeds.filter_map(violation));
+    assert!(failed.is_empty(), "{name}: {failed:#?}");
+}
+
+#[test]
+fn batches_are_cut_under_faults() {
+    sweep("swarm", 1..7);
+    sweep("poison", 1..3);
+}
+
+#[test]
+fn batches_of_groups_are_cut_under_faults() {
+    sweep("groups-swarm", 1..5);
+    sweep("groups-poison", 1..3);
+}
+
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn many_seeds() {
+    sweep("swarm", 7..101);
+    sweep("poison", 3..21);
+}
+
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn many_seeds_with_groups() {
+    sweep("groups-swarm", 5..61);
+    sweep("groups-poison", 3..21);
+}

@@ -1,0 +1,163 @@
+//! Small records that read, write or return much are evaluated in slices, within the budget.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use plimsoll::client;
+use plimsoll::driver::{Budget, Done, Policy, Report, Work, Worker};
+use plimsoll::id::NodeId;
+use plimsoll::limits::MEMORY_BYTES_MIN;
+use plimsoll::prelude::*;
+use plimsoll::protocol::{Batch, SyncMark};
+use plimsoll::replica::{DiskState, Notes, ReplicaState, StateOptions};
+use plimsoll::store::disk::SimulatedDisk;
+use plimsoll::thunk::Registry;
+use plimsoll::time::Hlc;
+use plimsoll::transaction::{Record, Settlement, ThunkId};
+
+use crate::loopback::PATIENCE;
+
+const BUDGET: usize = 16 << 20;
+const LARGE: usize = 50_000;
+const RECORDS: u64 = 200;
+
+/// Counts its calls, and writes and returns so many bytes.
+#[thunk(name = "amplify", writes("count", "large"))]
+fn amplify(tx: &mut Evaluation<'_>, written: usize, returned: usize) -> Result<(u64, Value), Abort> {
+    let count = tx.get_as::<u64>(&"count".into())?.unwrap_or(0) + 1;
+    tx.put_as(&"count".into(), &count)?;
+    tx.put(&"large".into(), Value::new(vec![count as u8; written]))?;
+    Ok((count, Value::new(vec![count as u8; returned])))
+}
+
+fn registry() -> Arc<Registry> {
+    let mut registry = Registry::with_builtins();
+    registry.register::<Amplify>().unwrap();
+    Arc::new(registry)
+}
+
+/// Records under so many different ids. Three coordinators have one at each time.
+fn batch(thunk: &Amplify, ids: u64) -> Arc<Batch> {
+    const START_MS: u64 = 1_800_000_000_000;
+    let (registry, arguments) = (registry(), client::arguments(thunk).unwrap());
+    let record = |number: u64| {
+        let id = TransactionId::from_parts(START_MS + number % ids, [0; 10]);
+        let transaction = client::admit(&registry, id, ThunkId::of::<Amplify>(), arguments.clone()).unwrap();
+        let (hlc, node) = (
+            Hlc::from_unix_millis(START_MS + number / 3),
+            NodeId::new(1 + number as u32 % 3),
+        );
+        (Timestamp { hlc, node }, Arc::new(Record { hlc, transaction }))
+    };
+    let (records, upto) = (
+        (0..RECORDS).map(record).collect(),
+        Hlc::from_unix_millis(START_MS + RECORDS),
+    );
+    Arc::new(Batch { records, upto })
+}
+
+fn worker(disk: &SimulatedDisk, registry: Arc<Registry>) -> Worker<DiskState> {
+    let state = DiskState::open(Arc::new(disk.clone()), registry, StateOptions::default()).unwrap();
+    let notes = Notes::with_journal(Arc::new(disk.clone()), state.flushed(), None, Hlc::ZERO).unwrap();
+    Worker::noting(NodeId::new(1), state, Policy::default(), notes)
+}
+
+/// Evaluates a batch in one piece, and crashes before any flush.
+fn at_once(disk: &SimulatedDisk, batch: &Arc<Batch>) -> Vec<Settlement> {
+    let (batch, behind, mut done) = (Arc::clone(batch), SyncMark(0), Vec::<Done<()>>::new());
+    worker(disk, registry())
+        .step(Work::Evaluate { batch, behind }, &mut done)
+        .unwrap();
+    match done.pop() {
+        Some(Done::Report(Report::Evaluated(evaluated, _))) => evaluated.settlements,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Evaluates a batch on the slowest disk: a flush ends only when the worker has nothing else to do.
+fn in_slices(worker: Worker<DiskState>, batch: Arc<Batch>) -> Vec<Settlement> {
+    let (mut worker, behind) = (worker.within(Budget::new(BUDGET)), SyncMark(0));
+    let (mut queue, mut settled) = (VecDeque::from([Work::Evaluate { batch, behind }]), Vec::new());
+    while let Some(work) = queue.pop_front() {
+        let mut done = Vec::<Done<()>>::new();
+        worker.step(work, &mut done).unwrap();
+        let held = worker.state().executor().unflushed_bytes();
+        assert!(held < BUDGET as u64 / 8, "{held} bytes wait for a flush");
+        worker.follow_up(&mut done);
+        for done in done {
+            match done {
+                Done::Report(Report::Evaluated(slice, _)) => {
+                    assert!(
+                        slice.settlements.len() * LARGE < BUDGET / 32,
+                        "{} records",
+                        slice.settlements.len()
+                    );
+                    assert!(slice.settlements.iter().all(|one| one.record.hlc <= slice.upto));
+                    settled.extend(slice.settlements);
+                }
+                Done::Report(Report::Flush { flush, .. }) => queue.push_back(Work::EndFlush(flush.write())),
+                Done::Report(Report::Pressure(_)) => queue.push_front(Work::Groups {
+                    tasks: Vec::new(),
+                    behind,
+                }),
+                _ => {}
+            }
+        }
+    }
+    settled
+}
+
+#[test]
+fn writes_outputs_and_repeated_ids_are_cut_by_their_bytes_with_the_same_results() {
+    for (thunk, ids) in [
+        (amplify(LARGE, 0), RECORDS),
+        (amplify(0, LARGE), RECORDS),
+        (amplify(0, LARGE), 1),
+    ] {
+        let batch = batch(&thunk, ids);
+        let expected = at_once(&SimulatedDisk::new(1), &batch);
+        assert_eq!(expected.len() as u64, RECORDS);
+        assert!(in_slices(worker(&SimulatedDisk::new(1), registry()), batch) == expected);
+    }
+}
+
+#[test]
+fn a_journal_larger_than_the_budget_is_replayed_in_slices_without_its_thunk() {
+    let (disk, batch) = (SimulatedDisk::new(1), batch(&amplify(LARGE, LARGE), RECORDS));
+    let expected = at_once(&disk, &batch);
+    assert!(disk.used() > BUDGET as u64);
+    assert!(in_slices(worker(&disk.reopen(), Arc::new(Registry::with_builtins())), batch) == expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn callers_that_leave_their_outputs_stop_nobody_and_get_them_later() {
+    for groups in [1, 3] {
+        let folder = tempfile::tempdir().unwrap();
+        let builder = Plimsoll::builder()
+            .folder(folder.path().join("db"))
+            .groups(groups)
+            .thunk::<Amplify>();
+        let database = builder
+            .deadline(PATIENCE)
+            .memory(MEMORY_BYTES_MIN)
+            .open()
+            .await
+            .unwrap();
+        let large = amplify(0, 1_000_000);
+        let mut calls = Vec::from_iter((0..60).map(|_| Box::pin(database.submit(&large))));
+        let mut counts = Vec::new();
+        // Each is polled once, which submits it.
+        calls.retain_mut(|call| {
+            let ended = futures_util::FutureExt::now_or_never(call);
+            ended.map(|ended| counts.push(ended.unwrap().output.0)).is_none()
+        });
+        counts.push(database.submit(&amplify(0, 0)).await.unwrap().output.0);
+        let answers = database.replicas().await[0].queues.answer_bytes;
+        assert!(answers.length <= 2 * answers.limit, "{answers:?}");
+        counts.extend(join_all(calls).await.into_iter().map(|ended| ended.unwrap().output.0));
+        counts.sort_unstable();
+        assert_eq!(counts, Vec::from_iter(1..=61), "each took effect once");
+        database.shutdown().await;
+    }
+}

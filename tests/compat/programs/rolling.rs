@@ -1,5 +1,5 @@
-//! A node and a client that compile against commit ddcce5b and against this tree, for
-//! `tests/rolling.rs`. Both run until their standard input ends.
+//! A node and a client that compile against release 0.1.0 (with `--cfg level_2`), 0.2.0 and this
+//! tree, for `tests/rolling.rs`. Both run until their standard input ends.
 //!
 //! `rolling node DIR N ADDRESS...` serves, and `rolling client DIR N ADDRESS...` prints a line when
 //! a call begins and when it ends. A call appends to one list and reads another, with declared
@@ -132,6 +132,11 @@ async fn main() -> Result<(), Failure> {
     let (directory, own, addresses) = (Path::new(&arguments[1]), arguments[2].parse::<u32>()?, &arguments[3..]);
     match arguments[0].as_str() {
         "begin" => Plimsoll::begin((1..=own).map(|node| (node, directory.join(format!("data-{node}")))))?,
+        #[cfg(not(level_2))]
+        "begin-groups" => Plimsoll::cluster()
+            .groups(2)
+            .place([LISTS.hashed_by::<u64>(), PLAIN.hashed_by::<u64>()])
+            .begin((1..=own).map(|node| (node, directory.join(format!("data-{node}")))))?,
         "node" => {
             let mut builder = Plimsoll::node(credentials(&directory.join(format!("node-{own}"))));
             for (node, address) in (1..).zip(addresses) {

@@ -3,7 +3,6 @@
 #[path = "../programs/first.rs"]
 #[allow(dead_code)]
 mod program;
-mod support;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +10,8 @@ use std::path::{Path, PathBuf};
 
 use plimsoll::Plimsoll;
 use plimsoll::runtime::OpenError;
-use support::unpacked;
+
+use crate::support::unpacked;
 
 /// The content of every file below a directory, except for locks.
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {

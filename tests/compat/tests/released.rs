@@ -1,15 +1,9 @@
-//! What commit ddcce5b released keeps working: its paths, its programs and its data. The gate also
+//! What commit ddcce5b released keeps working: its programs and its data. The gate also
 //! runs `open-cluster.sh`, for the data of the command line.
-
-// The test is that these compile.
-#[rustfmt::skip]
-#[allow(unused_imports, unused_parens, dead_code)]
-mod paths;
-mod support;
 
 use std::process::Command;
 
-use support::{run, unpacked};
+use crate::support::{run, unpacked};
 
 const API: &str = env!("CARGO_BIN_EXE_compat-api");
 const KILLED: &str = env!("CARGO_BIN_EXE_compat-killed");

@@ -1,4 +1,4 @@
-//! Three processes of the last release are upgraded one by one, under the load of an old and a new
+//! The processes of an earlier release are upgraded one by one, under the load of an old and a new
 //! client. `.ci/long upgrade` builds `programs/rolling.rs` against that release, and runs this.
 
 #[path = "../programs/rolling.rs"]
@@ -49,12 +49,12 @@ struct Site {
 }
 
 impl Site {
-    fn new() -> Self {
+    fn new(count: u32) -> Self {
         let (directory, authority) = (
             tempfile::tempdir().unwrap(),
             Authority::new(ClusterId::new(7), None).unwrap(),
         );
-        let nodes = (1..=3).map(|node| (format!("node-{node}"), Caller::Node(NodeId::new(node))));
+        let nodes = (1..=count).map(|node| (format!("node-{node}"), Caller::Node(NodeId::new(node))));
         for (name, caller) in nodes.chain([("client".to_owned(), Caller::Admin("ann".parse().unwrap()))]) {
             let (folder, issued) = (directory.path().join(name), authority.issue(&caller, None).unwrap());
             fs::create_dir(&folder).unwrap();
@@ -63,7 +63,7 @@ impl Site {
             fs::set_permissions(folder.join("key.pem"), fs::Permissions::from_mode(0o600)).unwrap();
             fs::write(folder.join("authority.pem"), authority.certificate()).unwrap();
         }
-        let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+        let sockets = Vec::from_iter((0..count).map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()));
         let addresses = sockets
             .iter()
             .map(|socket| socket.local_addr().unwrap().to_string())
@@ -124,38 +124,55 @@ fn entries(output: &Path) -> Vec<Entry> {
     fs::read_to_string(output).unwrap().lines().map(entry).collect()
 }
 
-/// Checks that all three nodes serve, and returns the level of the cluster.
-async fn level(db: &Plimsoll) -> Option<Level> {
+/// Checks that all nodes serve, and that those which report a level report this one.
+async fn check_level(db: &Plimsoll, count: u32, expected: u32) {
     let replicas = db.replicas().await;
     assert!(
-        replicas.len() == 3 && replicas.iter().all(|replica| replica.divergence.is_none()),
+        replicas.len() == count as usize && replicas.iter().all(|replica| replica.divergence.is_none()),
         "{replicas:#?}"
     );
-    db.code().await.into_values().map(|code| code.level).max()
+    let levels = Vec::from_iter(db.code().await.into_values().map(|code| code.level.number()));
+    assert!(expected == 2 || levels.len() == replicas.len(), "{levels:?}");
+    assert!(
+        levels.iter().all(|level| *level == expected),
+        "{levels:?}, and not {expected}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a build of the last release: `.ci/long upgrade`"]
-async fn a_cluster_of_the_last_release_is_upgraded_under_load_without_a_failed_call() {
-    let old = std::env::var("PLIMSOLL_RELEASED_ROLLING").expect("the path of the program of the last release");
-    let site = Site::new();
-    site.start(&old, "begin", 3).end();
-    let mut nodes = [1, 2, 3].map(|node| site.start(&old, "node", node));
+#[ignore = "needs a build of that release: `.ci/long upgrade`"]
+async fn a_cluster_of_level_2_is_upgraded_under_load_without_a_failed_call() {
+    upgrade(2, "begin", 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a build of that release: `.ci/long upgrade`"]
+async fn a_cluster_of_level_3_is_upgraded_under_load_without_a_failed_call() {
+    upgrade(3, "begin", 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a build of that release: `.ci/long upgrade`"]
+async fn a_cluster_of_level_3_with_groups_is_upgraded_under_load_without_a_failed_call() {
+    upgrade(3, "begin-groups", 6).await;
+}
+
+async fn upgrade(level: u32, begin: &str, count: u32) {
+    let old = std::env::var(format!("PLIMSOLL_ROLLING_{level}")).expect("the path of that release's program");
+    let site = Site::new(count);
+    site.start(&old, begin, count).end();
+    let mut nodes = Vec::from_iter((1..=count).map(|node| site.start(&old, "node", node)));
     let db = site.handle().await;
     db.get("ready").await.unwrap();
     let mut clients = [site.start(&old, "client", 1), site.start(NEW, "client", 2)];
     sleep(STEP).await;
-    assert_eq!(level(&db).await, None);
+    check_level(&db, count, level).await;
 
     // Node 1 is killed with the new release, and goes back once.
-    let steps = [
-        (1, NEW, false),
-        (2, NEW, true),
-        (1, &old, true),
-        (1, NEW, false),
-        (3, NEW, false),
-        (2, NEW, true),
-    ];
+    let mut steps = Vec::from_iter((1..count).map(|node| (node, NEW, node % 2 == 0)));
+    steps.extend([(1, &*old, true), (1, NEW, false)]);
+    let switch = steps.len();
+    steps.extend([(count, NEW, false), (2, NEW, true)]);
     for (step, (node, program, is_killed)) in steps.into_iter().enumerate() {
         let process = &mut nodes[node as usize - 1];
         if is_killed {
@@ -165,11 +182,8 @@ async fn a_cluster_of_the_last_release_is_upgraded_under_load_without_a_failed_c
         }
         *process = site.start(program, "node", node);
         sleep(STEP).await;
-        assert_eq!(
-            level(&db).await,
-            Some(if step < 4 { Level::OLDEST } else { Level::CURRENT }),
-            "step {step}"
-        );
+        println!("step {step}");
+        check_level(&db, count, if step < switch { level } else { Level::CURRENT.number() }).await;
     }
     clients.iter_mut().for_each(Process::end);
 
@@ -213,12 +227,12 @@ async fn a_cluster_of_the_last_release_is_upgraded_under_load_without_a_failed_c
     let appended = history.entries.iter().filter(is_indexed).count() / 2;
     assert_eq!(lists.iter().map(|(_, list)| list.len()).sum::<usize>(), appended);
 
-    // After the switch the last release refuses the data directory, and the new one still opens it.
+    // After the switch the old release refuses the data directory, and the new one still opens it.
     nodes[0].end();
     assert!(!site.start(&old, "node", 1).0.wait().unwrap().success());
     nodes[0] = site.start(NEW, "node", 1);
     let is_back = async {
-        while db.replicas().await.len() < 3 {
+        while db.replicas().await.len() < count as usize {
             sleep(Duration::from_millis(100)).await;
         }
     };

@@ -1,0 +1,55 @@
+#!/usr/bin/env bash
+# Opens the data of release 0.2.0 with $PLIMSOLL, which is compat-api3. That program compares rows and
+# indexes with its model, waits for the overdue jobs, and writes again.
+. "$(dirname "$0")/nodes.sh"
+set -eE
+trap 'echo "failed: $BASH_COMMAND"; tail -n 3 ./*/log-?' ERR
+export API3_TOOL=1
+program() { timeout 300 env -u API3_TOOL "$PLIMSOLL" "$@"; }
+unpack() { mkdir "$1" && tar --no-same-owner -xJf "$HERE/data/$1-3.tar.xz" -C "$1"; }
+
+# serve NAME N: replaces the running nodes by those of this cluster.
+serve() {
+    local i
+    for i in "${PIDS[@]}"; do kill -9 "$i"; done
+    PIDS=() PORT=$((PORT + 20))
+    for i in $(seq "$2"); do start "$1" "$i" "$2" $PORT; done
+    for i in $(seq "$2"); do ready $((PORT + 10 + i)); done
+    use "$1" "$2" $PORT
+}
+
+# killed NAME PHASE: three nodes that were killed after this phase of the program.
+killed() {
+    local i
+    unpack "$1"
+    "$PLIMSOLL" certs authority --cluster "$(cat "$1/cluster-id")" --out "$1/cred/authority"
+    for i in 1 2 3; do "$PLIMSOLL" certs node $i --authority "$1/cred/authority" --out "$1/cred/node-$i"; done
+    "$PLIMSOLL" certs client --authority "$1/cred/authority" --out "$1/cred/client"
+    serve "$1" 3
+    for i in 1 2 3; do PLIMSOLL_NODES=$i=127.0.0.1:$((PORT + i)) program rows "$2"; done
+    program check "$2"
+    for i in $(seq 100); do "$PLIMSOLL" status >said && grep -x 'the cluster is at level [0-9]*' said && return; sleep .3; done
+    cat said
+    return 1
+}
+
+# filled NAME COMMAND...: a new node, into which the command has written.
+filled() {
+    cluster "$1" 1
+    serve "$1" 1
+    "$PLIMSOLL" "${@:2}"
+}
+
+unpack embedded
+program read embedded/embedded
+killed cluster 5
+killed groups 3
+unpack backup
+"$PLIMSOLL" backup verify backup/archive
+filled last restore backup/archive
+program check 4
+filled earlier restore backup/archive --at "$(cat backup/moment)"
+program check 3
+unpack export
+filled imported import export/export.jsonl
+program rows 4

@@ -1,0 +1,14 @@
+//! The tests of compatibility, in one program.
+
+mod first;
+mod released;
+mod rolling;
+mod support;
+
+// The test is that these compile.
+#[rustfmt::skip]
+#[allow(unused_imports, unused_parens, dead_code)]
+mod paths;
+#[rustfmt::skip]
+#[allow(unused_imports, unused_parens, dead_code)]
+mod v0_2;

@@ -3,7 +3,7 @@
 target=${CARGO_TARGET_DIR:-target}
 # Nothing is built twice here, so what incremental builds keep would only fill the disk.
 export CARGO_INCREMENTAL=0
-times=()
+unpublished=(--exclude=plimsoll-{compat,features,load,model,nemesis})
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
@@ -12,13 +12,37 @@ step() {
     local start=$SECONDS
     printf '\n== %s\n' "$1"
     "$1"
-    times+=("$(printf '%5d s  %s' $((SECONDS - start)) "$1")")
-    echo "${times[-1]}"
+    printf '%5d s  %s\n' $((SECONDS - start)) "$1" | tee -a "$scratch/times"
+}
+
+steps() {
+    local name
+    for name; do step "$name"; done
+}
+
+# side_by_side "STEP..." "STEP...": runs each list in order, and the lists at the same time. The first
+# one computes, so it gives way to the others, which wait for real time and print when they have ended.
+side_by_side() {
+    local lane pids=() status=0
+    # shellcheck disable=SC2086
+    (renice -n 10 $BASHPID >/dev/null; steps $1) &
+    pids[1]=$!
+    for ((lane = 2; lane <= $#; lane++)); do
+        # shellcheck disable=SC2086
+        steps ${!lane} >"$scratch/lane-$lane" 2>&1 &
+        pids[lane]=$!
+    done
+    for lane in "${!pids[@]}"; do
+        wait "${pids[lane]}" || status=$?
+        [ "$lane" = 1 ] || cat "$scratch/lane-$lane"
+    done
+    [ $status = 0 ] || echo "FAILED: see the step above that has not printed its time"
+    return $status
 }
 
 summary() {
     printf '\n== passed\n'
-    printf '%s\n' "${times[@]}"
+    cat "$scratch/times"
     printf '%5d s  in all\n' "$SECONDS"
 }
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Makes single changes of the code and sees which of them the checks notice.
 
-All changes of `changes.toml` are built into one copy of the product, each behind a question that is answered by the
+All changes of both lists are built into one copy of the product, each behind a question that is answered by the
 environment, so there is one build for all of them. Each is then put into force by itself, and the checks are run in the
 order below until one fails: some seeds of the swarm, the tests, and the other sweeps of the gate.
 
@@ -26,7 +26,6 @@ import os
 import pathlib
 import re
 import resource
-import shutil
 import signal
 import subprocess
 import sys
@@ -43,10 +42,8 @@ FAULT_PATIENCE_S = 120
 FAULT_MEMORY_BYTES = 8 << 30
 # What the scripts of the cases run.
 PROGRAM = WORK / "build" / "debug" / "plimsoll"
-QUICK = {
-    "CARGO_INCREMENTAL": "0",
-    "CARGO_PROFILE_RELEASE_LTO": "off",
-}
+# In the build, the faults are numbered from here on.
+FAULTS_FROM = 1000
 QUESTION = '''//! Which change is in force.
 
 /// Whether it is this one.
@@ -58,7 +55,7 @@ pub fn is(number: u32) -> bool {
 '''
 # Beside the unit tests: those that drive the core, the executor and the stores. Those over real sockets take long, and find none of this.
 TESTS = [
-    "checkpoint", "clocks", "code", "epochs", "executor", "flush", "forwarding", "identity", "invariants", "lattice", "membership", "pipeline", "protocol", "pruning", "skip", "snapshots", "storage",
+    "checkpoint", "clocks", "code", "epochs", "executor", "flush", "forwarding", "identity", "invariants", "lattice", "membership", "parking", "pipeline", "placement", "protocol", "pruning", "skip", "snapshots", "storage",
 ]
 # The program that has them.
 ALL = "tests/all.rs"
@@ -70,20 +67,12 @@ SCENARIOS = ["all-replaced", "lost-disk", "recovery-five", "resign", "doubt"]
 
 
 def copy_with(changes):
-    """Copies the product, with every change in it."""
+    """Copies the product, with all these numbered changes in it."""
     listed = subprocess.run(
         ["git", "ls-files", "-co", "--exclude-standard"], cwd=ROOT, check=True, capture_output=True, text=True
     )
-    shutil.rmtree(SOURCE, ignore_errors=True)
-    texts = {}
-    for name in listed.stdout.splitlines():
-        path = ROOT / name
-        if path.is_file():
-            target = SOURCE / name
-            target.parent.mkdir(parents=True, exist_ok=True)
-            # With its time, so that what has not changed is not built again.
-            shutil.copy2(path, target)
-    for number, change in enumerate(changes, 1):
+    texts = {"core/src/mutant.rs": QUESTION}
+    for number, change in changes:
         for edit in change.get("edits", [change]):
             name, find = edit["file"], edit["find"]
             text = texts.get(name) or (ROOT / name).read_text()
@@ -91,16 +80,23 @@ def copy_with(changes):
                 sys.exit(f"{name}: this stands there {text.count(find)} times, and should once: {find}")
             library = "crate" if name.startswith(("src/", "core/src/")) else "plimsoll"
             texts[name] = text.replace(find, edit["put"].replace("{M}", f"{library}::mutant::is({number})"))
-    for name, text in texts.items():
-        (SOURCE / name).write_text(text)
-    for library, line in ("core/src/lib.rs", "pub mod mutant;"), ("src/lib.rs", "pub use plimsoll_core::mutant;"):
-        (SOURCE / library).write_text(f"{(SOURCE / library).read_text()}\n{line}\n")
-    (SOURCE / "core" / "src" / "mutant.rs").write_text(QUESTION)
+    for name, line in ("core/src/lib.rs", "pub mod mutant;"), ("src/lib.rs", "pub use plimsoll_core::mutant;"):
+        texts[name] = f"{texts.get(name) or (ROOT / name).read_text()}\n{line}\n"
+    files = {SOURCE / name: (ROOT / name).read_bytes() for name in listed.stdout.splitlines() if (ROOT / name).is_file()}
+    files |= {SOURCE / name: text.encode() for name, text in texts.items()}
+    for path in list(SOURCE.rglob("*")):
+        if path.is_file() and path not in files:
+            path.unlink()
+    for path, content in files.items():
+        # What is not written again is not built again.
+        if not path.is_file() or path.read_bytes() != content:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
 
 
 def cargo(*arguments):
     """Builds something of the copy. Gives what cargo says of it."""
-    environment = {**os.environ, **QUICK, "CARGO_TARGET_DIR": str(WORK / "build"), "RUSTFLAGS": "--cap-lints allow"}
+    environment = {**os.environ, "CARGO_INCREMENTAL": "0", "CARGO_TARGET_DIR": str(WORK / "build")}
     command = ["cargo", "--quiet", *arguments, "--message-format=json"]
     built = subprocess.run(command, cwd=SOURCE, env=environment, stdout=subprocess.PIPE, text=True)
     messages = [json.loads(line) for line in built.stdout.splitlines() if line.startswith("{")]
@@ -110,21 +106,17 @@ def cargo(*arguments):
     return messages
 
 
-def build_tests(packages, names, *arguments):
-    """Builds the unit tests of these packages, and their tests of these names. Gives the programs by the files they begin with."""
-    chosen = [word for package in sorted(packages) for word in ("-p", package)]
-    chosen += [word for name in sorted(names) for word in ("--test", name)]
+def build():
+    """Builds the tests as the gate does. Gives their programs by the files they begin with."""
+    hot = ["plimsoll-core", "plimsoll-sim", "plimsoll-workload"]
+    builds = [["--workspace", "--tests", *(f"--exclude={package}" for package in hot)], ["--workspace", "--test", "all"]]
+    builds += [["-p", package, "--lib", f"--config=profile.test.package.{package}.opt-level=0"] for package in hot]
     return {
         str(pathlib.Path(message["target"]["src_path"]).relative_to(SOURCE)): message["executable"]
-        for message in cargo("test", "--no-run", "--lib", "--bins", *chosen, *arguments)
+        for arguments in builds
+        for message in cargo("test", "--no-run", *arguments)
         if message.get("executable") and message["profile"]["test"]
     }
-
-
-def build():
-    """Gives the simulator and the tests of the library."""
-    cargo("build", "--release", "-p", "plimsoll-sim")
-    return WORK / "build" / "release" / "plimsoll-sim", build_tests(["plimsoll", "plimsoll-core"], ["all"], "--release")
 
 
 def checks(simulator, tests, jobs):
@@ -164,10 +156,7 @@ def noticed(number, simulator, tests, jobs):
 
 
 def place_of(test):
-    """Where a named test is: its package, and the file that its program begins with."""
-    if test.endswith(".sh"):
-        # It needs the program of the package, which is built with each of its tests.
-        return "plimsoll-cli", "cli/tests/all.rs"
+    """Where a named test is: the file that its program begins with."""
     file = test.split("::")[0]
     crate, inside = re.fullmatch(r"(?:([\w/]+?)/)??((?:src|tests)/.+)", file).groups()
     root = pathlib.Path(crate or "")
@@ -175,13 +164,13 @@ def place_of(test):
     has_all = (ROOT / root / ALL).is_file() and inside not in OWN_PROGRAMS
     firsts = ["src/lib.rs", "src/main.rs"] if inside.startswith("src/") else [ALL if has_all else inside]
     first = next(root / first for first in firsts if (ROOT / root / first).is_file())
-    return f"plimsoll-{root.name}" if crate else "plimsoll", str(first)
+    return str(first)
 
 
 def passes(test, programs, number):
     """Whether this one test passes with this fault in force. What it says is kept."""
     is_script = test.endswith(".sh")
-    command = ["bash", test] if is_script else [programs[place_of(test)[1]], test.split("::")[1], "--nocapture"]
+    command = ["bash", test] if is_script else [programs[place_of(test)], test.split("::")[1], "--nocapture"]
 
     def bound():
         resource.setrlimit(resource.RLIMIT_AS, (FAULT_MEMORY_BYTES, FAULT_MEMORY_BYTES))
@@ -193,7 +182,7 @@ def passes(test, programs, number):
         running = subprocess.Popen(
             command,
             cwd=SOURCE,
-            env={**os.environ, "MUTANT": str(number), "RUST_BACKTRACE": "0", "PLIMSOLL": str(PROGRAM)},
+            env={**os.environ, "MUTANT": str(FAULTS_FROM + number), "RUST_BACKTRACE": "0", "PLIMSOLL": str(PROGRAM)},
             stdout=output,
             stderr=subprocess.STDOUT,
             preexec_fn=bound,
@@ -210,9 +199,7 @@ def passes(test, programs, number):
 
 def try_faults(faults, numbers):
     """Runs the named test of each fault without it and with it. Gives how many were not noticed."""
-    places = {place_of(faults[number - 1]["test"]) for number in numbers}
-    names = {pathlib.Path(first).stem for _, first in places if "tests/" in first}
-    programs = build_tests({package for package, _ in places}, names)
+    programs = build()
     sound, missed = {}, 0
     for number in numbers:
         what, test, begun = faults[number - 1]["what"], faults[number - 1]["test"], time.monotonic()
@@ -234,13 +221,16 @@ def main():
     parser.add_argument("--jobs", type=int, default=2, help="how many changes are tried side by side")
     parser.add_argument("--faults", action="store_true", help="try the faults of old, each with its own test")
     arguments = parser.parse_args()
-    listed = "faults.toml" if arguments.faults else "changes.toml"
-    changes = tomllib.loads((pathlib.Path(__file__).parent / listed).read_text())["change"]
-    copy_with(changes)
+    changes, faults = (
+        tomllib.loads((pathlib.Path(__file__).parent / name).read_text())["change"]
+        for name in ("changes.toml", "faults.toml")
+    )
+    copy_with([*enumerate(changes, 1), *enumerate(faults, FAULTS_FROM + 1)])
+    changes = faults if arguments.faults else changes
     numbers = [int(number) for number in arguments.only.split(",")] if arguments.only else range(1, len(changes) + 1)
     if arguments.faults:
         sys.exit(1 if try_faults(changes, numbers) else 0)
-    simulator, tests = build()
+    simulator, tests = PROGRAM.with_name("plimsoll-sim"), build()
     name, _ = noticed(0, simulator, tests, os.cpu_count())
     if name:
         print(f"without any change `{name}` fails", file=sys.stderr)

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::Compiled;
 use super::database::{Plimsoll, committed};
 use super::error::{ReadError, SubmitError};
 use crate::client::NotSubmitted;
@@ -70,32 +71,39 @@ impl Plimsoll {
     /// The build or a migration has failed, the table is not registered, or the catalog cannot be
     /// read.
     pub async fn table_ready(&self, table: &str) -> Result<TableState, TableError> {
-        let registry = self.registry();
-        let own = registry.tables().find(|own| own.name() == table);
-        loop {
-            let snapshot = self.snapshot(ReadMode::Strict).await?;
-            let failed = |problems| TableError::Failed {
-                table: table.to_owned(),
-                problems,
-            };
-            match (snapshot.row(TABLES, table).await?, own) {
-                (None, None) => return Err(TableError::NotRegistered(table.to_owned())),
-                (Some(state), own) if own.is_none_or(|own| own.is_entered_as(&state)) => {
-                    let failure = snapshot.row(FAILURES, catalog::job_of(table)).await?;
-                    if let Some(failure) = failure.filter(|failure| !failure.will_retry) {
-                        return Err(failed(vec![failure.error]));
-                    } else if state.building.is_none() && !state.problems.is_empty() {
-                        return Err(failed(state.problems));
-                    } else if state.is_settled() {
-                        return Ok(state);
+        self.awaiting_table(table).await
+    }
+
+    #[inline(never)]
+    fn awaiting_table<'a>(&'a self, table: &'a str) -> Compiled<'a, Result<TableState, TableError>> {
+        Box::pin(async move {
+            let registry = self.registry();
+            let own = registry.tables().find(|own| own.name() == table);
+            loop {
+                let snapshot = self.snapshot(ReadMode::Strict).await?;
+                let failed = |problems| TableError::Failed {
+                    table: table.to_owned(),
+                    problems,
+                };
+                match (snapshot.row(TABLES, table).await?, own) {
+                    (None, None) => return Err(TableError::NotRegistered(table.to_owned())),
+                    (Some(state), own) if own.is_none_or(|own| own.is_entered_as(&state)) => {
+                        let failure = snapshot.row(FAILURES, catalog::job_of(table)).await?;
+                        if let Some(failure) = failure.filter(|failure| !failure.will_retry) {
+                            return Err(failed(vec![failure.error]));
+                        } else if state.building.is_none() && !state.problems.is_empty() {
+                            return Err(failed(state.problems));
+                        } else if state.is_settled() {
+                            return Ok(state);
+                        }
                     }
+                    (stored, own) => own
+                        .map_or(Ok(()), |own| own.applied_to(stored).map(drop))
+                        .map_err(|why| failed(vec![why]))?,
                 }
-                (stored, own) => own
-                    .map_or(Ok(()), |own| own.applied_to(stored).map(drop))
-                    .map_err(|why| failed(vec![why]))?,
+                sleep(LOOK_AGAIN).await;
             }
-            sleep(LOOK_AGAIN).await;
-        }
+        })
     }
 
     /// Removes all rows of a registered table with their index entries, in one transaction of any

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Instrument;
 
+use super::Compiled;
 use super::error::{ChangeMembersError, ReadError, ResolveError, SubmitError, Unavailable, Uncertain};
 use super::race::Running;
 use super::shared::{Shared, check_runtime};
@@ -146,7 +147,7 @@ impl Plimsoll {
         if is_mistimed && is_sole {
             // The id was made here, and no earlier attempt can have had an effect. So this
             // machine's clock is far from the database's time, which is known now.
-            settlement = Box::pin(self.settle_thunk(None, called)).await?.settlement;
+            settlement = self.settle_thunk(None, called).await?.settlement;
         }
         committed::<T>(&settlement)
     }
@@ -196,43 +197,49 @@ impl Plimsoll {
 
     /// Settles a thunk without stages: in the wrapper if the cluster takes that, and otherwise as
     /// the release before would. Without a `given` id it makes one.
-    async fn settle_thunk(
-        &self,
+    #[inline(never)]
+    fn settle_thunk<'a>(
+        &'a self,
         given: Option<TransactionId>,
-        (thunk, arguments): (&ThunkId, &Value),
-    ) -> Result<Settled, SubmitError> {
-        let (registry, began) = (self.registry(), Instant::now());
-        let (id, mut first) = (given.unwrap_or_else(|| self.next_id()), None);
-        if self.shared.may_wrap()
-            && let Some(transaction) = client::admit_wrapped(&registry, id, thunk, arguments)?
-        {
-            match self.race_for(transaction).await {
-                Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => {}
-                // The handle had not connected yet. Now it knows that keys must be discovered.
-                Err(SubmitError::Refused(Refusal::NotWithGroups { .. }))
-                    if registry.finds_keys(thunk) && self.layout().is_some() => {}
-                Ok(Settled { settlement, .. }) if settlement.ends_attempt() && registry.finds_keys(thunk) => {
-                    first = Some(settlement)
+        (thunk, arguments): (&'a ThunkId, &'a Value),
+    ) -> Compiled<'a, Result<Settled, SubmitError>> {
+        Box::pin(async move {
+            let (registry, began) = (self.registry(), Instant::now());
+            let (id, mut first) = (given.unwrap_or_else(|| self.next_id()), None);
+            if self.shared.may_wrap()
+                && let Some(transaction) = client::admit_wrapped(&registry, id, thunk, arguments)?
+            {
+                match self.race_for(transaction).await {
+                    Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => {}
+                    // The handle had not connected yet. Now it knows that keys must be discovered.
+                    Err(SubmitError::Refused(Refusal::NotWithGroups { .. }))
+                        if registry.finds_keys(thunk) && self.layout().is_some() => {}
+                    Ok(Settled { settlement, .. }) if settlement.ends_attempt() && registry.finds_keys(thunk) => {
+                        first = Some(settlement)
+                    }
+                    ended => return ended,
                 }
-                ended => return ended,
             }
-        }
-        if !registry.finds_keys(thunk) {
-            let transaction = client::admit(&registry, id, thunk.clone(), registry.bare_arguments(thunk, arguments))?;
-            return self.race_for(transaction).await;
-        }
-        // Each call copies its future several times, so the rarer ways are kept out of it.
-        let is_free = given.is_none() && first.is_none();
-        let settlement =
-            Box::pin(self.settle_in_attempts((id, is_free), (thunk.clone(), arguments.clone()), first, began)).await?;
-        let is_sole = false;
-        Ok(Settled { settlement, is_sole })
+            if !registry.finds_keys(thunk) {
+                let transaction =
+                    client::admit(&registry, id, thunk.clone(), registry.bare_arguments(thunk, arguments))?;
+                return self.race_for(transaction).await;
+            }
+            // Each call copies its future several times, so the rarer ways are kept out of it.
+            let is_free = given.is_none() && first.is_none();
+            let settlement =
+                Box::pin(self.settle_in_attempts((id, is_free), (thunk.clone(), arguments.clone()), first, began))
+                    .await?;
+            let is_sole = false;
+            Ok(Settled { settlement, is_sole })
+        })
     }
 
     /// Returns a transaction's settlement. Asks one replica after the other as long as this is
     /// safe: a transaction in doubt is submitted again under the same id.
-    pub(crate) async fn settle(&self, transaction: Transaction) -> Result<Settlement, SubmitError> {
-        Ok(self.race_for(transaction).await?.settlement)
+    #[inline(never)]
+    pub(crate) fn settle(&self, transaction: Transaction) -> Compiled<'_, Result<Settlement, SubmitError>> {
+        Box::pin(async move { Ok(self.race_for(transaction).await?.settlement) })
     }
 
     pub(super) fn question(&self, kind: Kind, bytes: usize) -> Question {
@@ -344,19 +351,22 @@ impl Plimsoll {
         }
     }
 
-    pub(super) async fn known_of(&self, id: TransactionId) -> Result<Status, Unavailable> {
-        let mut lagging = None;
-        for (_, replica) in self.shared.by_turns() {
-            if let Ok(answer) = replica.send(Call::Status(id))
-                && let Ok(Answer::Status(status)) = answer.await
-            {
-                if status.known != Known::NotYet || !self.shared.lags_here(status.evaluated) {
-                    return Ok(status);
+    #[inline(never)]
+    pub(super) fn known_of(&self, id: TransactionId) -> Compiled<'_, Result<Status, Unavailable>> {
+        Box::pin(async move {
+            let mut lagging = None;
+            for (_, replica) in self.shared.by_turns() {
+                if let Ok(answer) = replica.send(Call::Status(id))
+                    && let Ok(Answer::Status(status)) = answer.await
+                {
+                    if status.known != Known::NotYet || !self.shared.lags_here(status.evaluated) {
+                        return Ok(status);
+                    }
+                    lagging = Some(status);
                 }
-                lagging = Some(status);
             }
-        }
-        lagging.ok_or(Unavailable::Stopped)
+            lagging.ok_or(Unavailable::Stopped)
+        })
     }
 
     /// Ends the doubt about a transaction: returns its outcome, or cancels it so that it never

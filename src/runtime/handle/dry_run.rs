@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{DryRunError, ReadError};
 use crate::client;
@@ -93,18 +94,25 @@ impl Plimsoll {
 
     /// Returns the snapshot and the result of a transaction over it; no result if the replica does
     /// not have the thunk.
-    pub(super) async fn try_out(&self, mode: ReadMode, transaction: &Transaction) -> Result<(Hlc, Tried), ReadError> {
-        self.check_transaction(transaction).map_err(ReadError::Refused)?;
-        let call = |_: &Calls| {
-            let transaction = transaction.clone();
-            Call::DryRun { mode, transaction }
-        };
-        let tried = |_: &Calls, answer| match answer {
-            Answer::Tried(tried, _) => Some(tried),
-            _ => None,
-        };
-        let (at, tried) = self.read_anywhere(Kind::DryRun(mode), &[], call, tried).await?;
-        self.check_found(&tried).map_err(ReadError::Refused)?;
-        Ok((at, tried))
+    #[inline(never)]
+    pub(super) fn try_out<'a>(
+        &'a self,
+        mode: ReadMode,
+        transaction: &'a Transaction,
+    ) -> Compiled<'a, Result<(Hlc, Tried), ReadError>> {
+        Box::pin(async move {
+            self.check_transaction(transaction).map_err(ReadError::Refused)?;
+            let call = |_: &Calls| {
+                let transaction = transaction.clone();
+                Call::DryRun { mode, transaction }
+            };
+            let tried = |_: &Calls, answer| match answer {
+                Answer::Tried(tried, _) => Some(tried),
+                _ => None,
+            };
+            let (at, tried) = self.read_anywhere(Kind::DryRun(mode), &[], call, tried).await?;
+            self.check_found(&tried).map_err(ReadError::Refused)?;
+            Ok((at, tried))
+        })
     }
 }

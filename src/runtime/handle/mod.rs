@@ -20,3 +20,7 @@ pub(crate) mod standing;
 mod tables;
 mod together;
 pub(crate) mod watch;
+
+/// A future that is compiled once, in this crate, if a function that is never inlined makes it. The
+/// body of an `async fn` is compiled in every crate that awaits it, with all that it calls.
+pub(crate) type Compiled<'a, T> = futures_util::future::BoxFuture<'a, T>;

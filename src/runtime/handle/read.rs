@@ -6,6 +6,7 @@
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
+use super::Compiled;
 use super::database::{Plimsoll, Rows};
 use super::error::ReadError;
 use crate::client::failover::Kind;
@@ -96,45 +97,48 @@ impl Pages {
     ///
     /// The future may be dropped at any time: nothing is lost, and the next call goes on. After an
     /// error the page was not read, and the next call tries again.
-    pub(super) async fn next(&mut self, database: &Plimsoll) -> Result<Option<Page>, ReadError> {
-        let Some(query) = &self.rest else {
-            return Ok(None);
-        };
-        database.check_query(query).map_err(ReadError::Refused)?;
-        // A read on this thread waits for nothing. Without this yield, a task that reads again and
-        // again would keep its thread from all other tasks.
-        match self.is_begun {
-            true => yield_now().await,
-            false => consume_budget().await,
-        }
-        let shared = database.shared();
-        if self.mode == ReadMode::Strict
-            && query.parts() > 0
-            && let Some(at) = Box::pin(shared.strict_snapshot()).await?
-        {
-            self.mode = ReadMode::At(at);
-        }
-        if self.mode == ReadMode::Snapshot {
-            self.mode = shared.snapshot_mode();
-        }
-        let found = match self.mode {
-            // Only a node can say which snapshot that is.
-            ReadMode::Strict => None,
-            mode => shared.read_here(mode, query),
-        };
-        let page = match found {
-            Some(page) => page,
-            // To copy this large future would be much of the cost of a read on this thread.
-            None => Box::pin(ask(database, self.mode, query)).await?,
-        };
-        match self.mode {
-            ReadMode::Strict => shared.saw_present(page.at),
-            _ => shared.saw(page.at),
-        }
-        self.mode = ReadMode::At(page.at);
-        self.rest = page.end.as_ref().map(|end| query.behind(end));
-        self.is_begun = true;
-        Ok(Some(page))
+    #[inline(never)]
+    pub(super) fn next<'a>(&'a mut self, database: &'a Plimsoll) -> Compiled<'a, Result<Option<Page>, ReadError>> {
+        Box::pin(async move {
+            let Some(query) = &self.rest else {
+                return Ok(None);
+            };
+            database.check_query(query).map_err(ReadError::Refused)?;
+            // A read on this thread waits for nothing. Without this yield, a task that reads again and
+            // again would keep its thread from all other tasks.
+            match self.is_begun {
+                true => yield_now().await,
+                false => consume_budget().await,
+            }
+            let shared = database.shared();
+            if self.mode == ReadMode::Strict
+                && query.parts() > 0
+                && let Some(at) = Box::pin(shared.strict_snapshot()).await?
+            {
+                self.mode = ReadMode::At(at);
+            }
+            if self.mode == ReadMode::Snapshot {
+                self.mode = shared.snapshot_mode();
+            }
+            let found = match self.mode {
+                // Only a node can say which snapshot that is.
+                ReadMode::Strict => None,
+                mode => shared.read_here(mode, query),
+            };
+            let page = match found {
+                Some(page) => page,
+                // To copy this large future would be much of the cost of a read on this thread.
+                None => Box::pin(ask(database, self.mode, query)).await?,
+            };
+            match self.mode {
+                ReadMode::Strict => shared.saw_present(page.at),
+                _ => shared.saw(page.at),
+            }
+            self.mode = ReadMode::At(page.at);
+            self.rest = page.end.as_ref().map(|end| query.behind(end));
+            self.is_begun = true;
+            Ok(Some(page))
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::Compiled;
 use super::database::Plimsoll;
 use super::error::ChangeMembersError;
 use super::shared::check_runtime;
@@ -56,45 +57,52 @@ impl Plimsoll {
     /// Replicas elsewhere go on; this handle only closes its connections to them. Outside of a
     /// tokio runtime the call does not wait for the replicas to finish: they stop as in a crash.
     pub async fn shutdown(self) {
-        let replicas = &self.shared.own;
-        let has_runtime = check_runtime().is_ok();
-        if has_runtime && replicas.len() > 1 {
-            let _ = timeout(LAG_PATIENCE, self.until_caught_up()).await;
-        }
-        let mut resignations = Vec::new();
-        for replica in replicas.iter() {
-            let (told, resigned) = replica.calls.caller();
-            if replica.inbox.send(Event::Resign(told)).await.is_ok() {
-                resignations.push(resigned);
+        self.shutting_down().await
+    }
+
+    #[inline(never)]
+    fn shutting_down(self) -> Compiled<'static, ()> {
+        Box::pin(async move {
+            let replicas = &self.shared.own;
+            let has_runtime = check_runtime().is_ok();
+            if has_runtime && replicas.len() > 1 {
+                let _ = timeout(LAG_PATIENCE, self.until_caught_up()).await;
             }
-        }
-        let all = async {
-            for resigned in resignations {
-                // A replica that has stopped meanwhile holds back nothing.
-                let _ = resigned.await;
+            let mut resignations = Vec::new();
+            for replica in replicas.iter() {
+                let (told, resigned) = replica.calls.caller();
+                if replica.inbox.send(Event::Resign(told)).await.is_ok() {
+                    resignations.push(resigned);
+                }
             }
-        };
-        if !has_runtime || timeout(RESIGN_PATIENCE, all).await.is_err() {
-            tracing::warn!("not every replica handed over in time during shutdown; a majority may be unreachable");
-        }
-        for replica in replicas.iter() {
-            let _ = replica
-                .inbox
-                .send(if has_runtime { Event::Close } else { Event::Stop })
-                .await;
-        }
-        let threads = std::mem::take(&mut *self.shared.threads.lock().unwrap_or_else(PoisonError::into_inner));
-        for replica in replicas.iter() {
-            replica.inbox.closed().await;
-        }
-        for thread in threads {
-            // The thread ends now. If it has panicked, it has reported that itself.
-            let _ = thread.join();
-        }
-        if let Some(network) = &self.shared.network
-            && has_runtime
-        {
-            network.endpoint().close().await;
-        }
+            let all = async {
+                for resigned in resignations {
+                    // A replica that has stopped meanwhile holds back nothing.
+                    let _ = resigned.await;
+                }
+            };
+            if !has_runtime || timeout(RESIGN_PATIENCE, all).await.is_err() {
+                tracing::warn!("not every replica handed over in time during shutdown; a majority may be unreachable");
+            }
+            for replica in replicas.iter() {
+                let _ = replica
+                    .inbox
+                    .send(if has_runtime { Event::Close } else { Event::Stop })
+                    .await;
+            }
+            let threads = std::mem::take(&mut *self.shared.threads.lock().unwrap_or_else(PoisonError::into_inner));
+            for replica in replicas.iter() {
+                replica.inbox.closed().await;
+            }
+            for thread in threads {
+                // The thread ends now. If it has panicked, it has reported that itself.
+                let _ = thread.join();
+            }
+            if let Some(network) = &self.shared.network
+                && has_runtime
+            {
+                network.endpoint().close().await;
+            }
+        })
     }
 }

@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Instant, timeout_at};
 
+use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{Unavailable, Uncertain};
 use super::shared::check_runtime;
@@ -38,18 +39,25 @@ impl Plimsoll {
     /// Returns the state of each replica that this handle asks, or in words why the replica does
     /// not report it. Outside of a tokio runtime the map is empty.
     pub async fn standings(&self) -> BTreeMap<NodeId, Result<ReplicaStatus, String>> {
-        let status = |answer| match answer {
-            Answer::Inspected(status) => Some(*status),
-            _ => None,
-        };
-        if check_runtime().is_err() {
-            return BTreeMap::new();
-        }
-        let mut all: BTreeMap<_, _> = self.ask_each(|| Call::Inspect, status).collect().await;
-        all.values_mut()
-            .flatten()
-            .for_each(|status| self.add_certificate(status));
-        all
+        self.asking_all().await
+    }
+
+    #[inline(never)]
+    fn asking_all(&self) -> Compiled<'_, BTreeMap<NodeId, Result<ReplicaStatus, String>>> {
+        Box::pin(async move {
+            let status = |answer| match answer {
+                Answer::Inspected(status) => Some(*status),
+                _ => None,
+            };
+            if check_runtime().is_err() {
+                return BTreeMap::new();
+            }
+            let mut all: BTreeMap<_, _> = self.ask_each(|| Call::Inspect, status).collect().await;
+            all.values_mut()
+                .flatten()
+                .for_each(|status| self.add_certificate(status));
+            all
+        })
     }
 
     /// Returns the release, the level and the thunks of each replica that this handle asks, and

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::stream::{Stream, try_unfold};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{ReadError, Unavailable, WatchError};
 use super::shared::check_runtime;
@@ -299,54 +300,57 @@ impl Watch {
     }
 
     /// Returns the answer of the first replica that has one.
-    async fn ask(&mut self) -> Result<Changes, WatchError> {
-        let since = Instant::now();
-        let after = self.place.clone().expect("the watch has begun");
-        let query = ChangesQuery {
-            range: self.range.clone(),
-            after,
-            limit: self.limit,
-        };
-        loop {
-            let (mut refusal, mut oldest_kept, mut is_any_silent) = (None, None::<Hlc>, false);
-            let replicas = self.database.shared().beginning_at(self.turn);
-            for (place, replica) in replicas {
-                let asked = tokio::select! {
-                    asked = ask_one(&replica, &query) => asked,
-                    () = self.database.shared().falls_silent(place) => Asked::Gone,
-                };
-                match asked {
-                    Asked::Answer(changes) => {
-                        // A replica that has made no progress may be cut off from the others.
-                        let has_come_on = changes.upto > query.after;
-                        self.turn = place + usize::from(!has_come_on);
-                        return Ok(changes);
+    #[inline(never)]
+    fn ask(&mut self) -> Compiled<'_, Result<Changes, WatchError>> {
+        Box::pin(async move {
+            let since = Instant::now();
+            let after = self.place.clone().expect("the watch has begun");
+            let query = ChangesQuery {
+                range: self.range.clone(),
+                after,
+                limit: self.limit,
+            };
+            loop {
+                let (mut refusal, mut oldest_kept, mut is_any_silent) = (None, None::<Hlc>, false);
+                let replicas = self.database.shared().beginning_at(self.turn);
+                for (place, replica) in replicas {
+                    let asked = tokio::select! {
+                        asked = ask_one(&replica, &query) => asked,
+                        () = self.database.shared().falls_silent(place) => Asked::Gone,
+                    };
+                    match asked {
+                        Asked::Answer(changes) => {
+                            // A replica that has made no progress may be cut off from the others.
+                            let has_come_on = changes.upto > query.after;
+                            self.turn = place + usize::from(!has_come_on);
+                            return Ok(changes);
+                        }
+                        Asked::Refused(why) => keep(&mut refusal, why),
+                        Asked::Collected(oldest) => {
+                            oldest_kept = Some(oldest_kept.map_or(oldest, |other| other.min(oldest)));
+                        }
+                        Asked::Gone => is_any_silent = true,
                     }
-                    Asked::Refused(why) => keep(&mut refusal, why),
-                    Asked::Collected(oldest) => {
-                        oldest_kept = Some(oldest_kept.map_or(oldest, |other| other.min(oldest)));
+                }
+                let is_over = since.elapsed() >= self.database.deadline();
+                if let Some(oldest) = oldest_kept {
+                    // A replica that was started again lacks changes that the others still have.
+                    let is_other_awaited = is_any_silent || refusal.as_ref().is_some_and(is_passing);
+                    if is_over || !is_other_awaited || !self.is_young() {
+                        let after = self.resume;
+                        return Err(WatchError::Collected { after, oldest });
                     }
-                    Asked::Gone => is_any_silent = true,
+                    sleep(PAUSE).await;
+                    continue;
+                }
+                match refusal {
+                    Some(refusal) if is_over || !is_passing(&refusal) => return Err(WatchError::Refused(refusal)),
+                    None if self.database.shared().have_all_stopped() => return Err(Unavailable::Stopped.into()),
+                    None if is_over => return Err(WatchError::Deadline(self.database.deadline())),
+                    _ => sleep(PAUSE).await,
                 }
             }
-            let is_over = since.elapsed() >= self.database.deadline();
-            if let Some(oldest) = oldest_kept {
-                // A replica that was started again lacks changes that the others still have.
-                let is_other_awaited = is_any_silent || refusal.as_ref().is_some_and(is_passing);
-                if is_over || !is_other_awaited || !self.is_young() {
-                    let after = self.resume;
-                    return Err(WatchError::Collected { after, oldest });
-                }
-                sleep(PAUSE).await;
-                continue;
-            }
-            match refusal {
-                Some(refusal) if is_over || !is_passing(&refusal) => return Err(WatchError::Refused(refusal)),
-                None if self.database.shared().have_all_stopped() => return Err(Unavailable::Stopped.into()),
-                None if is_over => return Err(WatchError::Deadline(self.database.deadline())),
-                _ => sleep(PAUSE).await,
-            }
-        }
+        })
     }
 }
 

@@ -27,8 +27,4 @@ mod tables;
 mod thunks;
 
 /// A database that is being opened.
-///
-/// The body of an `async fn` is compiled in every crate that awaits it, with all the generic code
-/// that it calls, which for `open` is the whole replica. Behind this trait object, made by a
-/// function that is never inlined, it is compiled once, in this crate.
-type Opening = futures_util::future::BoxFuture<'static, Result<crate::Plimsoll, failure::OpenError>>;
+type Opening = super::handle::Compiled<'static, Result<crate::Plimsoll, failure::OpenError>>;

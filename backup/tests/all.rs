@@ -1,0 +1,4 @@
+//! The tests of backups, in one program.
+
+mod backup;
+mod tables;

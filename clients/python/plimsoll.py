@@ -10,7 +10,7 @@
 When a node fails or is slow, the request also goes to the next one. A transaction keeps its id, so
 it takes effect at most once however often it is sent.
 
-This module stays a single file because programs copy it. It needs httpx and httpx-sse.
+This module needs httpx and httpx-sse.
 """
 
 from __future__ import annotations

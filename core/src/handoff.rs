@@ -27,8 +27,8 @@ pub struct Batch {
 /// What the executor reports of a batch, or of its next slice.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Evaluated {
-    /// The batch's `upto`. If it is lower and nothing is `blocked`, the rest of the batch stays with
-    /// the executor, and further reports follow.
+    /// The batch's `upto`. If it is lower and nothing is `blocked`, the rest of the batch stays
+    /// with the executor, and further reports follow.
     pub upto: Hlc,
     /// How the records of the batch ended, in order.
     pub settlements: Vec<Settlement>,

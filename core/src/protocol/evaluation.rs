@@ -308,7 +308,8 @@ impl Evaluation {
         );
     }
 
-    /// Notes that the executor has finished the first of the batches that are out, or a slice of it.
+    /// Notes that the executor has finished the first of the batches that are out, or a slice of
+    /// it.
     ///
     /// It panics if no batch was out, if the evaluated bound went back, or if it went beyond the
     /// batch.

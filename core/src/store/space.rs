@@ -54,8 +54,8 @@ impl Space {
         self.free < self.reserve() + self.usable / LOW_SHARE
     }
 
-    /// Whether an operator should be warned. Other files can make any disk look tiny, so this counts
-    /// the whole reserve for the log.
+    /// Whether an operator should be warned. Other files can make any disk look tiny, so this
+    /// counts the whole reserve for the log.
     pub(crate) fn needs_warning(&self) -> bool {
         let free = self.free.saturating_sub(LOG_BYTES - self.log_bytes());
         free == 0 || Self { free, ..*self }.is_low()

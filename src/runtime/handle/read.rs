@@ -104,8 +104,8 @@ impl Pages {
                 return Ok(None);
             };
             database.check_query(query).map_err(ReadError::Refused)?;
-            // A read on this thread waits for nothing. Without this yield, a task that reads again and
-            // again would keep its thread from all other tasks.
+            // A read on this thread waits for nothing. Without this yield, a task that reads again
+            // and again would keep its thread from all other tasks.
             match self.is_begun {
                 true => yield_now().await,
                 false => consume_budget().await,

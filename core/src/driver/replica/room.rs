@@ -153,7 +153,8 @@ impl<C: Caller> Driver<C> {
         if pressure.is_disk_low() && pressure.flushed > before.flushed {
             self.unpruned_bytes = self.policy.prune_bytes;
         }
-        // Only the worker's credit pauses groups, since one may need another before it can be flushed.
+        // Only the worker's credit pauses groups, since one may need another before it can be
+        // flushed.
         if self.groups.is_some() {
             return None;
         }

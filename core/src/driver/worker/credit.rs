@@ -33,7 +33,8 @@ impl Credit {
 
     /// Applies a result, and charges for it.
     pub(super) fn apply(&mut self, state: &mut impl ReplicaState, run: &mut BatchRun<'_>, computed: Computed) {
-        // A repeated id returns its output at no price, and a deleted range writes more than it says.
+        // A repeated id returns its output at no price, and a deleted range writes more than it
+        // says.
         let (stated, before) = (
             computed.price().max(computed.bytes() as u64),
             state.unflushed_memory_bytes(),

@@ -342,8 +342,8 @@ impl<S: ReplicaState> Part<S> {
         })
     }
 
-    /// Evaluates as far as other groups and the credit allow. Returns the new contributions. No group
-    /// here has a record above `handed`.
+    /// Evaluates as far as other groups and the credit allow. Returns the new contributions. No
+    /// group here has a record above `handed`.
     fn evaluate(&mut self, pipeline: &Pipeline, credit: &mut Credit, handed: Hlc) -> Result<Vec<Gift>, StoreError> {
         self.awaits_credit = false;
         let shared = self.worker.shared();

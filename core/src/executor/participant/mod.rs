@@ -127,8 +127,8 @@ impl Participant {
         Self { journal, ..self }
     }
 
-    /// Bounds the bytes of results that wait for their turn, and of contributions that wait for their
-    /// record.
+    /// Bounds the bytes of results that wait for their turn, and of contributions that wait for
+    /// their record.
     pub(crate) fn limit(&mut self, ahead_bytes: usize, received_bytes: usize) {
         (self.ahead_bytes_max, self.received_bytes_max) = (ahead_bytes, received_bytes);
     }

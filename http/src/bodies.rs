@@ -10,9 +10,10 @@ use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use hyper::body::{Frame, SizeHint};
+use serde::Deserialize;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::connections::Excess;
@@ -35,11 +36,34 @@ pub(crate) async fn bounded(
     }
     flight.check_overdraft()?;
     let (parts, body) = request.into_parts();
+    let is_safe = parts.method.is_safe();
     let (bytes, held) = receive(flight, body_timeout, body).await?;
     let response = next.run(Request::from_parts(parts, bytes.into())).await;
     drop(held);
     let (parts, body) = response.into_parts();
+    // Requests that were admitted together may all have large responses.
+    let is_counted = body
+        .size_hint()
+        .exact()
+        .is_some_and(|length| length >= COUNTED_FROM as u64);
+    if is_counted && let Err(full) = flight.check_overdraft() {
+        return Ok(if is_safe { full } else { withheld(body).await }.into_response());
+    }
     Ok(Response::from_parts(parts, send(flight, body).await))
+}
+
+/// Takes the place of the response to a request that may have had an effect, and keeps its id.
+async fn withheld(body: Body) -> Problem {
+    #[derive(Deserialize)]
+    struct Answered {
+        id: String,
+    }
+    let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
+    let id = serde_json::from_slice(&bytes).ok().map(|Answered { id }| id);
+    Problem::unknown(
+        id,
+        "no memory is left for the response, because clients are not reading theirs; retry under the same id",
+    )
 }
 
 async fn receive(flight: &Arc<Flight>, wait: Duration, body: Body) -> Result<(Bytes, Option<Held>), Problem> {

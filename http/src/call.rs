@@ -255,7 +255,9 @@ pub(crate) async fn run_operations(
 
 /// `GET /v1/transactions/ID`: what is known of it.
 pub(crate) async fn status(Allowed(database): Allowed, Segment(id): Segment) -> Result<axum::Json<Json>, Problem> {
-    let id = transaction_id(&id)?;
+    /// An outcome may take a megabyte, and replicas find them faster than they are shown.
+    static AT_ONCE: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(8);
+    let (id, _permit) = (transaction_id(&id)?, AT_ONCE.acquire().await);
     let status = database.status(id).await.map_err(SubmitError::from)?;
     Ok(axum::Json(shown::status(id, &status)))
 }

@@ -297,3 +297,26 @@ async fn a_route_of_the_application_can_switch_protocols() {
     client.send("ping").await;
     assert_eq!(client.line().await, "ping");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_for_which_no_memory_is_left_is_fetched_again_under_its_id() {
+    let server = Server::new(8, NEVER).await;
+    server.put("large", "x".repeat(100_000)).await;
+    let body = r#"{"operations":[{"get":{"key":"large"}},{"add":{"key":"n","number":1}}]}"#;
+    let head = format!("POST /v1/txn HTTP/1.1\r\nContent-Length: {}\r\n", body.len());
+    let mut client = server.sent(&format!("{head}Expect: 100-continue\r\n\r\n")).await;
+    assert_eq!(client.response().await.0, 100);
+    let unread = server.api.flight.begin();
+    unread.charge(17 * MIB, Need::Unconditional).unwrap();
+    client.send(body).await;
+    let (status, text) = client.response().await;
+    assert_eq!(status, 504);
+
+    drop(unread);
+    let id = &serde_json::from_str::<Json>(&text).unwrap()["id"];
+    client.send(&format!("{head}Idempotency-Key: {id}\r\n\r\n{body}")).await;
+    let (status, text) = client.response().await;
+    assert!(status == 200 && text.len() > 100_000, "{status}");
+    let count = server.api.database.get("n").await.unwrap();
+    assert_eq!(count, Some(plimsoll::thunk::Operator::of_number(1)));
+}

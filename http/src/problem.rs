@@ -35,6 +35,15 @@ impl Problem {
         Self::refused(StatusCode::SERVICE_UNAVAILABLE, reason)
     }
 
+    /// The request may have taken effect.
+    pub(crate) fn unknown(id: Option<String>, reason: &str) -> Self {
+        let json = json!({ "outcome": "unknown", "id": id, "reason": reason });
+        Self {
+            status: StatusCode::GATEWAY_TIMEOUT,
+            json,
+        }
+    }
+
     pub(crate) fn reason(&self) -> &Json {
         &self.json["reason"]
     }

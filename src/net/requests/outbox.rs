@@ -25,6 +25,11 @@ impl AnswerBytes {
         let held = Some(Box::new(held) as Box<dyn Send>);
         Self { bytes, held }
     }
+
+    /// Keeps one more value until the bytes are sent.
+    pub(crate) fn with(self, held: impl Send + 'static) -> Self {
+        Self::holding(self.bytes, (self.held, held))
+    }
 }
 
 impl From<Vec<u8>> for AnswerBytes {

@@ -155,7 +155,7 @@ impl Session {
         let call = match request {
             Ok(Request::Submit { id, thunk, arguments }) => return self.enter(arrival, (id, thunk, arguments), duty),
             Ok(Request::Read { mode, query }) => Call::Read { mode, query },
-            Ok(Request::Status(id)) => Call::Status(id),
+            Ok(Request::Status(id)) => return Some(Box::pin(Arc::clone(self).look_up(id, duty))),
             Ok(Request::Trace(id)) => Call::Trace(id),
             Ok(Request::Code) => Call::Code,
             Ok(Request::Health) => Call::Health,
@@ -223,7 +223,10 @@ impl Session {
                 })
                 .await;
             }
-            Door::Settled(settlement) => self.respond(duty, Response::Reply(Reply::Settled(settlement))),
+            Door::Settled(settlement, permit) => {
+                let response = Response::Reply(Reply::Settled(settlement));
+                duty.answer(encoded(response.into(), self.reads_annex).with(permit));
+            }
             Door::Refused(refusal) => self.respond(duty, self.refused(refusal)),
         }
     }
@@ -249,6 +252,13 @@ impl Session {
         let transaction =
             admit(registry, id, thunk, arguments).map_err(|reason| Refusal::NotAdmitted { node, reason })?;
         check_transaction(&self.caller, &transaction).map(|()| transaction)
+    }
+
+    /// Answers what is known of a transaction, once the client has taken earlier outcomes.
+    async fn look_up(self: Arc<Self>, id: TransactionId, duty: Duty) {
+        let permit = Arc::clone(&self.client.outcomes).acquire_owned().await;
+        let answered = answered(self.calls.send(Call::Status(id))).await;
+        duty.answer(encoded(answered, self.reads_annex).with(permit));
     }
 
     async fn answer_later(self: Arc<Self>, request: Request, duty: Duty) {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
 use crate::driver::{Answer, Call, ClientShare, Intent, NotLetIn, Ticket};
@@ -22,17 +23,32 @@ use crate::transaction::{Content, Settlement, ThunkId};
 /// nothing has happened, and may ask another node.
 const DOOR_PATIENCE: Duration = Duration::from_secs(5);
 
+/// How many stored outcomes are sent to one client at a time. Each may take a megabyte, and the
+/// replica does not count them among its answers.
+const OUTCOMES_AT_ONCE: usize = 8;
+
 /// Each client name that has connections here. More connections do not give a name a larger share.
 #[derive(Default)]
 pub(super) struct Shares(Mutex<BTreeMap<Caller, Weak<Client>>>);
 
 /// One client, over all of its connections.
-#[derive(Default)]
 pub(super) struct Client {
     pub(super) share: Arc<ClientShare>,
     /// Held by the transaction that asks for the next admission. The others wait for it in the
     /// order in which they came.
     turn: tokio::sync::Mutex<()>,
+    /// One permit for each stored outcome that is on its way to the client.
+    pub(super) outcomes: Arc<Semaphore>,
+}
+
+impl Default for Client {
+    fn default() -> Self {
+        Self {
+            share: Arc::default(),
+            turn: tokio::sync::Mutex::default(),
+            outcomes: Arc::new(Semaphore::new(OUTCOMES_AT_ONCE)),
+        }
+    }
 }
 
 /// The result of asking for admission.
@@ -40,7 +56,7 @@ pub(super) enum Door {
     /// The transaction is admitted.
     Open(Ticket),
     /// The transaction has ended meanwhile.
-    Settled(Settlement),
+    Settled(Settlement, OwnedSemaphorePermit),
     /// The replica takes no transaction, or this one would have to wait too long. Nothing has
     /// happened.
     Refused(Refusal),
@@ -85,12 +101,19 @@ impl Client {
         }
         let waiting = async {
             let content = content_of(thunk, arguments);
+            // Without a permit the transaction is submitted, which gives the same outcome.
+            let settled = |settlement| {
+                Some(Door::Settled(
+                    settlement,
+                    Arc::clone(&self.outcomes).try_acquire_owned().ok()?,
+                ))
+            };
             let turn = self.turn.lock().await;
             let mut asked = ask();
             if asked.is_err()
-                && let Some(settlement) = end_elsewhere(calls, id, content).await
+                && let Some(door) = end_elsewhere(calls, id, content).await.and_then(settled)
             {
-                return Door::Settled(settlement);
+                return door;
             }
             let door = loop {
                 match asked {
@@ -103,7 +126,7 @@ impl Client {
             drop(turn);
             // If the transaction has ended meanwhile, its ticket is given back.
             let settlement = end_elsewhere(calls, id, content).await;
-            settlement.map_or(door, Door::Settled)
+            settlement.and_then(settled).unwrap_or(door)
         };
         let answer = Box::pin(timeout(DOOR_PATIENCE, waiting)).await;
         answer.unwrap_or(Door::Refused(Refusal::ShareSpent))

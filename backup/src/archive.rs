@@ -1,7 +1,7 @@
 //! Where backups lie: objects in a folder or an object store.
 
 use std::ffi::OsString;
-use std::future::ready;
+use std::io;
 use std::path::{Component, PathBuf, absolute};
 use std::sync::Arc;
 use std::time::Duration;
@@ -147,12 +147,7 @@ impl Archive {
         let Some(folder) = self.folder.as_ref().filter(|_| names.len() <= 1) else {
             return Ok(());
         };
-        FolderDisk::make_private(folder).map_err(|error| {
-            self.failed(object_store::Error::Generic {
-                store: "LocalFileSystem",
-                source: error.into(),
-            })
-        })
+        FolderDisk::make_private(folder).map_err(|error| self.failed(local_error(error)))
     }
 
     /// Makes a request until it succeeds, or the patience is over.
@@ -204,20 +199,21 @@ impl Archive {
 
     /// The names of all objects, without those that a file manager has left.
     pub(crate) async fn names(&self) -> Result<Vec<String>, BackupError> {
-        // A directory may hold a file whose name no object can have.
-        let is_object = |found: &Result<_, _>| ready(!matches!(found, Err(object_store::Error::InvalidPath { .. })));
-        let found = self
-            .request(|| {
-                self.store
-                    .list(Some(&self.prefix))
-                    .filter(is_object)
-                    .try_collect::<Vec<_>>()
-            })
-            .await?;
+        let mut names = self.request(|| self.list_names()).await?;
+        names.retain(|name| !name.split('/').any(is_stray_file));
+        Ok(names)
+    }
+
+    async fn list_names(&self) -> object_store::Result<Vec<String>> {
+        if let Some(folder) = self.folder.clone() {
+            let listed = tokio::task::spawn_blocking(move || names_in(&folder)).await;
+            return listed.map_err(io::Error::from).flatten().map_err(local_error);
+        }
+        let found: Vec<_> = self.store.list(Some(&self.prefix)).try_collect().await?;
         let name = |object: object_store::ObjectMeta| {
             let parts = object.location.prefix_match(&self.prefix)?;
             let parts: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
-            (!is_stray_file(parts.last()?)).then(|| parts.join("/"))
+            Some(parts.join("/"))
         };
         Ok(found.into_iter().filter_map(name).collect())
     }
@@ -274,6 +270,33 @@ impl Archive {
             })
             .buffered(OBJECTS_AT_ONCE)
     }
+}
+
+fn local_error(error: io::Error) -> object_store::Error {
+    object_store::Error::Generic {
+        store: "LocalFileSystem",
+        source: error.into(),
+    }
+}
+
+/// The entries of a directory, and those of the archive's own directories in it. The store's
+/// listing would end at a name that no object can have, or at a directory that it may not read.
+fn names_in(folder: &std::path::Path) -> io::Result<Vec<String>> {
+    let entries = match std::fs::read_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut names = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+        if (name == "changes" || name.starts_with("base-")) && path.is_dir() {
+            names.extend(names_in(&path)?.iter().map(|inner| format!("{name}/{inner}")));
+        } else {
+            names.push(name);
+        }
+    }
+    Ok(names)
 }
 
 /// The settings of object stores in the environment.

@@ -308,12 +308,12 @@ fn an_identity_is_read_and_a_later_one_refused() {
     let disk = disk_of(&["identity"]);
     assert_eq!(Identity::load(&disk).expect("it is sound"), Some(OWN));
     made_later(&disk, "identity", 8, &|bytes| {
-        bytes[8] = 3;
+        bytes[8] = 4;
         let sum = bytes.len() - 8;
         let sealed = xxh3_64(&bytes[..sum]).to_le_bytes();
         bytes[sum..].copy_from_slice(&sealed);
     });
-    assert_is_later(Identity::load(&disk), "/identity", (3, 2));
+    assert_is_later(Identity::load(&disk), "/identity", (4, 3));
 }
 
 #[test]

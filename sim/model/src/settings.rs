@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use plimsoll_core::id::{ClusterId, Epoch, GenesisId, NodeId, StorageId};
+use plimsoll_core::id::{ClusterId, Epoch, NodeId, StorageId};
 use plimsoll_core::protocol::Bug;
 use plimsoll_core::protocol::config::{Membership, NodeConfig, Profile, Start};
+use plimsoll_core::thunk::Level;
 use plimsoll_core::time::{Hlc, WallTime};
 
 use crate::logs::Logs;
@@ -159,7 +160,7 @@ impl Settings {
         NodeConfig {
             id: Self::node_id(place),
             cluster: ClusterId::new(1),
-            genesis: GenesisId::new(1),
+            genesis: Level::CURRENT.genesis(1),
             storage: StorageId::new(place as u128),
             start: Start::AtOnce,
             profile: profile(),

@@ -382,7 +382,8 @@ impl<C: Caller> Driver<C> {
                 self.urge(now, effects);
             }
         }
-        if self.unpruned_bytes >= self.policy.prune_bytes {
+        // A host in the middle of a step has entries that it has not handed over yet.
+        if self.unpruned_bytes >= self.policy.prune_bytes && !self.is_in_step() {
             self.unpruned_bytes = 0;
             let (floor, restated) = match self.host() {
                 Some(host) => host.restate(&self.node),

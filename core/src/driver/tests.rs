@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::*;
 use crate::client;
 use crate::executor::ChangesQuery;
-use crate::id::{ClusterId, Epoch, GenesisId, NodeId, StorageId, TransactionId};
+use crate::id::{ClusterId, Epoch, NodeId, StorageId, TransactionId};
 use crate::key::{Key, KeyRange};
 use crate::limits::QUERY_PARTS_MAX;
 use crate::protocol::config::{Membership, NodeConfig, Profile, Start};
@@ -61,7 +61,7 @@ impl<S: ReplicaState> Replica<S> {
         let config = NodeConfig {
             id,
             cluster: ClusterId::new(1),
-            genesis: GenesisId::new(1),
+            genesis: crate::thunk::Level::CURRENT.genesis(1),
             storage: StorageId::new(1),
             start: Start::AtOnce,
             profile: Profile::lan(),

@@ -272,6 +272,8 @@ impl<S: ReplicaState> Part<S> {
                     .into_iter()
                     .for_each(|(at, given)| self.participant.receive(giver, at, given));
             }
+            // It could not use the answers yet.
+            Task::Recall if self.awaits_credit => self.news.push(News::Missing(BTreeMap::new())),
             Task::Recall => self.news.push(News::Missing(self.participant.missing())),
             Task::Answer(to, records) => {
                 let given = self.participant.answer(self.worker.state().executor(), &records);

@@ -54,22 +54,27 @@ pub(super) fn given(versions: &impl Versions, at: Timestamp) -> Given {
 
 /// The writes of a [`Forget`]. All records below it must be applied.
 pub(super) fn forget(versions: &impl Versions, Forget(upto): Forget) -> Vec<(Key, Option<Value>)> {
-    let range = KeyRange::new(horizon(versions).next(), key(Timestamp::last_at(upto), 0));
-    if range.is_empty() {
-        return Vec::new();
-    }
-    let portion = Portion {
-        entries: Forget::AT_ONCE,
-        bytes: 64 * VALUE_BYTES_MAX,
-    };
+    let mut range = KeyRange::new(horizon(versions).next(), key(Timestamp::last_at(upto), 0));
     // No row above the horizon has changed since its record. So an old snapshot shows the same
     // rows, and the store need not sort its latest writes for the scan.
     let at = Timestamp::last_at(upto.max(versions.oldest()));
-    let rows = versions.portion(&range, at, portion, Direction::Forward);
-    let horizon = rows
+    // These two bounds decide the result. The rows are read in smaller portions, for their keys.
+    let (mut keys, mut bytes) = (Vec::new(), 64 * VALUE_BYTES_MAX);
+    while keys.len() < Forget::AT_ONCE && bytes > 0 && !range.is_empty() {
+        let portion = Portion {
+            entries: Forget::AT_ONCE - keys.len(),
+            bytes: bytes.min(VALUE_BYTES_MAX),
+        };
+        let rows = versions.portion(&range, at, portion, Direction::Forward);
+        let Some((last, _)) = rows.last() else { break };
+        range = range.beyond(last, Direction::Forward);
+        bytes = bytes.saturating_sub(rows.iter().map(Portion::bytes_of).sum());
+        keys.extend(rows.into_iter().map(|(key, _)| key));
+    }
+    let horizon = keys
         .last()
-        .map(|(last, _)| (Forget::key(), Some(Value::new(last.as_bytes()))));
-    let deleted = rows.into_iter().map(|(key, _)| (key, None));
+        .map(|last| (Forget::key(), Some(Value::new(last.as_bytes()))));
+    let deleted = keys.into_iter().map(|key| (key, None));
     horizon.into_iter().chain(deleted).collect()
 }
 
@@ -78,6 +83,13 @@ mod tests {
     use super::*;
     use crate::store::MemoryVersions;
     use crate::time::at;
+
+    #[test]
+    fn large_rows_are_deleted_up_to_the_one_that_fills_64_mib() {
+        let (mut versions, large) = (MemoryVersions::default(), Value::new(vec![7; 700_000]));
+        (1..200).for_each(|count| versions.put(key(at(count), 0), at(count), Some(large.clone())));
+        assert_eq!(forget(&versions, Forget(at(200).hlc)).len(), 1 + 96);
+    }
 
     #[test]
     fn the_same_rows_are_deleted_however_far_a_replica_has_collected() {

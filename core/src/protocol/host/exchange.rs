@@ -5,11 +5,11 @@
 //! sends its next contributions for a while, so a dead neighbour costs a time-out only now and
 //! then.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::message::HostMessage;
 use super::Step;
-use super::tasks::Task;
+use super::tasks::{News, Task};
 use crate::groups::{Given, GroupBug, GroupSet};
 use crate::handoff::Gift;
 use crate::id::{GroupId, NodeId};
@@ -24,6 +24,22 @@ pub(super) struct Exchange {
     relays: BTreeMap<(GroupId, (NodeId, GroupId)), Monotonic>,
     /// How far each group had handed out records at the last look.
     handed: BTreeMap<GroupId, Hlc>,
+    /// The groups whose executors are being asked what they miss, and those that are answering a
+    /// member. Each answer may take megabytes, so a busy executor must not be asked again and
+    /// again.
+    recalling: BTreeSet<GroupId>,
+    answering: BTreeSet<(GroupId, (NodeId, GroupId))>,
+}
+
+impl Exchange {
+    /// Notes which question the executor of `group` has answered, if any.
+    pub(super) fn on_news(&mut self, group: GroupId, news: &News) {
+        match news {
+            News::Missing(_) => _ = self.recalling.remove(&group),
+            News::Answered(asker, _) => _ = self.answering.remove(&(group, *asker)),
+            _ => {}
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -74,7 +90,7 @@ impl Step<'_> {
                 .exchange
                 .handed
                 .insert(*id, group.node.handed().unwrap_or_default());
-            if group.holds() && before > Some(group.node.evaluated()) {
+            if group.holds() && before > Some(group.node.evaluated()) && self.host.exchange.recalling.insert(*id) {
                 self.out.tasks.push((*id, Task::Recall));
             }
         }
@@ -120,7 +136,7 @@ impl Step<'_> {
         // I-24: the executor calls a record absent if it does not have it.
         let handed = self.host.groups[&giver].node.handed();
         records.retain(|at| Some(at.hlc) <= handed || self.host.layout.is_planted(GroupBug::TimeoutAbsent));
-        if !records.is_empty() {
+        if !records.is_empty() && self.host.exchange.answering.insert((giver, asker)) {
             self.out.tasks.push((giver, Task::Answer(asker, records)));
         }
     }

@@ -28,7 +28,7 @@ killed() {
     serve "$1" 3
     for i in 1 2 3; do PLIMSOLL_NODES=$i=127.0.0.1:$((PORT + i)) program rows "$2"; done
     program check "$2"
-    for i in $(seq 100); do "$PLIMSOLL" status >said && grep -x 'the cluster is at level [0-9]*' said && return; sleep .3; done
+    for i in $(seq 100); do "$PLIMSOLL" status >said 2>&1 && grep -x 'the cluster is at level [0-9]*' said && return; sleep .3; done
     cat said
     return 1
 }

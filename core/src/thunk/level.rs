@@ -10,7 +10,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Evaluation, Registry, RegistryError, Thunk};
+use super::{Evaluation, Thunk};
 use crate::encoding::{Decode, Encode};
 use crate::id::{GenesisId, TransactionId};
 use crate::key::{Key, SYSTEM_PREFIX, Value};
@@ -121,11 +121,6 @@ impl Level {
             footprint: Footprint::new().write(self.key()),
         }
     }
-
-    /// Registers the thunks of all levels, since a log may hold any of them.
-    pub(super) fn register(registry: &mut Registry) -> Result<(), RegistryError> {
-        registry.add::<Raise<3>>()?.add::<Raise<4>>().map(drop)
-    }
 }
 
 impl fmt::Display for Level {
@@ -136,7 +131,7 @@ impl fmt::Display for Level {
 
 /// Raises a cluster to a level. No client can submit it.
 #[derive(Serialize, Deserialize)]
-struct Raise<const TO: u32>;
+pub(super) struct Raise<const TO: u32>;
 
 impl<const TO: u32> Thunk for Raise<TO> {
     const NAME: &'static str = Level::THUNK;
@@ -159,6 +154,7 @@ impl<const TO: u32> Thunk for Raise<TO> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::thunk::Registry;
 
     #[test]
     fn a_genesis_keeps_its_level_whatever_its_random_bits() {

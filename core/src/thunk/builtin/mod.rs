@@ -26,8 +26,9 @@ pub use orders::{DeleteRange, DeleteRanges, Restoring};
 pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
+use super::level::Raise;
 use super::wrapped::Declaration;
-use super::{Guarded, Level, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
+use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
 
 /// Adds every thunk of this module, [`Resolve`], and the thunks of staged transactions to
 /// `registry`.
@@ -46,7 +47,8 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<Resolve>()?;
     registry.add::<Guarded>()?.add::<Refuse>()?.add::<Reserve>()?;
     registry.add::<Declaration>()?;
-    Level::register(registry)?;
+    // A log may hold the record of any level.
+    registry.add::<Raise<3>>()?.add::<Raise<4>>()?;
     registry.add::<DeleteRange>()?.add::<Restoring>()?.add::<RunFailed>()?;
     registry.add::<DeleteRanges>()?.add::<Collect>()?;
     Ok(())

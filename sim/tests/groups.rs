@@ -59,7 +59,7 @@ fn commits_over_one_group_and_two_are_near_their_bounds() {
 
 #[test]
 fn between_transactions_groups_send_in_quiet_ticks() {
-    let seldom = "world.load_s=1 world.warm_up_s=0.1 workload.arrivals.open.rate_per_s=2";
+    let seldom = "world.load_s=4 world.warm_up_s=0.1 workload.arrivals.open.rate_per_s=2";
     let quiet = passed("groups-lan", seldom).report;
     let ticking = passed("groups-lan", &format!("{seldom} world.profile.quiet_tick_ms=1")).report;
     assert!(

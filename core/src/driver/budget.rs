@@ -92,11 +92,6 @@ impl Budget {
         self.0 / 16
     }
 
-    /// The records of one coordinator that are being evaluated.
-    pub(super) fn out_bytes(self) -> usize {
-        self.0 / 128
-    }
-
     /// Beyond this, records that only other members need are dropped. If as many wait for
     /// evaluation, further ones are not taken in. The end of an epoch can make a node take all that
     /// its peers keep on top of its own, so the share is small.

@@ -101,6 +101,11 @@ impl Findings {
 pub(super) struct CodeWatch {
     pub(super) findings: Arc<Findings>,
     pub(super) commit: &'static str,
+    pub(super) registry: Arc<Registry>,
+    /// From when on to try to raise the level; never while an attempt is under way.
+    pub(super) raise_at: Monotonic,
+    /// The group whose replicas differ, and the boundaries between which they came to.
+    pub(super) dispute: Option<(GroupId, (Hlc, Hlc))>,
     hashes: BTreeMap<ThunkId, u64>,
     /// The thunks of each other node that differ from those here.
     edited: BTreeMap<NodeId, BTreeSet<ThunkId>>,

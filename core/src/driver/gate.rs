@@ -190,10 +190,7 @@ impl Gate {
 
     /// The answer to a caller that is not let in.
     pub fn refusal(&self) -> Refusal {
-        Refusal::Overloaded {
-            what: "transactions wait at this replica".into(),
-            limit: self.submitted_max,
-        }
+        Refusal::overloaded("transactions wait at this replica", self.submitted_max)
     }
 
     /// Counts a refusal of the replica, for its metrics. Each refusal that leaves the replica is

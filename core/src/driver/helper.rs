@@ -4,13 +4,15 @@
 //! until the worker takes them in. The helper holds no lock while a thunk runs.
 
 use std::cell::Cell;
-use std::convert::Infallible;
+
 use std::sync::Arc;
 
 use super::pipeline::Task;
 use super::shared::Shared;
+use super::snapshot::Snapshot;
 use super::speculation::{Read, Speculation};
 use crate::executor::Computed;
+use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange};
 use crate::replica::ReplicaState;
 use crate::store::{History, Portion, Versions};
@@ -31,59 +33,75 @@ impl<S: ReplicaState> Helper<S> {
 
     /// Evaluates records as long as the replica runs, and waits while there is nothing to do.
     pub fn run(&self) {
-        while let Some(task) = self.shared.pipeline().await_task() {
-            evaluate(&self.shared, task);
+        while let Some(task) = self.shared.pipeline().take(true) {
+            self.evaluate(task);
         }
     }
 
     /// Evaluates one record, if one can be evaluated now. Returns whether there was one.
     pub fn step(&self) -> bool {
-        let task = self.shared.pipeline().take();
-        task.map(|task| evaluate(&self.shared, task)).is_some()
+        let task = self.shared.pipeline().take(false);
+        task.map(|task| self.evaluate(task)).is_some()
+    }
+
+    fn evaluate(&self, task: Task<'_>) {
+        self.shared.pipeline().notes().begin_ahead(task.upto);
+        match self.shared.group(task.group) {
+            Some(shared) => evaluate(&shared, task, || {}),
+            None if task.group == GroupId::ROOT => evaluate(&self.shared, task, || {}),
+            // The worker has yet to create the replica.
+            None => {}
+        }
     }
 }
 
-/// Evaluates a record before its turn. If it turns out that the record needs its turn, it is left
-/// to the worker.
-pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, task: Task<'_>) {
+/// Evaluates a record before its turn, and calls `announce` before its thunk. If it turns out that
+/// the record needs its turn, it is left to the worker.
+pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, announce: impl FnOnce()) {
     if task.unfetched.len() > 1 {
         shared.read().executor().fetch(task.unfetched.iter());
     }
+    let (mut case, journal) = (task.case.take(), shared.pipeline().journal());
     let (at, transaction) = (task.at, &task.record.transaction);
-    let journal = shared.pipeline().journal();
-    let known = shared.read().executor().compute_unevaluated(at, transaction);
-    let known = known.or_else(|| Some(Computed::evaluated(at, transaction, journal.recall(at, transaction)?)));
+    let unevaluated = || shared.read().executor().compute_unevaluated(at, transaction);
     if let Some(speculation) = &task.speculation {
-        let view = Speculative { shared, speculation };
-        if known.is_none()
-            && let Ok(effects) = task.registry.evaluate(transaction, at, &view)
+        let own = Speculative { shared, speculation };
+        let whole = case.as_ref().map(|case| case.view(transaction, &own));
+        let view: &dyn View = whole.as_ref().map_or(&own, |whole| whole);
+        if unevaluated().is_none()
+            && !journal.has(at)
+            && let Ok(effects) = task.registry.evaluate(transaction, at, view)
         {
             speculation.end(effects);
         }
         return;
     }
-    // A result is useless if a read has failed. The worker will notice the failure.
-    let is_sound = || shared.read().executor().versions().failure().is_none();
-    let computed = match known {
-        Some(computed) if is_sound() => computed,
-        Some(_) => return,
-        None => {
-            let view = Ahead {
-                shared,
-                at,
-                footprint: &transaction.footprint,
-                is_beyond: Cell::new(false),
-            };
-            match task.registry.evaluate(transaction, at, &view) {
-                Ok(effects) if !view.is_beyond.get() && is_sound() => {
-                    journal.note(at, transaction, &effects);
-                    Computed::evaluated(at, transaction, effects)
-                }
-                _ => return,
-            }
-        }
+    let own = Ahead {
+        snapshot: Snapshot::of_record(shared, case.as_ref().map_or(at, |case| case.reads_at())),
+        footprint: &transaction.footprint,
+        is_beyond: Cell::new(false),
     };
-    task.end(computed);
+    // A result is useless if a read has failed. The worker will notice the failure.
+    let is_sound = || !own.is_beyond.get() && shared.read().executor().versions().failure().is_none();
+    let run = |view: &dyn View| {
+        journal.recall(at, transaction).or_else(|| {
+            announce();
+            let effects = task.registry.evaluate(transaction, at, view).ok()?;
+            (is_sound() && task.is_current()).then(|| journal.note(at, transaction, &effects))?;
+            Some(effects)
+        })
+    };
+    let result = match &mut case {
+        Some(case) => {
+            case.look_up(transaction, shared.read().executor());
+            // A case shows only what the schedule has waited for.
+            case.attempt(transaction, &own.snapshot, run)
+        }
+        None => unevaluated().or_else(|| Some(Computed::evaluated(at, transaction, run(&own)?))),
+    };
+    if is_sound() {
+        task.end(case, result);
+    }
 }
 
 /// The state that a speculated record sees: one snapshot of what is applied.
@@ -126,37 +144,22 @@ impl<S: ReplicaState> View for Speculative<'_, S> {
     }
 }
 
-/// The state that a record sees before its turn: the versions, and newer writes that are not taken
-/// in yet.
+/// What a record sees before its turn.
 struct Ahead<'a, S> {
-    shared: &'a Shared<S>,
-    at: Timestamp,
+    snapshot: Snapshot<'a, S>,
     footprint: &'a Footprint,
-    /// The thunk has read something that its record does not declare, and whose writers it has not
-    /// waited for.
+    /// Whether the thunk has read something undeclared, whose writers it has not waited for.
     is_beyond: Cell<bool>,
 }
 
 impl<S: ReplicaState> View for Ahead<'_, S> {
     fn get(&self, key: &Key) -> Option<Versioned> {
-        if !self.footprint.may_read(key) {
-            self.is_beyond.set(true);
-        }
-        let stored = || Ok::<_, Infallible>(self.shared.read().executor().versions().get(key, self.at));
-        let Ok(found) = self.shared.pipeline().value(key, self.at, stored);
-        found
+        self.is_beyond.update(|was| was || !self.footprint.may_read(key));
+        self.snapshot.get(key)
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
-        if !self.footprint.may_scan(range) {
-            self.is_beyond.set(true);
-        }
-        let stored = |rest: &KeyRange| {
-            let state = self.shared.read();
-            Ok::<_, Infallible>(state.executor().versions().portion(rest, self.at, portion, direction))
-        };
-        let pipeline = self.shared.pipeline();
-        let Ok(found) = pipeline.entries((range, portion, direction), self.at, stored);
-        found
+        self.is_beyond.update(|was| was || !self.footprint.may_scan(range));
+        self.snapshot.scan(range, portion, direction)
     }
 }

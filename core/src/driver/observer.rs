@@ -21,6 +21,16 @@ pub trait Observer {
     fn on_groups(&mut self, _: Seen<'_>) {}
 }
 
+/// Passes on what a host shows, in the form that an observer expects with groups or without.
+pub(super) fn show(observer: &mut impl Observer, has_groups: bool) -> impl FnMut(Seen<'_>) {
+    move |seen| match seen {
+        _ if has_groups => observer.on_groups(seen),
+        Seen::Input(node, _, input) => observer.on_input(node, input),
+        Seen::Step(_, node, effects) => observer.on_step(node, effects),
+        _ => {}
+    }
+}
+
 /// Observes nothing.
 impl Observer for () {
     fn on_input(&mut self, _: NodeId, _: &Input) {}

@@ -135,7 +135,7 @@ pub(super) fn part_of<S: ReplicaState>(
     pager: Pager,
 ) -> Option<Result<Values, Unread>> {
     let (state, map) = (shared.group(group)?, shared.layout()?.map());
-    let snapshot = Snapshot::applied(&state, at);
+    let snapshot = Snapshot::new(&state, at);
     let part = pager.part(&snapshot, query, |key| map.owner(key) == group && is_readable(key));
     match snapshot.checked(part) {
         Ok(part) => Some(Ok(part)),

@@ -1,39 +1,35 @@
-//! The batches that are handed out for evaluation. The worker takes them in, in order, and helpers
-//! evaluate some records before their turn.
+//! The batches that are handed out for evaluation, in one lane for each replica of the process. The
+//! worker applies the records of a lane in order, and some are evaluated before their turn.
 //!
-//! As long as thunks are cheap, the worker is alone, and the pipeline costs it one lock for each
-//! record. If thunks take long, by what shells report of their clocks, helpers are let in, and a
-//! [`Schedule`] of the next records is made. The schedule ends before the first open transaction,
-//! and records from there on are [speculated](super::speculation). It does not matter for the
-//! result which thread evaluates a record, and when.
+//! As long as thunks are cheap and no record waits, the worker is alone, and the pipeline costs it
+//! a lock for each record. If thunks take long, by what shells report of their clocks, helpers are
+//! let in. If a record waits for another group, the worker turns to the other lanes, and then to
+//! later records. It does not matter for the result which thread evaluates a record, and when.
 
-mod errands;
+mod lane;
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use super::budget::Budget;
-use super::speculation::{Speculation, Speculations};
+use super::speculation::Speculation;
 use super::sync::{Condvar, Mutex, MutexGuard};
-use crate::executor::{BatchRun, Computed, Journal, Schedule, Turn, lacking, merged};
-use crate::handoff::Batch;
-use crate::id::NodeId;
-use crate::key::{Direction, Key, KeyRange};
+use crate::executor::{BatchRun, Case, Computed, Journal, Output, Partners, Schedule, Turn};
+use crate::groups::{Given, Layout};
+use crate::handoff::{Batch, Reach};
+use crate::id::{GroupId, NodeId};
+use crate::protocol::host::News;
 use crate::query::Query;
 use crate::replica::Notes;
-use crate::store::Portion;
-use crate::thunk::job::OWN_PREFIX;
-use crate::thunk::{Order, Registry, Wrapped};
+use crate::thunk::Registry;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Record, Settlement, Versioned};
+use crate::transaction::{Record, Settlement};
+use lane::{Halt, Lane, Stamped, count_of};
 
 /// If a record takes more processor time than this, it is worth the effort to evaluate some records
 /// beside each other.
 const HELP_FROM: Duration = Duration::from_micros(50);
-
-/// A record counts once more for so many keys in its footprint.
-const KEYS_AS_RECORD: usize = 5;
 
 /// How much processor time the worker uses before the time for one record is judged. In a batch of
 /// one record, the batch itself takes longer than the record.
@@ -43,19 +39,7 @@ const JUDGED_AFTER: Duration = Duration::from_millis(1);
 /// processor's caches. Helpers would not share that cost.
 const BATCH_AS_RECORDS: u32 = 3;
 
-/// How many records are added to the schedule at once, [by their keys](count_of).
-const PLANNED_AT_ONCE: usize = 64;
-
-/// How often records are added at most for one look of the driver, which has more to do.
-const PLANS_AT_ONCE: usize = 16;
-
-/// How many records a helper leaves to the worker before the one that it speculates. With none, the
-/// worker would come to that record at once and wait for it.
-const LEFT_TO_WORKER: usize = 3;
-
-type Stamped = (Timestamp, Arc<Record>);
-
-/// The batches that are out for evaluation at one replica.
+/// The batches that are out for evaluation in one process.
 #[derive(Debug, Default)]
 pub struct Pipeline {
     line: Mutex<Line>,
@@ -69,22 +53,17 @@ pub struct Pipeline {
 
 #[derive(Debug, Default)]
 struct Line {
-    /// The batches that are handed out, in order.
-    batches: VecDeque<Arc<Batch>>,
-    /// The record at which the worker is.
-    turn: Option<Timestamp>,
-    /// The record that the worker evaluates before its turn, while a helper evaluates the one at
-    /// `turn`.
+    lanes: BTreeMap<GroupId, Lane>,
+    layout: Option<Arc<Layout>>,
+    /// The last generation that a lane was given.
+    generations: u64,
+    /// The record that holds the worker before its turn.
     aside: Option<Timestamp>,
+    /// That of each lane.
     budget: Budget,
-    schedule: Schedule,
-    speculations: Speculations,
-    errands: errands::Errands,
-    /// The records that were added to the schedule last, until a task takes them along.
-    unfetched: Vec<Arc<Record>>,
-    /// How often a schedule was thrown away. A result for an earlier schedule is useless.
-    generation: u64,
     registry: Arc<Registry>,
+    /// A record up to here may have crashed a process. It runs alone, so that the marker names it.
+    suspected_upto: Hlc,
     /// How many records the worker has evaluated since its time was last judged, and the processor
     /// time that it has used for them. Records with many keys [count more](count_of).
     evaluated: u32,
@@ -95,24 +74,11 @@ struct Line {
     is_costly: bool,
     /// Whether one record holds up the worker, as the driver sees it.
     is_held_up: bool,
-    /// Whether no record may be evaluated before its turn: records are noted one by one, or
-    /// evaluation has stopped.
-    is_closed: bool,
-    /// Whether the worker waits until a helper has evaluated its record.
+    /// Whether the worker waits for a helper.
     is_awaited: bool,
-    /// Whether the worker is held at its record before it really comes to it, see
-    /// [`Pipeline::hold`].
-    is_held: bool,
     /// How many helpers have nothing to do.
     idle: usize,
     has_ended: bool,
-    /// The ends of the first batch's transactions so far, each with its price.
-    settled: Vec<(Settlement, u64)>,
-    /// How many of these the driver has been told.
-    told: usize,
-    /// The ends of transactions that were evaluated before their turn, each with its price, which
-    /// the driver has not been told yet.
-    ahead: Vec<(Settlement, u64)>,
 }
 
 /// The state of the pipeline, as a driver sees it.
@@ -131,9 +97,13 @@ pub(super) struct Look {
 #[derive(Debug)]
 pub(super) struct Task<'a> {
     pipeline: &'a Pipeline,
+    pub(super) group: GroupId,
     generation: u64,
     pub(super) at: Timestamp,
+    /// No record of the lane lies above this.
+    pub(super) upto: Hlc,
     pub(super) record: Arc<Record>,
+    pub(super) case: Option<Box<Case>>,
     /// Records whose keys are to be fetched first. Reads from the disk make records costly, so
     /// helpers work just when fetching matters most.
     pub(super) unfetched: Vec<Arc<Record>>,
@@ -143,11 +113,21 @@ pub(super) struct Task<'a> {
     has_ended: bool,
 }
 
+/// What the worker does next.
+pub(super) enum Next<'a> {
+    Lane(GroupId),
+    /// The first record of every lane waits, and this one may go ahead.
+    Ahead(Task<'a>),
+}
+
+/// Outcomes with their prices.
+type Settled = Vec<(Settlement, u64)>;
+
 impl Pipeline {
     pub(super) fn new(registry: Arc<Registry>, notes: Notes) -> Self {
         let line = Line {
             registry,
-            is_closed: true,
+            suspected_upto: notes.suspected_upto(),
             ..Line::default()
         };
         Self {
@@ -178,7 +158,9 @@ impl Pipeline {
     /// Plants a bug. For simulators.
     #[cfg(feature = "planted")]
     pub fn plant(&self, bug: super::SpeculationBug) {
-        self.line().speculations.bug = Some(bug);
+        for lane in self.line().lanes.values_mut() {
+            lane.speculations.bug = Some(bug);
+        }
     }
 
     /// The notes, for the worker.
@@ -200,128 +182,248 @@ impl Pipeline {
         self.line().budget = budget;
     }
 
-    /// Adds a batch that the driver hands out.
+    pub(super) fn set_layout(&self, layout: Arc<Layout>) {
+        self.line().layout = Some(layout);
+    }
+
+    /// Makes the lane of a replica, unless the driver has handed out a batch for it already.
+    pub(super) fn open(&self, group: GroupId) {
+        self.line().lane(group);
+    }
+
+    /// Drops a lane with its batches, before the state of its replica is replaced or deleted.
+    pub(super) fn remove(&self, group: GroupId) {
+        self.stop(group);
+        self.line().lanes.remove(&group);
+    }
+
+    /// Lets nothing be evaluated in a lane until the worker begins a batch there.
+    pub(super) fn stop(&self, group: GroupId) {
+        let mut line = self.line();
+        line.generations += 1;
+        let (generation, lane) = (line.generations, line.lane(group));
+        (lane.halt, lane.generation) = (Some(Halt::Stopped), generation);
+        (lane.schedule, lane.running) = Default::default();
+        lane.speculations.abandon_all();
+    }
+
+    /// Adds a batch of the root group that the driver hands out.
     pub fn push(&self, batch: Arc<Batch>) {
+        self.hand_out(GroupId::ROOT, batch, &[]);
+    }
+
+    /// The same for any group, so that helpers see it while the worker is held up.
+    pub(super) fn hand_out(&self, group: GroupId, batch: Arc<Batch>, void: &[Timestamp]) {
         let mut line = self.line();
-        line.batches.push_back(batch);
+        line.lane(group).push(batch, void);
+        line.lane(group).unclaimed += 1;
         self.call(&line);
     }
 
-    /// The worker begins a batch, whose next record is at `next`. Returns whether the notes must
-    /// be told of each record.
-    pub(super) fn begin(&self, batch: &Arc<Batch>, next: Option<Timestamp>) -> bool {
-        let (is_careful, is_doomed) = {
-            let mut notes = self.notes();
-            notes.begin(batch.upto);
-            (
-                notes.is_careful_at(next.map_or(batch.upto, |next| next.hlc)),
-                notes.is_doomed(),
-            )
-        };
+    /// The worker has received the next batch of a lane.
+    pub(super) fn claim(&self, group: GroupId, batch: &Arc<Batch>, void: &[Timestamp]) {
         let mut line = self.line();
-        match line.batches.iter().position(|out| Arc::ptr_eq(out, batch)) {
-            Some(place) => drop(line.batches.drain(..place)),
-            None => line.batches.push_front(Arc::clone(batch)),
+        let lane = line.lane(group);
+        match lane.unclaimed {
+            0 => lane.push(Arc::clone(batch), void),
+            _ => lane.unclaimed -= 1,
         }
-        line.is_closed = is_careful;
-        self.call(&line);
-        is_careful || is_doomed
+        (lane.claimed, lane.is_due) = (batch.upto, true);
     }
 
-    /// The worker comes to the next record of its batch. Everything below it was taken in. Returns
-    /// what the schedule knows of the record, and its speculation if it has one.
-    pub(super) fn come_to(&self, at: Timestamp, run: &mut BatchRun<'_>) -> (Turn, Option<Arc<Speculation>>) {
-        let count = run.upcoming_record().map_or(1, count_of) as u32;
+    /// Has the worker try every lane again.
+    pub(super) fn resume(&self) {
+        self.line().lanes.values_mut().for_each(|lane| lane.is_due = true);
+    }
+
+    /// Takes what `giver` says of records of `group`.
+    pub(super) fn receive(&self, group: GroupId, giver: GroupId, given: Vec<(Timestamp, Given)>) {
         let mut line = self.line();
-        line.turn = Some(at);
-        line.settled.append(run.settled());
-        let speculation = line.speculations.come_to(at);
-        let turn = match line.schedule.is_empty() || std::mem::take(&mut line.is_held) {
+        let (bytes_max, lane) = (line.budget.received_bytes(), line.lane(group));
+        given.into_iter().for_each(|one| lane.receive(giver, one, bytes_max));
+    }
+
+    pub(super) fn ask_partners<T>(&self, group: GroupId, ask: impl FnOnce(&Partners) -> T) -> T {
+        ask(self.line().lane(group).partners.as_ref().expect("it has partners"))
+    }
+
+    /// What the worker can do now. It waits for helpers that go ahead, so as to report their
+    /// results.
+    pub(super) fn next(&self) -> Option<Next<'_>> {
+        let mut guard = self.line();
+        loop {
+            let line = &mut *guard;
+            line.aside = None;
+            // The lane that is furthest behind gets the credit first, so that none starves.
+            let due = line.lanes.iter_mut().filter(|(_, lane)| lane.is_due);
+            if let Some((group, lane)) = due.min_by_key(|(_, lane)| lane.first()) {
+                lane.is_due = false;
+                return Some(Next::Lane(*group));
+            }
+            for (&group, lane) in line.lanes.iter_mut().filter(|(_, lane)| lane.waits()) {
+                lane.halt = Some(Halt::Passed);
+                lane.speculations.abandon_all();
+                if let Some(taken) = lane.take(&line.registry, lane.claimed, line.budget.ahead_bytes()) {
+                    (line.aside, line.evaluated) = (Some(taken.0), line.evaluated + 1);
+                    self.call(line);
+                    return Some(Next::Ahead(self.hand(line, group, taken)));
+                }
+                let running = lane.running.first().filter(|at| at.hlc <= lane.claimed);
+                line.aside = line.aside.or(running.copied());
+            }
+            line.aside?;
+            guard = self.await_helper(guard);
+        }
+    }
+
+    /// The worker comes to the next record of its batch, and everything below it is applied.
+    /// Returns what the schedule knows of the record, its speculation, and its case if it may have
+    /// to wait.
+    pub(super) fn come_to(
+        &self,
+        group: GroupId,
+        at: Timestamp,
+        run: &mut BatchRun<'_>,
+    ) -> (Turn, Option<Arc<Speculation>>, Option<Case>) {
+        let mut line = self.line();
+        let lane = line.lane(group);
+        (lane.turn, lane.halt) = (Some(at), None);
+        lane.settled.append(run.settled());
+        lane.pass_below(at);
+        let speculation = lane.speculations.come_to(at);
+        let turn = match std::mem::take(&mut lane.is_held) {
             true => Turn::Open,
-            false => line.schedule.come_to(at),
+            false => lane.schedule.come_to(at),
         };
-        if matches!(turn, Turn::Open) && speculation.is_none() {
-            line.evaluated += count;
+        let is_open = matches!(turn, Turn::Open);
+        let case = lane.partners.as_ref().filter(|_| is_open).map(|all| all.case(at));
+        if is_open && speculation.is_none() {
+            line.evaluated += run.upcoming_record().map_or(1, count_of) as u32;
         }
         self.call(&line);
-        (turn, speculation)
+        (turn, speculation, case)
+    }
+
+    /// Ends the worker's attempt at a record in its turn. Without a result the record waits, and
+    /// keeps its speculation.
+    pub(super) fn conclude(
+        &self,
+        (group, at): (GroupId, Timestamp),
+        case: Case,
+        result: Result<&Computed, Option<Arc<Speculation>>>,
+    ) {
+        let mut line = self.line();
+        let lane = line.lane(group);
+        let result = result.map_err(|speculation| {
+            (lane.turn, lane.halt) = (None, Some(Halt::Waiting));
+            lane.schedule.leave(at);
+            lane.speculations.put_back(at, speculation);
+        });
+        line.conclude((group, at), case, result.ok());
     }
 
     /// Notes whether the worker has adopted the speculation of its record, or evaluates it itself.
-    pub(super) fn judge(&self, is_adopted: bool) {
+    pub(super) fn judge(&self, group: GroupId, is_adopted: bool) {
         let mut line = self.line();
         line.evaluated += u32::from(!is_adopted);
-        line.speculations.judge(is_adopted);
+        line.lane(group).speculations.judge(is_adopted);
     }
 
     /// Simulates that the worker is at a record that takes long; the worker will come to this
     /// record once more. Returns whether the worker evaluates it, and not a helper. For simulators.
     #[cfg(any(test, feature = "planted"))]
-    pub(super) fn hold(&self, at: Timestamp) -> bool {
+    pub(super) fn hold(&self, group: GroupId, at: Timestamp) -> bool {
         let mut line = self.line();
-        line.turn = Some(at);
-        line.is_held = matches!(line.schedule.come_to(at), Turn::Open);
-        line.is_held
-    }
-
-    /// Gives the ends of a batch's transactions back to the worker, at the end of the batch.
-    pub(super) fn settle(&self, run: &mut BatchRun<'_>) {
-        let mut line = self.line();
-        line.settled.append(run.settled());
-        std::mem::swap(&mut line.settled, run.settled());
-        line.told = 0;
+        let lane = line.lane(group);
+        lane.pass_below(at);
+        (lane.turn, lane.is_held) = (Some(at), matches!(lane.schedule.come_to(at), Turn::Open));
+        lane.is_held
     }
 
     /// Returns a task for the worker while a helper evaluates the record at `at`, whose turn it is.
     /// It waits until there is a task, or returns `None` once that record is done.
-    pub(super) fn await_turn(&self, at: Timestamp) -> Option<Task<'_>> {
+    pub(super) fn await_turn(&self, group: GroupId, at: Timestamp) -> Option<Task<'_>> {
         let mut line = self.line();
         line.aside = None;
-        while line.schedule.is_running(at) {
-            if let Some((at, record)) = line.take() {
-                line.aside = Some(at);
-                return Some(self.hand(line, at, record));
+        while line.lane(group).schedule.is_running(at) {
+            let (registry, bytes_max) = (Arc::clone(&line.registry), line.budget.ahead_bytes());
+            if let Some(taken) = line.lane(group).take(&registry, Hlc::MAX, bytes_max) {
+                line.aside = Some(taken.0);
+                return Some(self.hand(&mut line, group, taken));
             }
-            line.is_awaited = true;
-            line = self.wait(line);
-            line.is_awaited = false;
+            line = self.await_helper(line);
         }
         None
     }
 
-    /// The worker is done with its batch, and everything up to `evaluated` was taken in. If
-    /// evaluation has stopped (`stands`), all other batches that are out are void.
-    pub(super) fn finish(&self, evaluated: Hlc, stands: bool) {
+    /// The worker leaves a lane in the middle of a batch, before the record at `at`.
+    pub(super) fn leave(&self, group: GroupId, at: Timestamp, run: &mut BatchRun<'_>) {
         let mut line = self.line();
-        line.batches.pop_front();
-        self.pass(line, evaluated, stands);
-    }
-
-    /// The same if the worker stops in the middle of its batch. Returns the rest, which is a batch
-    /// of its own from now on.
-    pub(super) fn cut(&self, evaluated: Hlc) -> Arc<Batch> {
-        let mut line = self.line();
-        let Batch { records, upto } = &*line.batches[0];
-        let records = records[records.partition_point(|(at, _)| at.hlc <= evaluated)..].to_vec();
-        let rest = Arc::new(Batch { records, upto: *upto });
-        line.batches[0] = Arc::clone(&rest);
-        self.pass(line, evaluated, false);
-        rest
-    }
-
-    fn pass(&self, mut line: MutexGuard<'_, Line>, evaluated: Hlc, stands: bool) {
-        line.turn = None;
-        line.ahead.retain(|(settlement, _)| settlement.record.hlc > evaluated);
-        if stands {
-            line.is_closed = true;
-            line.generation += 1;
-            line.schedule = Schedule::default();
-            line.speculations.abandon_all();
-        } else if !line.schedule.is_empty() {
-            let (hlc, node) = (evaluated.next(), NodeId::new(0));
-            line.schedule.pass_below(Timestamp { hlc, node });
-            self.call(&line);
+        let lane = line.lane(group);
+        lane.turn = None;
+        lane.settled.append(run.settled());
+        lane.pass_below(at);
+        if std::mem::take(&mut lane.is_held) {
+            lane.schedule.leave(at);
         }
+    }
+
+    /// Gives the outcomes of the applied records back to the worker, before it raises its bound.
+    pub(super) fn settle(&self, group: GroupId, run: &mut BatchRun<'_>) {
+        let mut line = self.line();
+        let lane = line.lane(group);
+        lane.settled.append(run.settled());
+        run.settled().append(&mut lane.settled);
+        lane.told = 0;
+    }
+
+    /// The worker has raised its bound, and may be done with the first batch.
+    pub(super) fn finish(&self, group: GroupId, evaluated: Hlc, ends_batch: bool) {
+        let mut line = self.line();
+        let (lane, hlc, node) = (line.lane(group), evaluated.next(), NodeId::new(0));
+        lane.batches.pop_front_if(|_| ends_batch);
+        lane.turn = None;
+        lane.ahead.retain(|(settlement, _)| settlement.record.hlc > evaluated);
+        lane.pass_below(Timestamp { hlc, node });
+        self.call(&line);
+    }
+
+    /// Ends a step of the worker: notes how far each replica has come, and returns what other
+    /// groups and the fronts may then be told. The root group's bound is `upto`.
+    pub(super) fn report(&self, upto: Hlc) -> Vec<(GroupId, News)> {
+        let (mut notes, mut news, except) = (self.notes(), Vec::new(), Vec::new());
+        let mut reached = vec![(GroupId::ROOT, Reach { upto, except })];
+        for (&group, lane) in self.line().lanes.iter_mut().filter(|(_, lane)| lane.has_output) {
+            let partners = lane.partners.as_mut().expect("it has their output");
+            (lane.has_output, lane.output_told) = Default::default();
+            reached.push((group, partners.reach()));
+            news.extend(news_of(group, std::mem::take(&mut partners.output)));
+        }
+        notes.end(reached);
+        news
+    }
+
+    /// The same for the driver while the worker is held up, with the root group's outcomes. The
+    /// notes are written before any caller knows.
+    pub(super) fn report_ahead(&self) -> (Settled, Vec<(GroupId, News)>) {
+        let (mut notes, mut line) = (self.notes(), self.line());
+        let root = line.lane(GroupId::ROOT);
+        let mut settled = std::mem::take(&mut root.ahead);
+        settled.extend_from_slice(&root.settled[root.told..]);
+        root.told = root.settled.len();
+        settled.sort_unstable_by_key(|(settlement, _)| settlement.record);
+        let under_way = root.turn.filter(|turn| !root.schedule.is_evaluated(*turn));
+        let (mut reached, mut news) = (Vec::new(), Vec::new());
+        for (&group, lane) in line.lanes.iter_mut().filter(|(_, lane)| lane.has_output) {
+            reached.extend(lane.partners.as_ref().map(|partners| (group, partners.reach())));
+            news.extend(lane.untold().into_iter().flat_map(|output| news_of(group, output)));
+        }
+        drop(line);
+        notes.reach(reached);
+        if let Some((last, _)) = settled.last() {
+            notes.tell_ahead(last.record.hlc, under_way);
+        }
+        (settled, news)
     }
 
     /// Notes that the worker has used so much processor time since the last call. Helpers take part
@@ -358,114 +460,59 @@ impl Pipeline {
 
     pub(super) fn look(&self) -> Look {
         let line = self.line();
+        let firsts = line.lanes.values().filter_map(|lane| lane.batches.front());
         Look {
-            batch: line.batches.front().map(|batch| batch.upto),
+            batch: firsts.map(|batch| batch.upto).min(),
             turn: line.under_way(),
             is_costly: line.is_costly,
         }
     }
 
-    /// The ends of transactions since the last call, each with its price, even if their batches
-    /// have not ended yet.
-    pub(super) fn take_settled(&self) -> Vec<(Settlement, u64)> {
-        // Callers learn of these ends only through this result. So the note is written before any
-        // caller knows.
-        let mut notes = self.notes();
-        let mut line = self.line();
-        let mut settled = std::mem::take(&mut line.ahead);
-        settled.extend_from_slice(&line.settled[line.told..]);
-        line.told = line.settled.len();
-        settled.sort_unstable_by_key(|(settlement, _)| settlement.record);
-        let under_way = line.turn.filter(|turn| !line.schedule.is_evaluated(*turn));
-        drop(line);
-        if let Some((last, _)) = settled.last() {
-            notes.tell_ahead(last.record.hlc, under_way);
-        }
-        settled
-    }
-
-    /// Takes a task for a helper, if there is one now.
-    pub(super) fn take(&self) -> Option<Task<'_>> {
-        let mut line = self.line();
-        let is_wanted = line.wants_help() && !line.has_ended;
-        let (at, record) = is_wanted.then(|| line.take_for_helper()).flatten()?;
-        Some(self.hand(line, at, record))
-    }
-
-    /// Waits until there is a task for a helper. Returns `None` when the pipeline has ended.
-    pub(super) fn await_task(&self) -> Option<Task<'_>> {
+    /// Takes a task for a helper. If it `waits` for one, `None` means that the pipeline has ended.
+    pub(super) fn take(&self, waits: bool) -> Option<Task<'_>> {
         let mut line = self.line();
         while !line.has_ended {
-            line = self.run_errands(line, false);
-            if line.has_ended {
-                break;
+            match line.take_for_helper() {
+                Some((group, taken)) => return Some(self.hand(&mut line, group, taken)),
+                None if !waits => break,
+                None => line.idle += 1,
             }
-            if line.wants_help()
-                && let Some((at, record)) = line.take_for_helper()
-            {
-                return Some(self.hand(line, at, record));
-            }
-            line.idle += 1;
             line = self.wait(line);
             line.idle -= 1;
         }
         None
     }
 
-    /// Whether a query at the snapshot `at` already finds what it will find after everything up to
-    /// there was taken in. All batches up to `at` must be out.
-    pub(super) fn is_settled(&self, query: &Query, at: Hlc) -> bool {
-        let mut line = self.line();
-        let mut plans = 0;
-        while !line.is_closed && !line.is_planned_upto(at) && plans < PLANS_AT_ONCE && line.plan() {
-            plans += 1;
-        }
-        !line.is_closed && line.is_planned_upto(at) && line.schedule.is_settled(query)
+    /// Whether a query at the snapshot `at` already finds in a group what it will find after
+    /// everything up to there is applied. All batches up to `at` must be out.
+    pub(super) fn is_settled(&self, group: GroupId, query: &Query, at: Hlc) -> bool {
+        let Line { lanes, registry, .. } = &mut *self.line();
+        let lane = lanes.get_mut(&group);
+        lane.is_some_and(|lane| lane.is_settled(registry, query, at))
     }
 
-    /// The value at `key` below `at`. A value that was written before its turn comes first, and
-    /// otherwise the one that `stored` finds in the versions. It fails if `stored` fails.
-    pub(super) fn value<E>(
-        &self,
-        key: &Key,
-        at: Timestamp,
-        stored: impl FnOnce() -> Result<Option<Versioned>, E>,
-    ) -> Result<Option<Versioned>, E> {
-        // The schedule is read first. A record that is taken in at this moment is in both places
-        // for a while, so it is not missed.
-        let written = self.line().schedule.written(key, at);
-        match written {
-            Some((timestamp, value)) => Ok(value.map(|value| Versioned { timestamp, value })),
-            None => stored(),
-        }
+    /// Reads what was written before its turn. Do that before reading the versions: a record that
+    /// is applied at this moment is in both for a while, so it is not missed.
+    pub(super) fn ask_schedule<T: Default>(&self, group: GroupId, ask: impl FnOnce(&Schedule) -> T) -> T {
+        let found = self.line().lanes.get(&group).map(|lane| ask(&lane.schedule));
+        found.unwrap_or_default()
     }
 
-    /// The same for the first portion of a range.
-    pub(super) fn entries<E>(
-        &self,
-        (range, portion, direction): (&KeyRange, Portion, Direction),
-        at: Timestamp,
-        stored: impl Fn(&KeyRange) -> Result<Vec<(Key, Versioned)>, E>,
-    ) -> Result<Vec<(Key, Versioned)>, E> {
-        let written = self.line().schedule.written_within(range, at);
-        merged(&written, (range, portion, direction), stored)
-    }
-
-    fn hand<'a>(&'a self, mut line: MutexGuard<'a, Line>, at: Timestamp, record: Arc<Record>) -> Task<'a> {
-        let upto = line.batches.back().map_or(at.hlc, |last| last.upto);
-        let task = Task {
+    fn hand(&self, line: &mut Line, group: GroupId, (at, record): Stamped) -> Task<'_> {
+        let (registry, lane) = (Arc::clone(&line.registry), line.lane(group));
+        Task {
             pipeline: self,
-            generation: line.generation,
+            group,
+            generation: lane.generation,
             at,
+            upto: lane.batches.back().map_or(at.hlc, |last| last.upto),
             record,
-            unfetched: std::mem::take(&mut line.unfetched),
-            registry: Arc::clone(&line.registry),
-            speculation: line.speculations.get(at).cloned(),
+            case: lane.partners.as_ref().map(|partners| Box::new(partners.case(at))),
+            unfetched: std::mem::take(&mut lane.unfetched),
+            registry,
+            speculation: lane.speculations.get(at).cloned(),
             has_ended: false,
-        };
-        drop(line);
-        self.notes().begin_ahead(upto);
-        task
+        }
     }
 
     fn line(&self) -> MutexGuard<'_, Line> {
@@ -477,178 +524,135 @@ impl Pipeline {
         self.changed.wait(line).unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wakes helpers if there are records for them. It costs nothing while no helper is wanted.
+    fn await_helper<'a>(&self, mut line: MutexGuard<'a, Line>) -> MutexGuard<'a, Line> {
+        line.is_awaited = true;
+        line = self.wait(line);
+        line.is_awaited = false;
+        line
+    }
+
+    /// Wakes the threads for which there may be something. It costs nothing while no helper is
+    /// wanted.
     fn call(&self, line: &Line) {
-        let is_heard = line.is_awaited || line.idle > 0 && line.wants_help() && line.has_several();
-        if is_heard && (line.schedule.has_ready() || line.has_more()) {
+        let has_more = || line.lanes.values().any(|lane| lane.has_more(line.budget.ahead_bytes()));
+        if line.is_awaited || line.idle > 0 && line.wants_help() && line.has_several() && has_more() {
             self.changed.notify_all();
         }
     }
 }
 
 impl Line {
+    fn lane(&mut self, group: GroupId) -> &mut Lane {
+        self.lanes.entry(group).or_insert_with(|| {
+            let (mut lane, layout) = (Lane::default(), self.layout.clone().filter(|_| group != GroupId::ROOT));
+            lane.partners = layout.map(|layout| Partners::new(group, layout));
+            lane.generation = self.generations;
+            lane
+        })
+    }
+
     /// The record that holds the worker up: the one at its turn while a helper has it, and then the
     /// one that the worker evaluates.
     fn under_way(&self) -> Option<Timestamp> {
-        let with_helper = self.turn.filter(|turn| self.schedule.is_running(*turn));
-        with_helper.or(self.aside).or(self.turn)
+        let turn = self.lanes.values().find_map(|lane| Some((lane, lane.turn?)));
+        let with_helper = turn.and_then(|(lane, at)| lane.schedule.is_running(at).then_some(at));
+        with_helper.or(self.aside).or(turn.map(|(_, at)| at))
     }
 
     fn wants_help(&self) -> bool {
-        self.is_costly || self.is_held_up
+        let is_suspected = |lane: &Lane| lane.first().is_some_and(|first| first.hlc <= self.suspected_upto);
+        (self.is_costly || self.is_held_up) && !self.lanes.values().any(is_suspected)
     }
 
     /// Whether more than one record is handed out. A lone one bears the whole cost of its batch, so
     /// it seems costly, but a helper could only delay it.
     fn has_several(&self) -> bool {
-        self.batches.iter().flat_map(|batch| &batch.records).nth(1).is_some()
+        let batches = self.lanes.values().flat_map(|lane| &lane.batches);
+        batches.flat_map(|batch| &batch.records).nth(1).is_some()
     }
 
-    fn take(&mut self) -> Option<(Timestamp, Arc<Record>)> {
-        if self.is_closed || self.schedule.bytes() >= self.budget.ahead_bytes() {
-            return None;
-        }
-        loop {
-            let taken = self.schedule.take();
-            if taken.is_some() || !self.plan() {
-                return taken;
-            }
-        }
-    }
-
-    /// Takes a record of the schedule, or else one to speculate. The worker never speculates,
+    /// Takes a record of a schedule, or else one to speculate. The worker never speculates,
     /// because a thunk may not end on stale reads, and nothing could take its place.
-    fn take_for_helper(&mut self) -> Option<(Timestamp, Arc<Record>)> {
-        self.take().or_else(|| {
-            let (at, record) = self.next_to_speculate()?.clone();
-            self.speculations.begin(at);
-            Some((at, record))
+    fn take_for_helper(&mut self) -> Option<(GroupId, Stamped)> {
+        let bytes_max = self.wants_help().then(|| self.budget.ahead_bytes())?;
+        self.lanes.iter_mut().find_map(|(group, lane)| {
+            let taken = lane.take(&self.registry, Hlc::MAX, bytes_max).or_else(|| {
+                let next = lane.next_to_speculate(bytes_max).cloned();
+                next.inspect(|(at, _)| lane.speculations.begin(*at))
+            });
+            Some((*group, taken?))
         })
     }
 
-    fn next_to_speculate(&self) -> Option<&Stamped> {
-        if self.is_closed || !self.speculations.has_room(self.budget.ahead_bytes()) || !self.is_at_barrier() {
-            return None;
+    /// Ends an attempt, and gives its contribution to the replicas here that need it.
+    fn conclude(&mut self, (group, at): (GroupId, Timestamp), case: Case, result: Option<&Computed>) {
+        let lane = self.lane(group);
+        let partners = lane.partners.as_mut().expect("they have made the case");
+        let (is_outdated, gift) = (
+            result.is_none() && partners.has_more_for(&case),
+            partners.end(case, result),
+        );
+        lane.has_output = true;
+        if is_outdated {
+            lane.schedule.wake(at);
+            lane.on_changed(at);
         }
-        let is_free = |(at, _): &&Stamped| Some(*at) > self.turn && self.speculations.get(*at).is_none();
-        self.unplanned().filter(is_free).take(LEFT_TO_WORKER + 1).last()
-    }
-
-    /// Whether the schedule cannot go on before the worker has passed this record: its writes are
-    /// not known, or it is speculated already.
-    fn is_barrier(&self, (at, record): &Stamped) -> bool {
-        let transaction = &record.transaction;
-        // Any transaction may read the catalog without declaring it.
-        let is_own = |key: &Key| key.as_bytes().starts_with(OWN_PREFIX.as_bytes());
-        transaction.footprint.writes.iter().any(is_own)
-            || Wrapped::is_open(transaction)
-            || Order::is_given_by(&transaction.thunk)
-            || self.speculations.get(*at).is_some()
-    }
-
-    /// Whether the schedule has come to a barrier. It takes all records of one time or none.
-    fn is_at_barrier(&self) -> bool {
-        let time = self.unplanned().next().map(|(at, _)| at.hlc);
-        let mut of_time = self.unplanned().take_while(|(at, _)| Some(at.hlc) == time);
-        of_time.any(|record| self.is_barrier(record))
-    }
-
-    /// The records that are neither in the schedule nor taken in. The worker's present record is
-    /// among them, because others wait for what it writes.
-    fn unplanned(&self) -> impl Iterator<Item = &Stamped> {
-        let is_passed = |(at, _): &Stamped| match self.schedule.last() {
-            Some(last) => *at <= last,
-            None => Some(*at) < self.turn,
-        };
-        let batches = self.batches.iter().map(|batch| &batch.records);
-        batches.flat_map(move |records| &records[records.partition_point(is_passed)..])
-    }
-
-    /// Whether all records up to this bound are in the schedule, except for those that were taken
-    /// in.
-    fn is_planned_upto(&self, bound: Hlc) -> bool {
-        let last = self.schedule.last().or(self.turn);
-        let is_below = |(at, _): &(Timestamp, _)| at.hlc <= bound;
-        let of_batch = |batch: &Arc<Batch>| batch.records[..batch.records.partition_point(is_below)].last().cloned();
-        let last_due = self.batches.iter().rev().find_map(of_batch);
-        last_due.is_none_or(|(due, _)| last >= Some(due) && !self.schedule.is_empty())
-    }
-
-    /// Whether there may be a record for a helper that is not in the schedule.
-    fn has_more(&self) -> bool {
-        match self.is_at_barrier() {
-            true => self.next_to_speculate().is_some(),
-            false => self.unplanned().next().is_some(),
-        }
-    }
-
-    /// Adds the next records to the schedule. Returns whether it added any. It stops at a barrier,
-    /// and at a record whose thunk is not registered: the worker will find that record, and handles
-    /// everything from there on.
-    fn plan(&mut self) -> bool {
-        let (mut planned, mut count) = (Vec::<Stamped>::new(), 0);
-        for next in self.unplanned() {
-            let (at, record) = next;
-            if count >= PLANNED_AT_ONCE && planned.last().is_some_and(|(last, _)| last.hlc < at.hlc) {
-                break;
+        let Some(gift) = gift else { return };
+        for receiver in gift.receivers.iter() {
+            if let Some(lane) = self.lanes.get_mut(&receiver) {
+                lane.receive(group, (at, gift.given()), self.budget.received_bytes());
             }
-            if self.is_barrier(next) || lacking(&self.registry, &record.transaction).is_some() {
-                // Evaluation stops before all records of one time or none.
-                planned.retain(|(earlier, _)| earlier.hlc < at.hlc);
-                break;
-            }
-            count += count_of(record);
-            planned.push(next.clone());
         }
-        let is_first = self.schedule.is_empty();
-        self.unfetched.clear();
-        for (at, record) in planned {
-            self.schedule.add(at, Arc::clone(&record));
-            self.unfetched.push(record);
-        }
-        if is_first && let Some(turn) = self.turn {
-            self.schedule.come_to(turn);
-        }
-        !self.unfetched.is_empty()
     }
 }
 
-/// For how many records one counts. The schedule takes time for each key, and helpers do not spare
-/// the worker the writing. So they would only slow down a bulk load.
-fn count_of(record: &Record) -> usize {
-    1 + record.transaction.footprint.len() / KEYS_AS_RECORD
+fn news_of(group: GroupId, output: Output) -> impl Iterator<Item = (GroupId, News)> {
+    let all = [
+        (!output.gifts.is_empty()).then_some(News::Gave(output.gifts)),
+        (!output.prices.is_empty()).then_some(News::Priced(output.prices)),
+        (!output.ended.is_empty()).then_some(News::Ended(output.ended)),
+        (!output.sums.is_empty()).then_some(News::Summed(output.sums)),
+    ];
+    all.into_iter().flatten().map(move |news| (group, news))
 }
 
 impl Task<'_> {
-    /// Notes the result of the evaluation.
-    pub(super) fn end(mut self, computed: Computed) {
+    fn lane<'a>(&self, line: &'a mut Line) -> Option<&'a mut Lane> {
+        let lane = line.lanes.get_mut(&self.group);
+        lane.filter(|lane| lane.generation == self.generation)
+    }
+
+    /// Whether the schedule from which the record has read still stands.
+    pub(super) fn is_current(&self) -> bool {
+        self.lane(&mut self.pipeline.line()).is_some()
+    }
+
+    /// Ends the attempt. Without a result the record waits for another group, or for its turn.
+    pub(super) fn end(&mut self, case: Option<Box<Case>>, result: Option<Computed>) {
         self.has_ended = true;
-        let (settlement, price) = (computed.settlement().clone(), computed.price());
         let mut line = self.pipeline.line();
-        if line.generation != self.generation {
-            return;
+        let Some(lane) = self.lane(&mut line) else { return };
+        lane.running.remove(&self.at);
+        lane.schedule.leave(self.at);
+        match (case, &result) {
+            (Some(case), _) => line.conclude((self.group, self.at), *case, result.as_ref()),
+            (None, Some(computed)) => lane.ahead.push((computed.settlement().clone(), computed.price())),
+            (None, None) => {}
         }
-        line.schedule.end(computed);
-        line.ahead.push((settlement, price));
+        if let Some(computed) = result {
+            line.lane(self.group).schedule.end(computed);
+            line.lane(self.group).on_changed(self.at);
+        }
         self.pipeline.call(&line);
-        if line.is_awaited {
-            self.pipeline.changed.notify_all();
-        }
     }
 }
 
 impl Drop for Task<'_> {
     fn drop(&mut self) {
-        if let Some(speculation) = &self.speculation {
-            return speculation.abandon();
-        }
-        if self.has_ended {
-            return;
-        }
-        let mut line = self.pipeline.line();
-        if line.generation == self.generation {
-            line.schedule.leave(self.at);
-            self.pipeline.changed.notify_all();
+        match &self.speculation {
+            Some(speculation) => speculation.abandon(),
+            None if self.has_ended => {}
+            None => self.end(None, None),
         }
     }
 }

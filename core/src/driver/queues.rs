@@ -2,6 +2,7 @@
 
 use crate::encoding::{Decode, Encode};
 use crate::limits::{READS_WAITING_MAX, STREAM_BYTES_KEPT_MAX, UNSTABLE_BYTES_MAX};
+use crate::protocol::host::Host;
 use crate::protocol::node::Node;
 
 /// How much waits in one queue, and the limit from which on the replica refuses clients.
@@ -39,10 +40,12 @@ pub struct Queues {
 }
 
 impl Queues {
-    /// The queues of a node, and those that the gate before it knows.
-    pub(super) fn of(node: &Node, transactions: Queue, answer_bytes: Queue) -> Self {
-        let (unevaluated, unevaluated_max) = node.records_waiting();
-        let (unreplicated, unflushed) = node.own_bytes_waiting();
+    /// The queues of a process, each in the group where it is longest, and those of its gate.
+    pub(super) fn of(host: &Host, node: &Node, transactions: Queue, answer_bytes: Queue) -> Self {
+        let held = || host.all(node).map(|(_, one)| one).filter(|one| one.logs_records());
+        let (unevaluated, unevaluated_max) = held().map(Node::records_waiting).max().unwrap_or_default();
+        let longest = |all: (usize, usize), one: (usize, usize)| (all.0.max(one.0), all.1.max(one.1));
+        let (unreplicated, unflushed) = held().map(Node::own_bytes_waiting).fold((0, 0), longest);
         Self {
             transactions,
             unevaluated: Queue::new(unevaluated, unevaluated_max),

@@ -23,25 +23,24 @@ use crate::time::Hlc;
 /// A state behind a lock, and whether a watch waits for it to change.
 #[derive(Debug)]
 pub(super) struct Shared<S> {
+    pub(super) id: GroupId,
     state: RwLock<S>,
     /// One of the three constants below.
     news: AtomicU8,
     /// The bytes of the answers of all readers.
     answers: Arc<AnswerLedger>,
     /// How much of the disk each table takes, as of the last flush.
-    table_sizes: Arc<Mutex<TableSizes>>,
+    table_sizes: GroupSizes,
     /// The bound up to which the state may be read without a question to the node.
     published: Arc<Published>,
     /// The batches that are handed out for evaluation.
     pipeline: Arc<Pipeline>,
     /// Set if this is the state of a root group.
     groups: OnceLock<Groups<S>>,
-    /// How much of the disk each of them takes, as of the last flush.
-    group_sizes: GroupSizes,
 }
 
-/// Bytes on disk, by group.
-pub(super) type GroupSizes = Arc<Mutex<BTreeMap<GroupId, u64>>>;
+/// The bytes of each table on disk, by group.
+pub(super) type GroupSizes = Arc<Mutex<BTreeMap<GroupId, TableSizes>>>;
 
 /// The states of the groups that a process holds.
 #[derive(Debug)]
@@ -78,8 +77,9 @@ const PAUSES: [u32; 7] = [1, 2, 4, 8, 16, 32, 64];
 const WHOLE: &str = "the worker panicked while holding the state, so the replica stops";
 
 impl<S> Shared<S> {
-    pub(super) fn new(state: S, pipeline: Arc<Pipeline>) -> Arc<Self> {
+    pub(super) fn new(id: GroupId, state: S, pipeline: Arc<Pipeline>) -> Arc<Self> {
         Arc::new(Self {
+            id,
             state: RwLock::new(state),
             news: AtomicU8::new(UNWANTED),
             answers: AnswerLedger::new(ANSWERS_BYTES_MAX),
@@ -87,7 +87,6 @@ impl<S> Shared<S> {
             published: Published::new(),
             pipeline,
             groups: OnceLock::new(),
-            group_sizes: Arc::default(),
         })
     }
 
@@ -109,10 +108,6 @@ impl<S> Shared<S> {
     /// The layout with which the cluster began; `None` without groups.
     pub(super) fn layout(&self) -> Option<&Arc<Layout>> {
         self.groups.get().map(|groups| &groups.layout)
-    }
-
-    pub(super) fn group_sizes(&self) -> &GroupSizes {
-        &self.group_sizes
     }
 
     pub(super) fn has_groups(&self) -> bool {
@@ -139,14 +134,8 @@ impl<S> Shared<S> {
     /// The same for a range; none without groups.
     pub(super) fn owners(&self, range: &KeyRange) -> Option<Vec<&Self>> {
         let Groups { layout, states, .. } = self.groups.get()?;
-        Some(
-            layout
-                .map()
-                .owners(range)
-                .iter()
-                .map(|group| &*states[&group])
-                .collect(),
-        )
+        let owners = layout.map().owners(range).iter();
+        Some(owners.map(|group| &*states[&group]).collect())
     }
 
     /// The batches that are handed out for evaluation.
@@ -160,7 +149,7 @@ impl<S> Shared<S> {
     }
 
     /// How much of the disk each table takes. The worker notes it, and the driver reports it.
-    pub(super) fn table_sizes(&self) -> &Arc<Mutex<TableSizes>> {
+    pub(super) fn table_sizes(&self) -> &GroupSizes {
         &self.table_sizes
     }
 
@@ -246,20 +235,15 @@ impl<S: ReplicaState> Shared<S> {
         let Some(groups) = self.groups.get() else {
             return self.read().status(id);
         };
-        let (layout, states) = (&groups.layout, groups.held().clone());
         // Nothing is known of a group that is elsewhere.
-        let evaluated = if states.len() < layout.map().all().len() {
-            Hlc::ZERO
-        } else {
-            Hlc::MAX
+        let (evaluated, known) = (Hlc::ZERO, Known::NotYet);
+        let unknown = Status { evaluated, known };
+        let status = |group| {
+            self.group(group)
+                .map_or(Ok(unknown.clone()), |one| one.noted_status(id))
         };
-        states.values().try_fold(
-            Status {
-                evaluated,
-                known: Known::NotYet,
-            },
-            |known, state| Ok(known.and(state.noted_status(id)?)),
-        )
+        let all = groups.layout.map().all().iter().map(status);
+        all.reduce(|all, one| Ok(all?.and(one?))).expect("a map has a group")
     }
 
     /// What a group knows of a transaction, as far as its notes reach. The rest may still be
@@ -280,7 +264,7 @@ mod tests {
 
     #[test]
     fn the_reader_is_told_once_until_it_looks_and_never_while_no_watch_waits() {
-        let shared = Shared::new((), Arc::default());
+        let shared = Shared::new(GroupId::ROOT, (), Arc::default());
         assert!(!shared.has_news(), "nobody watches");
         shared.want_news();
         assert!(shared.has_news());

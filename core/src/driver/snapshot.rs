@@ -9,7 +9,7 @@ use std::cell::Cell;
 use super::call::Page;
 use super::shared::Shared;
 use super::sync::RwLockReadGuard;
-use crate::executor::{DryRun, Pager, SnapshotError};
+use crate::executor::{DryRun, Pager, Schedule, SnapshotError, merged};
 use crate::key::{Direction, Key, KeyRange};
 use crate::query::{Query, Scan};
 use crate::replica::ReplicaState;
@@ -21,7 +21,7 @@ use crate::transaction::{Footprint, Transaction, Versioned};
 /// A snapshot of a shared state.
 pub(super) struct Snapshot<'a, S> {
     shared: &'a Shared<S>,
-    at: Hlc,
+    at: Timestamp,
     look: Look<'a, S>,
     /// Whether the snapshot lies above the last record that was taken in. Then some of its writes
     /// were evaluated before their turn.
@@ -37,14 +37,21 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
     /// The snapshot at `at`. Everything up to `at` must be evaluated, except for records that
     /// cannot change what is read.
     pub(super) fn new(shared: &'a Shared<S>, at: Hlc) -> Self {
-        let is_ahead = !shared.has_groups() && at > shared.read().evaluated();
+        let is_ahead = Some(at) > shared.published().bound();
         Self {
             is_ahead,
             ..Self::applied(shared, at)
         }
     }
 
-    /// The same where every record up to `at` is applied.
+    /// What the record at `at` sees before its turn.
+    pub(super) fn of_record(shared: &'a Shared<S>, at: Timestamp) -> Self {
+        let mut snapshot = Self::applied(shared, at.hlc);
+        (snapshot.at, snapshot.is_ahead) = (at, true);
+        snapshot
+    }
+
+    /// A snapshot up to which every record is applied.
     pub(super) fn applied(shared: &'a Shared<S>, at: Hlc) -> Self {
         Self::seen_by(|shared| Ok(shared.read()), shared, at)
     }
@@ -58,18 +65,22 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         let failure = Cell::new(None);
         Self {
             shared,
-            at,
+            at: Timestamp::last_at(at),
             look,
             is_ahead: false,
             failure,
         }
     }
 
+    fn ahead<T: Default>(&self, owner: &Shared<S>, read: impl FnOnce(&Schedule) -> T) -> Option<T> {
+        self.is_ahead.then(|| owner.pipeline().ask_schedule(owner.id, read))
+    }
+
     fn value(&self, key: &Key) -> Result<Option<Versioned>, SnapshotError> {
-        let stored = || (self.look)(self.shared.owner(key))?.get(self.at, key);
-        match self.is_ahead {
-            true => self.shared.pipeline().value(key, Timestamp::last_at(self.at), stored),
-            false => stored(),
+        let (owner, at) = (self.shared.owner(key), self.at);
+        match self.ahead(owner, |schedule| schedule.written(key, at)).flatten() {
+            Some((timestamp, value)) => Ok(value.map(|value| Versioned { timestamp, value })),
+            None => (self.look)(owner)?.get(at.hlc, key),
         }
     }
 
@@ -79,34 +90,26 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         portion: Portion,
         direction: Direction,
     ) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
-        let stored = |range: &KeyRange| self.stored(range, portion, direction);
-        let pipeline = self.shared.pipeline();
-        match self.is_ahead {
-            true => pipeline.entries((range, portion, direction), Timestamp::last_at(self.at), stored),
-            false => stored(range),
-        }
-    }
-
-    /// The first portion of a range in the versions.
-    fn stored(
-        &self,
-        range: &KeyRange,
-        portion: Portion,
-        direction: Direction,
-    ) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
+        let read = |owner: &'a Shared<S>, range: &KeyRange| {
+            let stored = |rest: &KeyRange| (self.look)(owner)?.scan(self.at.hlc, rest, portion, direction);
+            match self.ahead(owner, |schedule| schedule.written_within(range, self.at)) {
+                Some(written) if !written.is_empty() => merged(&written, (range, portion, direction), stored),
+                _ => stored(range),
+            }
+        };
         let Some(owners) = self.shared.owners(range) else {
-            return (self.look)(self.shared)?.scan(self.at, range, portion, direction);
+            return read(self.shared, range);
         };
         let mut found = Vec::new();
         for owner in owners {
-            found.extend((self.look)(owner)?.scan(self.at, &range.of_users(), portion, direction)?);
+            found.extend(read(owner, &range.of_users())?);
         }
         Ok(portion.of_unordered(found, direction))
     }
 
     /// Reads keys and ranges, as far as the pager has room.
     pub(super) fn read(&self, query: &Query, pager: &mut Pager) -> Result<Page, SnapshotError> {
-        let ((found, end), at) = (pager.read(self, query), self.at);
+        let ((found, end), at) = (pager.read(self, query), self.at.hlc);
         self.checked(Page { at, found, end })
     }
 
@@ -124,10 +127,10 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
     ) -> Result<Option<DryRun>, SnapshotError> {
         if Resolve::is(&transaction.thunk) {
             // This thunk looks only at outcomes, which no view shows.
-            let tried = self.shared.read().dry_run(transaction, self.at)?;
+            let tried = self.shared.read().dry_run(transaction, self.at.hlc)?;
             return Ok(tried.ok());
         }
-        let tried = registry.try_out(transaction, Timestamp::last_at(self.at), self);
+        let tried = registry.try_out(transaction, self.at, self);
         self.checked(tried.map(DryRun::from).ok())
     }
 

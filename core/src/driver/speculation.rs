@@ -132,6 +132,11 @@ impl Speculations {
         self.waiting.remove(&at)
     }
 
+    /// Keeps the speculation of a record that has had its turn, and waits.
+    pub(super) fn put_back(&mut self, at: Timestamp, speculation: Option<Arc<Speculation>>) {
+        self.waiting.extend(speculation.map(|one| (at, one)));
+    }
+
     /// Notes whether a speculation was adopted.
     pub(super) fn judge(&mut self, is_adopted: bool) {
         self.depth = match is_adopted {

@@ -1,10 +1,8 @@
 //! The status of a replica, as the replica reports it.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use crate::encoding::{Decode, Encode};
-use crate::protocol::host::Host;
 
 use super::latencies::Latencies;
 use super::queues::Queues;
@@ -12,11 +10,10 @@ use super::refusals::Refusals;
 use super::traces::Stages;
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::protocol::hello::{Chain, Unwelcome};
-use crate::protocol::node::{Counters, Node, Rest, Standing};
+use crate::protocol::node::{Counters, Rest, Standing};
 use crate::protocol::{Divergence, Placement, Trace};
 use crate::store::TableSizes;
-use crate::thunk::Registry;
-use crate::time::{Hlc, Now, Timestamp, WallTime};
+use crate::time::{Hlc, WallTime};
 use crate::transaction::ThunkId;
 
 /// The status of a replica.
@@ -96,8 +93,8 @@ pub struct ReplicaStatus {
     pub flushes: Latencies,
     /// How much of the disk each table takes, as of the last flush. The driver sets it.
     pub tables: TableSizes,
-    /// The groups that own keys, ascending; empty without groups. With groups, the epoch, the
-    /// bounds and the counters above are those of the root group.
+    /// The groups that own keys, ascending; empty without groups. With groups, the epoch and the
+    /// bounds above are those of the root group.
     pub groups: Vec<GroupStatus>,
 }
 
@@ -142,107 +139,4 @@ pub struct GroupLoad {
     pub stored_bytes: Option<u64>,
     /// The groups with which it may share no transactions, because their results have differed.
     pub differs_from: Vec<GroupId>,
-}
-
-/// How `node` stands, in the process whose root group has `root`.
-fn standing_of(node: &Node, root: &Node, (is_full, long): (bool, Option<(Timestamp, Duration)>), now: Now) -> Standing {
-    match node.standing_beside(root, now.monotonic) {
-        // Without room a run of the node cannot begin, even if all peers answer.
-        Standing::Serving | Standing::Starting { .. } if is_full => Standing::Full,
-        standing @ (Standing::Serving | Standing::Behind { .. }) => {
-            let long = long.and_then(|(record, lasts)| Some((node.transaction_at(record)?, record, lasts)));
-            long.map_or(standing, |(transaction, at, lasts)| Standing::Evaluating {
-                at,
-                id: transaction.id,
-                thunk: transaction.submitted_thunk(),
-                seconds: lasts.as_secs(),
-            })
-        }
-        standing => standing,
-    }
-}
-
-impl ReplicaStatus {
-    /// The status of `node`, whose thunks are those of `registry`. The pair says whether its log
-    /// has no room, and which record has been evaluated for long.
-    pub(super) fn of(
-        node: &Node,
-        registry: &Registry,
-        (is_full, long): (bool, Option<(Timestamp, Duration)>),
-        now: Now,
-    ) -> Self {
-        let membership = node.membership();
-        let lacking = registry
-            .ids()
-            .map(|thunk| (thunk.clone(), node.lacking(thunk, now.monotonic)));
-        Self {
-            node: node.id(),
-            genesis: node.genesis(),
-            epoch: membership.epoch,
-            members: membership.members.clone(),
-            coordinators: membership.coordinators.clone(),
-            placement: membership.placement.clone(),
-            watermark: node.watermark(),
-            evaluated: node.evaluated(),
-            blocked: node.blocked_by().cloned(),
-            thunks: registry.ids().cloned().collect(),
-            lacking: lacking.filter(|(_, nodes)| !nodes.is_empty()).collect(),
-            divergence: node.quarantine().cloned(),
-            standing: standing_of(node, node, (is_full, long), now),
-            now: node.time(now),
-            resting: node.resting(now.monotonic),
-            refused: node.refused_peers().collect(),
-            one_way_us: node
-                .distances()
-                .map(|(peer, one_way)| (peer, one_way.as_micros() as u64))
-                .collect(),
-            clock_ahead_ms: node.clock_ahead_ms(now),
-            clocks_ahead_ms: node.clocks_ahead_ms().collect(),
-            coordinators_reached: node.coordinators_reached().collect(),
-            certificate_ends_unix_s: None,
-            counters: *node.counters(),
-            records_bytes_kept: node.records_bytes_kept() as u64,
-            refusals: Refusals::default(),
-            queues: Queues::default(),
-            transactions: Latencies::default(),
-            stages: Stages::default(),
-            slowest: Vec::new(),
-            strict_reads: Latencies::default(),
-            syncs: Latencies::default(),
-            flushes: Latencies::default(),
-            tables: TableSizes::default(),
-            groups: Vec::new(),
-        }
-    }
-
-    /// Adds the groups of a host to the status of its root group. What stops one of them counts for
-    /// the replica.
-    pub(super) fn add_groups(&mut self, host: &Host, root: &Node, long: Option<(Timestamp, Duration)>, now: Now) {
-        for (group, node) in host.nodes() {
-            let standing = standing_of(node, root, (false, long), now);
-            let comes_first = match (&self.standing, &standing) {
-                // A later record may wait for this one at another replica.
-                (Standing::Blocked(known), Standing::Blocked(stop)) => stop.at < known.at,
-                (Standing::Behind { .. }, Standing::Blocked(_) | Standing::Evaluating { .. }) => true,
-                (known, _) => *known == Standing::Serving,
-            };
-            if comes_first && node.is_member() {
-                self.standing = standing;
-            }
-            self.blocked = self.blocked.take().or(node.blocked_by().cloned());
-            self.divergence = self.divergence.take().or(node.quarantine().cloned());
-            self.records_bytes_kept += node.records_bytes_kept() as u64;
-            let membership = node.membership();
-            self.groups.push(GroupStatus {
-                group,
-                epoch: membership.epoch,
-                members: membership.members.clone(),
-                coordinators: membership.coordinators.clone(),
-                watermark: node.watermark(),
-                evaluated: node.evaluated(),
-                records: node.counters().evaluated,
-                is_available: host.is_available(group, root, now.monotonic),
-            });
-        }
-    }
 }

@@ -58,15 +58,7 @@ impl Replica<MemoryState> {
 impl<S: ReplicaState> Replica<S> {
     fn new(state: S, policy: Policy) -> Self {
         let id = NodeId::new(1);
-        let config = NodeConfig {
-            id,
-            cluster: ClusterId::new(1),
-            genesis: crate::thunk::Level::CURRENT.genesis(1),
-            storage: StorageId::new(1),
-            start: Start::AtOnce,
-            profile: Profile::lan(),
-            seed: 1,
-        };
+        let config = config(id);
         let membership = Membership::new(Epoch::FIRST, vec![id], vec![id]).unwrap();
         let gate = Gate::new(2);
         let Ok((log, _)) = ReplicaLog::open(MemoryLog::default(), 1 << 10, &mut |_| {});
@@ -475,4 +467,34 @@ fn a_part_that_fails_halts_the_replica_and_says_why() {
     let mut replica = Replica::in_memory(Policy::default());
     replica.step([Input::Failed("the log cannot be written".to_owned())]);
     assert_eq!(replica.halted.as_deref(), Some("the log cannot be written"));
+}
+
+fn config(id: NodeId) -> NodeConfig {
+    NodeConfig {
+        id,
+        cluster: ClusterId::new(1),
+        genesis: crate::thunk::Level::CURRENT.genesis(1),
+        storage: StorageId::new(1),
+        start: Start::AtOnce,
+        profile: Profile::lan(),
+        seed: 1,
+    }
+}
+
+#[test]
+fn the_log_is_pruned_only_between_the_steps_of_a_host() {
+    use crate::groups::{GroupMap, Layout};
+    let (id, mut policy) = (NodeId::new(1), Policy::default());
+    policy.prune_bytes = 0;
+    let mut replica = Replica::new(MemoryState::new(Arc::default()), policy);
+    let layout = Layout::new(GroupMap::new(2, []).unwrap(), |_| vec![id]).unwrap();
+    replica.driver = Driver::new(config(id), Shape::Groups(Arc::new(layout)), None, policy, Gate::new(2));
+    let prunes = [Input::Load(Arc::default()), Input::Wake].map(|input| {
+        let mut effects = Vec::new();
+        replica.driver.step(replica.now(), input, &mut effects);
+        effects
+            .iter()
+            .any(|one| matches!(one, Effect::Write(Write::Prune { .. })))
+    });
+    assert_eq!(prunes, [false, true]);
 }

@@ -50,7 +50,7 @@ pub struct Trial {
     /// The keys and the ranges of which every row is here.
     keys: BTreeSet<Key>,
     ranges: Vec<KeyRange>,
-    bytes: usize,
+    pub(super) bytes: usize,
     runs: usize,
     missed: RefCell<Query>,
     /// The result, once a run has missed nothing.

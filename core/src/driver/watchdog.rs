@@ -38,6 +38,8 @@ pub(super) struct Watchdog {
     /// Since when the worker is at its batch, and at its record.
     batch_since: Monotonic,
     turn_since: Monotonic,
+    /// Whether it was held up by one record at the last look.
+    pub(super) is_at_one: bool,
 }
 
 impl Watchdog {
@@ -79,7 +81,7 @@ impl Watchdog {
     /// Looks at the worker's progress. Returns whether its batch takes so long that callers should
     /// be told of what is already evaluated.
     pub(super) fn is_held_up(&mut self, now: Monotonic) -> bool {
-        if self.out.is_empty() || now < self.looked_at.plus(LOOK_EVERY) {
+        if now < self.looked_at.plus(LOOK_EVERY) {
             return false;
         }
         let before = std::mem::replace(&mut self.look, self.pipeline.look());
@@ -90,14 +92,10 @@ impl Watchdog {
         if self.look.turn != before.turn {
             self.turn_since = now;
         }
-        let is_at_one = self.look.turn.is_some() && now.since(self.turn_since) >= HELD_UP_AFTER;
-        self.pipeline.hold_up(is_at_one);
-        is_at_one || self.look.is_costly && now.since(self.batch_since) >= HELD_UP_AFTER
-    }
-
-    /// Looks which record the worker evaluates, even if no batch is out: groups have their own.
-    pub(super) fn look_at_groups(&mut self) {
-        self.look.turn = self.pipeline.turn();
+        self.is_at_one = self.look.turn.is_some() && now.since(self.turn_since) >= HELD_UP_AFTER;
+        self.pipeline.hold_up(self.is_at_one);
+        self.is_at_one
+            || self.look.is_costly && self.look.batch.is_some() && now.since(self.batch_since) >= HELD_UP_AFTER
     }
 
     /// Whether to check now which reads can be answered. `waiting` is the number of waiting reads:
@@ -135,6 +133,7 @@ impl Watchdog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::GroupId;
     use crate::time::at;
 
     fn watched() -> (Watchdog, Arc<Pipeline>) {
@@ -154,12 +153,12 @@ mod tests {
             watchdog.remarkable(now).map(|(record, _)| record)
         };
         assert_eq!(told(1), None);
-        assert!(pipeline.hold(at(1)));
+        assert!(pipeline.hold(GroupId::ROOT, at(1)));
         assert_eq!([told(100), told(2_099), told(2_100)], [None, None, Some(at(1))]);
         assert_eq!([told(4_000), told(4_100)], [None, Some(at(1))]);
-        assert!(pipeline.hold(at(2)));
+        assert!(pipeline.hold(GroupId::ROOT, at(2)));
         assert_eq!(told(9_000), None, "another one has just begun");
-        pipeline.finish(at(9).hlc, false);
+        pipeline.finish(GroupId::ROOT, at(9).hlc, true);
         assert_eq!(told(20_000), None);
     }
 
@@ -168,11 +167,11 @@ mod tests {
         let (mut watchdog, pipeline) = watched();
         let mut is_held_up = |ms: u64| watchdog.is_held_up(Monotonic(ms * 1_000));
         for ms in 1..100 {
-            assert!(pipeline.hold(at(ms)));
+            assert!(pipeline.hold(GroupId::ROOT, at(ms)));
             assert!(!is_held_up(ms));
         }
         assert_eq!([is_held_up(108), is_held_up(109)], [false, true]);
-        pipeline.finish(at(99).hlc, false);
+        pipeline.finish(GroupId::ROOT, at(99).hlc, true);
         assert!(!is_held_up(200));
     }
 

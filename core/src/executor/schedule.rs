@@ -19,7 +19,7 @@ use crate::key::{Direction, Key, KeyRange, Value};
 use crate::query::{Query, Scan};
 use crate::store::Portion;
 use crate::thunk::{Resolve, Wrapped};
-use crate::time::Timestamp;
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, Record, Transaction, Versioned};
 
 /// The record that has its turn and those behind it, as far as they were added.
@@ -43,9 +43,9 @@ pub struct Schedule {
     order: Option<Timestamp>,
 }
 
-/// What a record of a group may touch there.
+/// What a record may touch at one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(crate) enum Role {
     /// What its footprint declares.
     Declared,
     /// Only the outcome of its id.
@@ -104,11 +104,6 @@ impl Schedule {
         !self.ready.is_empty()
     }
 
-    /// The records that can be evaluated now, ascending.
-    pub(super) fn ready(&self) -> impl Iterator<Item = Timestamp> {
-        self.ready.iter().copied()
-    }
-
     /// Whether the record at `at` is being evaluated.
     pub fn is_running(&self, at: Timestamp) -> bool {
         matches!(self.stage(at), Some(Stage::Running))
@@ -130,7 +125,7 @@ impl Schedule {
         self.add_as(at, record, Role::Declared);
     }
 
-    pub(super) fn add_as(&mut self, at: Timestamp, record: Arc<Record>, role: Role) {
+    pub(crate) fn add_as(&mut self, at: Timestamp, record: Arc<Record>, role: Role) {
         assert!(self.last().is_none_or(|last| last < at), "{at} is added out of order");
         let transaction = &record.transaction;
         let none = Footprint::new();
@@ -185,6 +180,20 @@ impl Schedule {
         let slot = self.slot(first).expect("what is ready is planned");
         slot.stage = Stage::Running;
         Some((first, Arc::clone(&slot.record)))
+    }
+
+    /// The same, unless that record lies above `upto`.
+    pub(crate) fn take_upto(&mut self, upto: Hlc) -> Option<(Timestamp, Arc<Record>)> {
+        self.ready.first().filter(|first| first.hlc <= upto)?;
+        self.take()
+    }
+
+    /// Lets a record that was [given back](Schedule::leave) be taken again.
+    pub(crate) fn wake(&mut self, at: Timestamp) {
+        let is_left = |slot: &mut Slot| slot.waits_for == 0 && matches!(slot.stage, Stage::Planned);
+        if self.slot(at).is_some_and(is_left) {
+            self.ready.insert(at);
+        }
     }
 
     /// Ends the evaluation of a record that was [taken](Schedule::take).

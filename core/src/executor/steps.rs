@@ -31,7 +31,7 @@ use crate::transaction::{Abort, Content, Ended, Outcome, Record, Settlement, Thu
 const COLLECT_EVERY: Duration = Duration::from_secs(4);
 
 /// How many records are announced to the versions before they are evaluated.
-pub(super) const EXPECTED: usize = 32;
+const EXPECTED: usize = 32;
 
 /// How far the evaluation of a batch has come.
 #[derive(Debug)]
@@ -93,7 +93,7 @@ impl BatchRun<'_> {
     }
 
     /// Stops evaluation before every record of this time.
-    fn block(&mut self, at: Timestamp, thunk: ThunkId) {
+    pub(crate) fn block(&mut self, at: Timestamp, thunk: ThunkId) {
         self.blocked = Some(thunk);
         self.cut_before(at);
     }
@@ -233,7 +233,7 @@ impl<V: Versions> SerialExecutor<V> {
         BatchRun {
             batch,
             next: batch.records.partition_point(|(timestamp, _)| *timestamp <= self.last),
-            settled: Vec::with_capacity(batch.records.len()),
+            settled: Vec::new(),
             upto: batch.upto,
             blocked: None,
             journal: Journal::default(),
@@ -259,10 +259,7 @@ impl<V: Versions> SerialExecutor<V> {
     ) -> Option<Computed> {
         let rest = &run.batch.records[run.next..];
         let (timestamp, record) = rest.first()?;
-        // The keys of a single record gain little from being fetched side by side.
-        if run.next.is_multiple_of(EXPECTED) && rest.len() > 1 {
-            self.fetch(rest.iter().take(EXPECTED).map(|(_, record)| record));
-        }
+        self.fetch_ahead(run);
         run.next += 1;
         // A bound covers every record of its time, so evaluation stops before all of them or none.
         if let Some(thunk) = self.lacking_at(rest, &run.journal) {
@@ -277,6 +274,15 @@ impl<V: Versions> SerialExecutor<V> {
                 run.block(*timestamp, unknown.thunk);
                 None
             }
+        }
+    }
+
+    /// Announces the keys of the next records of a run, now and then.
+    pub(crate) fn fetch_ahead(&self, run: &BatchRun<'_>) {
+        let rest = &run.batch.records[run.next..];
+        // The keys of a single record gain little from being fetched side by side.
+        if run.next.is_multiple_of(EXPECTED) && rest.len() > 1 {
+            self.fetch(rest.iter().take(EXPECTED).map(|(_, record)| record));
         }
     }
 
@@ -406,15 +412,28 @@ impl<V: Versions> SerialExecutor<V> {
         if let Some(computed) = self.compute_unevaluated(at, transaction) {
             return Ok(computed);
         }
-        if let Some(effects) = journal.recall(at, transaction) {
-            return Ok(Computed::evaluated(at, transaction, effects));
-        }
         let view = self.view(at);
-        let effects = known(&view).map_or_else(|| self.registry().evaluate(transaction, at, &view), Ok)?;
+        let effects = self.effects((at, transaction), journal, &view, || known(&view))?;
+        Ok(Computed::evaluated(at, transaction, effects))
+    }
+
+    /// What a thunk does over `view`. It runs only if neither the journal nor `known` has the
+    /// effects.
+    pub(crate) fn effects(
+        &self,
+        (at, transaction): (Timestamp, &Transaction),
+        journal: &Journal,
+        view: &dyn View,
+        known: impl FnOnce() -> Option<Effects>,
+    ) -> Result<Effects, UnknownThunk> {
+        if let Some(effects) = journal.recall(at, transaction) {
+            return Ok(effects);
+        }
+        let effects = known().map_or_else(|| self.registry().evaluate(transaction, at, view), Ok)?;
         if self.versions.failure().is_none() {
             journal.note(at, transaction, &effects);
         }
-        Ok(Computed::evaluated(at, transaction, effects))
+        Ok(effects)
     }
 
     /// Returns the result of a record whose thunk need not run. An id that is too old is refused,

@@ -75,10 +75,7 @@ impl Forwarding {
     pub(crate) fn check_capacity(&self, limit: usize) -> Result<(), Refusal> {
         match self.transactions.len() + self.reads.len() < limit {
             true => Ok(()),
-            false => Err(Refusal::Overloaded {
-                what: "forwarded requests wait for a coordinator".into(),
-                limit,
-            }),
+            false => Err(Refusal::overloaded("forwarded requests wait for a coordinator", limit)),
         }
     }
 

@@ -389,3 +389,16 @@ pub enum Reply {
     /// The transaction may take effect, or may not. Ask another node for its outcome by its id.
     Unknown(Doubt),
 }
+
+impl Refusal {
+    pub(crate) fn overloaded(what: &'static str, limit: usize) -> Self {
+        let what = what.into();
+        Self::Overloaded { what, limit }
+    }
+}
+
+impl Reply {
+    pub(crate) fn to(self, request: RequestId) -> Effect {
+        Effect::Reply { request, reply: self }
+    }
+}

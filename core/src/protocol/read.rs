@@ -43,10 +43,7 @@ impl Reads {
     /// Checks that there is room for another read.
     pub(crate) fn check_capacity(&self) -> Result<(), Refusal> {
         if self.waiting.len() >= READS_WAITING_MAX {
-            return Err(Refusal::Overloaded {
-                what: "reads wait for their snapshot".into(),
-                limit: READS_WAITING_MAX,
-            });
+            return Err(Refusal::overloaded("reads wait for their snapshot", READS_WAITING_MAX));
         }
         Ok(())
     }

@@ -3,17 +3,39 @@
 //! The coordinator answers a client once its own replica has evaluated the transaction.
 
 use std::collections::BTreeMap;
+use std::ops::RangeBounds;
+use std::sync::Arc;
 
 use super::{Refusal, Reply};
+use crate::groups::Route;
 use crate::id::{NodeId, RequestId};
 use crate::limits::{STREAM_BYTES_KEPT_MAX, UNSTABLE_BYTES_MAX};
 use crate::time::Hlc;
-use crate::transaction::Settlement;
+use crate::transaction::{Record, Settlement};
 
 /// The requests that wait, by the timestamps of their transactions.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Submissions {
-    waiting: BTreeMap<Hlc, RequestId>,
+    waiting: BTreeMap<Hlc, Submission>,
+}
+
+/// A caller that waits.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Submission {
+    pub(crate) request: RequestId,
+    /// `None` if its record goes into the root group's stream, which keeps it.
+    pub(crate) routed: Option<Box<Routed>>,
+}
+
+/// What it takes to issue a transaction in other groups, and to issue it again.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Routed {
+    pub(crate) record: Arc<Record>,
+    pub(crate) route: Route,
+    /// Whether an earlier record of it may have taken effect. Then it cannot be refused.
+    pub(crate) is_doubtful: bool,
+    /// The bytes that its thunk has touched, if they are many.
+    pub(crate) price: Option<u64>,
 }
 
 impl Submissions {
@@ -41,10 +63,7 @@ impl Submissions {
             ("bytes of records wait to be flushed", kept_bytes, STREAM_BYTES_KEPT_MAX),
         ];
         match bounds.into_iter().find(|(_, used, limit)| used >= limit) {
-            Some((what, _, limit)) => Err(Refusal::Overloaded {
-                what: what.into(),
-                limit,
-            }),
+            Some((what, _, limit)) => Err(Refusal::overloaded(what, limit)),
             None => Ok(()),
         }
     }
@@ -55,8 +74,8 @@ impl Submissions {
     }
 
     /// Makes `request` wait for the transaction at `hlc`.
-    pub(crate) fn wait(&mut self, hlc: Hlc, request: RequestId) {
-        let before = self.waiting.insert(hlc, request);
+    pub(crate) fn wait(&mut self, hlc: Hlc, request: RequestId, routed: Option<Box<Routed>>) {
+        let before = self.waiting.insert(hlc, Submission { request, routed });
         assert!(before.is_none(), "two transactions at {hlc}");
     }
 
@@ -70,7 +89,7 @@ impl Submissions {
             .into_iter()
             .filter(move |settlement| settlement.record.node == own);
         of_own.filter_map(|settlement| {
-            let request = self.waiting.remove(&settlement.record.hlc)?;
+            let request = self.waiting.remove(&settlement.record.hlc)?.request;
             Some((request, Reply::Settled(settlement)))
         })
     }
@@ -78,18 +97,23 @@ impl Submissions {
     /// Removes and returns the requests that wait for transactions at or below `bound`. This node
     /// will not see their outcomes.
     pub(crate) fn cover(&mut self, bound: Hlc) -> impl Iterator<Item = RequestId> {
-        let above = self.waiting.split_off(&bound.next());
-        std::mem::replace(&mut self.waiting, above).into_values()
+        let covered = self.waiting.extract_if(..=bound, |_, one| one.routed.is_none());
+        covered.map(|(_, one)| one.request)
     }
 
-    /// Removes and returns the request that waits for the transaction at `hlc`. That record is
-    /// void, and the transaction will get another timestamp.
-    pub(crate) fn take(&mut self, hlc: Hlc) -> Option<RequestId> {
+    /// The transactions in other groups whose timestamps lie in `range`.
+    pub(crate) fn routed(&mut self, range: impl RangeBounds<Hlc>) -> impl Iterator<Item = &mut Routed> {
+        let within = self.waiting.range_mut(range);
+        within.filter_map(|(_, one)| one.routed.as_deref_mut())
+    }
+
+    /// Removes and returns the request that waits for the transaction at `hlc`.
+    pub(crate) fn take(&mut self, hlc: Hlc) -> Option<Submission> {
         self.waiting.remove(&hlc)
     }
 
     /// Removes and returns every request that waits. This node will not see the outcomes.
     pub(crate) fn abandon(&mut self) -> impl Iterator<Item = RequestId> {
-        std::mem::take(&mut self.waiting).into_values()
+        std::mem::take(&mut self.waiting).into_values().map(|one| one.request)
     }
 }

@@ -43,6 +43,8 @@ pub struct Recent {
     /// Each with its weight, so that an old record need not be loaded to weigh it.
     records: VecDeque<(Timestamp, Arc<Record>, usize)>,
     bytes: usize,
+    /// How many replicas of the process share the limit in bytes.
+    pub(crate) shared_by: usize,
 }
 
 impl Recent {
@@ -57,9 +59,10 @@ impl Recent {
                 self.records.push_back((*timestamp, Arc::clone(record), weight));
             }
         }
+        let bytes_max = RECENT_BYTES_MAX / self.shared_by.max(1);
         let oldest = upto.minus(DIGEST_INTERVAL * RECENT_INTERVALS);
         while let Some((timestamp, _, weight)) = self.records.front()
-            && (timestamp.hlc < oldest || self.bytes > RECENT_BYTES_MAX || self.records.len() > RECENT_RECORDS_MAX)
+            && (timestamp.hlc < oldest || self.bytes > bytes_max || self.records.len() > RECENT_RECORDS_MAX)
         {
             self.bytes -= weight;
             self.records.pop_front();

@@ -203,8 +203,13 @@ impl Notes {
     }
 
     /// Whether the records of this time are noted one by one.
-    pub(crate) fn is_careful_at(&self, time: Hlc) -> bool {
+    fn is_careful_at(&self, time: Hlc) -> bool {
         time <= self.note.careful_upto
+    }
+
+    /// No record above this bound has crashed an earlier process.
+    pub(crate) fn suspected_upto(&self) -> Hlc {
+        self.deadly().map(|at| at.hlc).fold(self.note.careful_upto, Hlc::max)
     }
 
     /// The records before which evaluation stops, because they have ended the process repeatedly.
@@ -222,16 +227,11 @@ impl Notes {
         self.write(UnderWay::Nothing);
     }
 
-    /// Notes that the evaluation of a batch up to this bound is about to begin.
-    pub(crate) fn begin(&mut self, upto: Hlc) {
-        self.write(UnderWay::Batch(upto.max(self.ahead)));
-    }
-
     /// Notes that a record up to this bound is about to be evaluated before its turn.
     pub(crate) fn begin_ahead(&mut self, upto: Hlc) {
-        if upto > self.ahead {
-            self.ahead = upto;
-            self.write(UnderWay::Batch(upto));
+        if upto > self.ahead || self.note.under_way == UnderWay::Nothing {
+            self.ahead = upto.max(self.ahead);
+            self.write(UnderWay::Batch(self.ahead));
         }
     }
 
@@ -272,31 +272,39 @@ impl Notes {
         }
     }
 
-    /// Notes that everything up to this bound is evaluated and about to be reported.
-    pub(crate) fn end(&mut self, upto: Hlc) {
-        let except = Vec::new();
-        self.end_groups([(GroupId::ROOT, Reach { upto, except })]);
+    /// Notes what each of these groups has evaluated and is about to report, while the worker
+    /// rests.
+    pub(crate) fn end(&mut self, evaluated: Vec<(GroupId, Reach)>) {
+        self.acquit();
+        let under_way = match evaluated.iter().all(|(_, reach)| reach.upto < self.ahead) {
+            true => UnderWay::Batch(self.ahead),
+            false => UnderWay::Nothing,
+        };
+        if self.join(evaluated) || self.note.under_way != under_way {
+            self.write(under_way);
+        }
     }
 
-    /// The same for what each of these groups has evaluated.
-    pub(crate) fn end_groups(&mut self, evaluated: impl IntoIterator<Item = (GroupId, Reach)>) {
+    /// The same while the worker is at a record.
+    pub(crate) fn reach(&mut self, evaluated: Vec<(GroupId, Reach)>) {
+        if self.join(evaluated) {
+            self.write(self.note.under_way);
+        }
+    }
+
+    /// Returns whether the note has changed.
+    fn join(&mut self, evaluated: Vec<(GroupId, Reach)>) -> bool {
         self.write_journal();
-        self.acquit();
-        let (mut is_changed, mut highest) = (false, Hlc::ZERO);
+        let mut is_changed = false;
         for (group, reach) in evaluated {
             self.note.ends.retain(|(at, of), _| *of != group || !reach.covers(*at));
             let reached = self.note.reached.entry(group).or_default();
             let before = (reached.upto, reached.except.len());
             reached.join(&reach);
             is_changed |= before != (reached.upto, reached.except.len());
-            highest = highest.max(reach.upto);
         }
         self.trim();
-        if self.ahead > highest {
-            self.write(UnderWay::Batch(self.ahead));
-        } else if is_changed || self.note.under_way != UnderWay::Nothing {
-            self.write(UnderWay::Nothing);
-        }
+        is_changed
     }
 
     /// Keeps the lowest exceptions. Later records may wait for these, but not the other way round.
@@ -317,15 +325,10 @@ impl Notes {
         self.doomed.extend(is_doomed.then_some(record));
     }
 
-    /// Whether a simulated process is to end in some record.
-    pub(crate) fn is_doomed(&self) -> bool {
-        !self.doomed.is_empty()
-    }
-
     /// Whether a [doomed](Notes::doom) record was begun.
     #[cfg(feature = "planted")]
     pub(crate) fn has_ended(&self) -> bool {
-        self.is_doomed() && self.file.is_none()
+        !self.doomed.is_empty() && self.file.is_none()
     }
 
     fn write(&mut self, under_way: UnderWay) {
@@ -351,10 +354,10 @@ mod tests {
     /// Evaluates a batch of the records 1 to 9, and ends at the record `deadly`. Returns how many
     /// records were begun.
     fn evaluate(notes: &mut Notes, deadly: u64) -> u64 {
-        notes.begin(at(9).hlc);
+        notes.write(UnderWay::Batch(at(9).hlc));
         for record in 1..=9 {
             if notes.deadly().next() == Some(at(record)) {
-                notes.end(at(record - 1).hlc);
+                notes.end(through(record - 1));
                 return record - 1;
             }
             notes.begin_record((at(record), GroupId::ROOT), at(9).hlc);
@@ -362,8 +365,13 @@ mod tests {
                 return record;
             }
         }
-        notes.end(at(9).hlc);
+        notes.end(through(9));
         9
+    }
+
+    fn through(record: u64) -> Vec<(GroupId, Reach)> {
+        let (upto, except) = (at(record).hlc, Vec::new());
+        vec![(GroupId::ROOT, Reach { upto, except })]
     }
 
     #[test]
@@ -394,7 +402,7 @@ mod tests {
             // Another replica ends the process, before this one has begun or while it evaluates an
             // earlier batch.
             drop(Notes::open(&disk));
-            Notes::open(&disk).begin(at(1).hlc);
+            Notes::open(&disk).write(UnderWay::Batch(at(1).hlc));
         }
         assert_eq!(Notes::open(&disk).deadly().next(), Some(at(5)));
     }
@@ -432,7 +440,7 @@ mod tests {
         assert!(notes.reached().covers(at(5)));
         notes.condemn(at(3), at(2).hlc);
         assert!(!notes.reached().covers(at(3)));
-        notes.end(at(4).hlc);
+        notes.end(through(4));
         assert_eq!(notes.reached().except, []);
     }
 
@@ -444,7 +452,7 @@ mod tests {
         }
         let mut notes = Notes::open(&disk);
         // What the root group passes says nothing of the other groups.
-        notes.end(at(9).hlc);
+        notes.end(through(9));
         assert!(notes.deadly().eq([at(3), at(7)]));
     }
 
@@ -453,7 +461,7 @@ mod tests {
         let disk = SimulatedDisk::new(1);
         let report = |upto: u64, waiting: Vec<u64>| {
             let except = waiting.into_iter().map(at).collect();
-            Notes::open(&disk).end_groups([(
+            Notes::open(&disk).end(vec![(
                 GroupId::FIRST,
                 Reach {
                     upto: at(upto).hlc,

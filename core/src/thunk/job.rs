@@ -121,7 +121,7 @@ pub struct Job {
     pub due: Hlc,
     /// The time between two runs, if it recurs.
     pub period: Option<Duration>,
-    /// How often this run was put off because a member lacked the thunk.
+    /// How often this run was put off because a member lacked the thunk, or its keys changed.
     pub postponed: u32,
 }
 
@@ -168,7 +168,7 @@ pub struct Failure {
     pub at: Hlc,
     /// Why it failed.
     pub error: String,
-    /// Whether this run is tried again, because it only lacked its thunk.
+    /// Whether this run is tried again, because it only lacked its thunk or its keys.
     pub will_retry: bool,
     /// How often it has failed.
     pub count: u64,

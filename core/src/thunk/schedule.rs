@@ -182,7 +182,7 @@ fn job_of<T: Serialize + DeserializeOwned>(
 pub(crate) struct RunFailed {
     pub(crate) run: Run,
     pub(crate) error: String,
-    /// Whether the thunk was not evaluated because a member lacks it. The run is then tried again.
+    /// Whether the run is tried again, because a member lacks its thunk or its keys were not found.
     pub(crate) lacks_code: bool,
 }
 

@@ -94,7 +94,7 @@ fn draw_ways(scenario: &mut Scenario, random: &mut Stream) {
     scenario.faults.hosts_live = random.chance(0.5);
     // Helpers speculate only while a transaction takes long.
     let slow_share = if scenario.workload.kind.is_open() { 0.75 } else { 0.25 };
-    if random.chance(slow_share) && scenario.world.groups.is_none() {
+    if random.chance(slow_share) {
         let (last_s, nodes) = (
             scenario.faults.until_s.unwrap_or(scenario.world.load_s),
             scenario.first_members(),

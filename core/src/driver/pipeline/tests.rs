@@ -21,16 +21,16 @@ fn what_the_worker_evaluates_while_it_waits_for_a_helper_is_told_as_its_record()
     let (records, upto) = (vec![record(1), record(2)], at(9).hlc);
     let batch = Arc::new(Batch { records, upto });
     pipeline.push(Arc::clone(&batch));
-    pipeline.begin(&batch, Some(at(1)));
+
     pipeline.hold_up(true);
-    let of_helper = pipeline.take().expect("the first record");
-    assert!(!pipeline.hold(at(1)), "the helper has it");
-    let of_worker = pipeline.await_turn(at(1)).expect("the second record");
+    let of_helper = pipeline.take(false).expect("the first record");
+    assert!(!pipeline.hold(GroupId::ROOT, at(1)), "the helper has it");
+    let of_worker = pipeline.await_turn(GroupId::ROOT, at(1)).expect("the second record");
     assert_eq!((of_helper.at, of_worker.at), (at(1), at(2)));
     assert_eq!([pipeline.turn(), pipeline.look().turn], [Some(at(1)); 2]);
     drop(of_helper);
     assert_eq!([pipeline.turn(), pipeline.look().turn], [Some(at(2)); 2]);
     drop(of_worker);
-    assert!(pipeline.await_turn(at(1)).is_none());
+    assert!(pipeline.await_turn(GroupId::ROOT, at(1)).is_none());
     assert_eq!(pipeline.turn(), Some(at(1)));
 }

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use super::super::call::{Answer, Caller};
-use super::super::gate::Ticket;
+use super::super::gate::{Gate, Ticket};
 use super::super::work::Work;
-use super::{Driver, Effect};
+use super::{Callers, Effect};
+use crate::id::NodeId;
 use crate::protocol::{Doubt, Reply};
 use crate::time::{Monotonic, Now};
 use crate::transaction::{Outcome, Settlement};
@@ -34,6 +35,10 @@ impl Backpressure {
         self.look_at.unwrap_or(Monotonic::NEVER)
     }
 
+    pub(super) fn grant<C>(&mut self, gate: &Gate, now: Monotonic) -> Option<Effect<C>> {
+        (self.wake_at() <= now && self.grants(gate.answers_exceed(1), now)).then(|| Effect::Work(Work::credit()))
+    }
+
     /// Whether the worker gets its credit now.
     fn grants(&mut self, is_full: bool, now: Monotonic) -> bool {
         self.full_since = is_full.then(|| self.full_since.unwrap_or(now));
@@ -43,17 +48,10 @@ impl Backpressure {
     }
 }
 
-impl<C: Caller> Driver<C> {
-    pub(super) fn grant_credit(&mut self, now: Now, effects: &mut Vec<Effect<C>>) {
-        let is_due = self.backpressure.wake_at() <= now.monotonic;
-        if is_due && self.backpressure.grants(self.gate.answers_exceed(1), now.monotonic) {
-            effects.push(Effect::Work(Work::credit()));
-        }
-    }
-
+impl<C: Caller> Callers<C> {
     /// The answer to the caller of a transaction. It frees the transaction's place before the
     /// caller wakes up, because the caller may need one for its next transaction.
-    pub(super) fn end_of(&self, mut ticket: Ticket, reply: Reply, now: Now) -> Answer {
+    pub(super) fn end_of(&self, node: NodeId, mut ticket: Ticket, reply: Reply, now: Now) -> Answer {
         let Reply::Settled(settlement) = reply else {
             return Answer::Reply(reply);
         };
@@ -64,7 +62,7 @@ impl<C: Caller> Driver<C> {
         let held = ticket.end((price, is_committed), counted_bytes(&settlement), now.monotonic);
         match held.bytes() > 0 && self.gate.answers_exceed(2) {
             // The outcome is stored, and a handle asks for it again under the same id.
-            true => Answer::Reply(Reply::Unknown(Doubt::Behind { node: self.node.id() })),
+            true => Answer::Reply(Reply::Unknown(Doubt::Behind { node })),
             false => Answer::Settled(settlement, held),
         }
     }

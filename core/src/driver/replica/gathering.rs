@@ -8,7 +8,7 @@ use super::super::pages::{merged, refused};
 use super::super::reader::dry_run_answer;
 use super::super::trial::Trial;
 use super::super::work::Question;
-use super::jobs::Attempt;
+use super::callers::Asker;
 use super::{Driver, Effect, Waiting};
 use crate::executor::SnapshotError;
 use crate::groups::Unread;
@@ -19,42 +19,22 @@ use crate::query::PageEnd;
 use crate::time::{Hlc, Now};
 use crate::transaction::Transaction;
 
-/// Who waits for a trial.
-#[derive(Debug)]
-pub(super) enum Asker<C> {
-    Caller(C),
-    /// The run of a job whose keys lie in several groups.
-    Job(Box<Attempt>),
-}
-
-impl<C> From<Box<Attempt>> for Asker<C> {
-    fn from(attempt: Box<Attempt>) -> Self {
-        Self::Job(attempt)
-    }
-}
+/// Smaller dry runs are bounded by their number.
+const LARGE_BYTES: usize = 16 << 10;
 
 impl<C: Caller> Driver<C> {
-    pub(super) fn on_gathered(
-        &mut self,
-        Gathered {
-            request,
-            at,
-            query,
-            values,
-        }: Gathered,
-        now: Now,
-        effects: &mut Vec<Effect<C>>,
-    ) {
-        let values = values.map_err(|unread| match unread {
+    pub(super) fn on_gathered(&mut self, read: Gathered, now: Now, effects: &mut Vec<Effect<C>>) {
+        let (request, at, query) = (read.request, read.at, read.query);
+        let values = read.values.map_err(|unread| match unread {
             Unread::Collected(oldest) => SnapshotError::Collected { at, oldest },
             Unread::TooLarge => SnapshotError::Failed,
         });
-        match (self.waiting.remove(&request), values) {
+        match (self.callers.waiting.remove(&request), values) {
             (Some(Waiting::Read(caller, since)), values) => {
                 if let Some(since) = since {
-                    self.strict_reads.note(now.monotonic.since(since));
+                    self.meters.strict_reads.note(now.monotonic.since(since));
                 }
-                let (answers, share) = (&self.groups().answers, caller.share());
+                let (answers, share) = (&self.callers.answers, caller.share());
                 let answer = match values.map(|values| merged(at, &query, &values, answers.room(share))) {
                     Ok((page, _)) if page.end == Some(PageEnd::default()) => refused(answers),
                     Ok((page, bytes)) => Answer::Rows(Ok(page), answers.hold(share, bytes)),
@@ -65,14 +45,23 @@ impl<C: Caller> Driver<C> {
             (Some(Waiting::DryRun(caller, transaction)), _) => {
                 self.begin_trial(Asker::Caller(caller), (at, transaction), now, effects)
             }
-            (Some(Waiting::Trial(asker, Some(mut trial))), Ok(values)) => {
+            (Some(Waiting::Trial(asker, Some(mut trial), _)), Ok(values)) => {
                 let page = merged(at, &query, &values, usize::MAX);
+                let held = self.callers.waiting.values().map(|other| match other {
+                    Waiting::Trial(.., bytes) => *bytes,
+                    _ => 0,
+                });
+                // One dry run may always have what it needs.
+                if trial.bytes + page.1 >= LARGE_BYTES && held.sum::<usize>() > self.callers.answers.bytes_max() {
+                    return self.end_trial(asker, refused(&self.callers.answers), now, effects);
+                }
                 trial.add(query, page);
                 self.go_on_with(asker, trial, now, effects);
             }
-            (Some(Waiting::Trial(asker, _)), Err(error)) => {
+            (Some(Waiting::Trial(asker, ..)), Err(error)) => {
                 self.end_trial(asker, Answer::Tried(Err(error), HeldBytes::default()), now, effects)
             }
+            (Some(Waiting::Abandoned), _) => {}
             _ => unreachable!("only reads are gathered, and each once"),
         }
     }
@@ -85,7 +74,7 @@ impl<C: Caller> Driver<C> {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) {
-        let host = self.host().expect("only groups have trials");
+        let host = &self.host;
         let is_up = |(group, _): &(GroupId, _)| host.is_available(*group, &self.node, now.monotonic);
         let near = host.nodes().filter(is_up).min_by_key(|(_, node)| !node.is_member());
         let near = near.map_or(GroupId::FIRST, |(group, _)| group);
@@ -95,7 +84,7 @@ impl<C: Caller> Driver<C> {
 
     /// The groups whose replicas here can be read at `at`, with their epochs.
     fn groups_at(&self, at: Hlc, now: Now) -> BTreeMap<GroupId, Epoch> {
-        let host = self.host().expect("only groups have trials");
+        let host = &self.host;
         host.nodes()
             .filter(|(group, node)| host.has_applied(*group, at) && node.check_answers(now.monotonic).is_ok())
             .map(|(group, node)| (group, node.membership().epoch))
@@ -110,13 +99,13 @@ impl<C: Caller> Driver<C> {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) {
-        let Some(Waiting::Trial(asker, None)) = self.waiting.remove(&request) else {
+        let Some(Waiting::Trial(asker, None, _)) = self.callers.waiting.remove(&request) else {
             unreachable!("the asker waits while its trial runs")
         };
         trial.set_here(self.groups_at(trial.at, now));
         match (trial.result.take(), asker) {
             (Some(tried), Asker::Caller(caller)) => {
-                let answer = dry_run_answer(&self.groups().answers, caller.share(), Ok((trial.at, tried)));
+                let answer = dry_run_answer(&self.callers.answers, caller.share(), Ok((trial.at, tried)));
                 effects.push(Effect::Answer(caller, answer));
             }
             (Some(tried), Asker::Job(attempt)) => self
@@ -136,19 +125,17 @@ impl<C: Caller> Driver<C> {
 
     /// Fetches what a trial has missed, or else has it run.
     fn go_on_with(&mut self, asker: Asker<C>, mut trial: Box<Trial>, now: Now, effects: &mut Vec<Effect<C>>) {
-        // A late answer to an earlier read must not pass for that to the next one.
-        self.requests += 1;
-        let (request, at) = (RequestId(self.requests), trial.at);
+        let (at, bytes) = (trial.at, trial.bytes);
         match trial.take_missed() {
             _ if matches!(&asker, Asker::Caller(caller) if caller.is_gone()) => {}
             Err(refusal) => self.end_trial(asker, Answer::Reply(Reply::Refused(refusal)), now, effects),
             Ok(query) if query.parts() == 0 => {
-                self.waiting.insert(request, Waiting::Trial(asker, None));
+                let request = self.callers.wait(Waiting::Trial(asker, None, bytes));
                 effects.push(Effect::Try(Question::Trial(request, trial)));
             }
             Ok(query) => {
-                self.waiting.insert(request, Waiting::Trial(asker, Some(trial)));
-                self.groups().inputs.push(HostInput::Gather { request, at, query });
+                let request = self.callers.wait(Waiting::Trial(asker, Some(trial), bytes));
+                self.inputs.push(HostInput::Gather { request, at, query });
             }
         }
     }

@@ -10,17 +10,18 @@ use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::super::call::{Answer, Caller};
-use super::super::observer::Observer;
 use super::super::work::Work;
+use super::callers::{Asker, Attempt};
 use super::throttle::Throttle;
 use super::{Driver, Effect, Waiting};
 use crate::client::{NotSubmitted, admit, admit_dry_run, arguments};
-use crate::id::{GroupId, RequestId, TransactionId};
+use crate::id::{GroupId, TransactionId};
 use crate::key::Value;
 use crate::limits::JOBS_IN_ROUND_MAX;
 use crate::names::tracing;
+use crate::protocol::host::HostInput;
 use crate::protocol::{self, Refusal, Reply};
-use crate::thunk::job::{Job, MAINTENANCE_PREFIX, Run};
+use crate::thunk::job::{MAINTENANCE_PREFIX, Run};
 use crate::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Wrapped};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
@@ -34,25 +35,13 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The longest sleep before a job, since the time may step meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
-/// A job fails if its keys differ so often in a row from those of its dry run.
+/// A job is put off if its keys differ so often in a row from those of its dry run.
 const MISSES_MAX: u32 = 32;
-
-/// One attempt at a run.
-#[derive(Debug)]
-pub(super) struct Attempt {
-    run: Run,
-    job: Job,
-    /// The time in its id.
-    time_ms: u64,
-    /// How many attempts before it have missed a key. With groups, the first is open in the group
-    /// of the job, and the later ones have dry runs.
-    misses: u32,
-}
 
 /// The bits of a transaction id that are neither its time nor fixed by the UUID format.
 type Mark = u64;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Jobs {
     /// When to look again, if no input comes before.
     pub(super) wake_at: Monotonic,
@@ -62,13 +51,15 @@ pub(super) struct Jobs {
     is_asking: bool,
     paused_until: Monotonic,
     /// The time at which this process began.
-    began: Hlc,
+    began: Option<Hlc>,
     /// The first job of each group that is due, and since when it has been that.
     overdue: BTreeMap<GroupId, (Hlc, Monotonic)>,
     /// The groups for which this node submits although it is not their first coordinator.
     stands_in: BTreeSet<GroupId>,
-    /// Attempts that need a dry run at a snapshot, and those that have had it. They count as open.
-    to_find: Vec<(Attempt, Hlc)>,
+    /// The snapshot for dry runs, which covers every run that has ended.
+    settled: Hlc,
+    /// Attempts that need a dry run, and those that have had it. They count as open.
+    to_find: Vec<Attempt>,
     found: Vec<(Attempt, Footprint)>,
     /// What is to be submitted after the present step.
     agenda: Agenda,
@@ -77,26 +68,6 @@ pub(super) struct Jobs {
     /// and the process that submitted it has mostly died of it.
     skipped: VecDeque<Mark>,
     throttle: Throttle,
-}
-
-impl Default for Jobs {
-    fn default() -> Self {
-        Self {
-            wake_at: Monotonic::NEVER,
-            open: 0,
-            is_asking: false,
-            paused_until: Monotonic(0),
-            began: Hlc::MAX,
-            overdue: BTreeMap::new(),
-            stands_in: BTreeSet::new(),
-            to_find: Vec::new(),
-            found: Vec::new(),
-            agenda: Agenda::default(),
-            failed: Vec::new(),
-            skipped: VecDeque::new(),
-            throttle: Throttle::default(),
-        }
-    }
 }
 
 impl Jobs {
@@ -121,12 +92,12 @@ impl Jobs {
     /// Takes the end of a run, or with `None` that of a collection or of the record of a failure.
     pub(super) fn on_reply(&mut self, attempt: Option<Box<Attempt>>, reply: Reply, now: Monotonic) {
         let run = attempt.as_ref().map(|attempt| attempt.run);
-        if let (Some(mut attempt), Reply::Settled(Settlement { outcome, record, .. })) = (attempt, &reply)
-            && matches!(outcome, Outcome::Aborted(Abort::KeyMissed { .. }))
-            && attempt.misses < MISSES_MAX
-        {
-            attempt.misses += 1;
-            return self.to_find.push((*attempt, record.hlc));
+        if let (Some(mut attempt), Reply::Settled(Settlement { outcome, record, .. })) = (attempt, &reply) {
+            self.settled = self.settled.max(record.hlc);
+            if let Outcome::Aborted(Abort::KeyMissed { .. }) = outcome {
+                attempt.misses += 1;
+                return self.to_find.push(*attempt);
+            }
         }
         self.open -= 1;
         let abort = match reply {
@@ -142,6 +113,15 @@ impl Jobs {
         match run.zip(abort) {
             Some((run, abort)) if is_final(run, &abort) => self.fail(run, &abort, false),
             _ => self.pause(now),
+        }
+    }
+
+    /// The next attempt that gets a dry run. Those that have missed a key after one go one at a
+    /// time, because each would change the keys of the others again.
+    fn next_to_find(&mut self) -> Option<Attempt> {
+        match self.to_find.iter().rposition(|attempt| attempt.misses == 1) {
+            Some(index) => Some(self.to_find.remove(index)),
+            None => (self.open == self.to_find.len()).then(|| self.to_find.pop())?,
         }
     }
 
@@ -189,7 +169,7 @@ fn id_of(run: Run, is_failure: bool, unix_millis: u64) -> TransactionId {
     id_of_bytes(seed.as_flattened(), unix_millis)
 }
 
-fn id_of_bytes(seed: &[u8], unix_millis: u64) -> TransactionId {
+pub(super) fn id_of_bytes(seed: &[u8], unix_millis: u64) -> TransactionId {
     let [random @ .., _, _, _, _, _, _] = xxh3_128(seed).to_le_bytes();
     TransactionId::from_parts(unix_millis, random)
 }
@@ -200,21 +180,20 @@ fn mark_of(id: TransactionId) -> Mark {
 
 impl<C: Caller> Driver<C> {
     /// Submits what the last step has left, or begins a round if one is due.
-    pub(super) fn tend_jobs(&mut self, observer: &mut impl Observer, now: Now, effects: &mut Vec<Effect<C>>) {
+    pub(super) fn tend_jobs(&mut self, now: Now, effects: &mut Vec<Effect<C>>) {
         let time_ms = self.node.time(now).unix_millis();
         let time = Hlc::from_unix_millis(time_ms);
-        self.jobs.began = self.jobs.began.min(time);
+        self.jobs.began = Some(self.jobs.began.map_or(time, |began| began.min(time)));
         if self.jobs.open == 0 {
-            self.jobs
-                .throttle
-                .on_round_ended(self.node.counters().evaluated, now.monotonic);
+            let evaluated = self.nodes().map(|(_, node)| node.counters().evaluated).sum();
+            self.jobs.throttle.on_round_ended(evaluated, now.monotonic);
         }
         let Agenda { runs, expired } = std::mem::take(&mut self.jobs.agenda);
         for (keys, upto) in expired {
             let id = id_of_bytes(upto.as_bytes(), time_ms);
             let arguments = arguments(&Collect { keys, upto }).expect("an agenda is bounded");
-            let admitted = admit(&self.registry, id, ThunkId::of::<Collect>(), arguments);
-            self.submit_unless_refused(observer, now, admitted, effects);
+            let admitted = admit(&self.code.registry, id, ThunkId::of::<Collect>(), arguments);
+            self.submit_unless_refused(now, admitted);
         }
         let mut is_holding = false;
         for (run, job) in runs {
@@ -223,26 +202,18 @@ impl<C: Caller> Driver<C> {
             {
                 is_holding = true;
             } else if let Some(job) = job {
-                let (keys, misses) = (self.open_keys(run, Some(run)), 0);
-                self.submit_run(
-                    observer,
-                    now,
-                    (
-                        Attempt {
-                            run,
-                            job,
-                            time_ms,
-                            misses,
-                        },
-                        keys,
-                    ),
-                    effects,
-                );
+                let attempt = Attempt {
+                    run,
+                    job,
+                    time_ms,
+                    misses: 0,
+                };
+                self.submit_run(attempt, self.open_keys(run, Some(run)));
             } else {
                 self.jobs.fail(run, &"its row was changed by a raw write", false);
             }
         }
-        self.tend_attempts(observer, now, time_ms, effects);
+        self.tend_attempts(now, time_ms, effects);
         if is_holding && self.jobs.open == 0 {
             // Another job may become due meanwhile.
             self.jobs.paused_until = self.jobs.throttle.resumes_at.min(now.monotonic.plus(PAUSE));
@@ -255,7 +226,7 @@ impl<C: Caller> Driver<C> {
                 arguments(&failed).expect("an error is short"),
             );
             let admitted = self.admit_own(id_of(failed.run, true, time_ms), call, self.open_keys(failed.run, None));
-            self.submit_unless_refused(observer, now, admitted, effects);
+            self.submit_unless_refused(now, admitted);
         }
         self.jobs.wake_at = Monotonic::NEVER;
         if self.jobs.is_asking || self.jobs.open > 0 {
@@ -274,29 +245,31 @@ impl<C: Caller> Driver<C> {
     }
 
     /// Begins the dry runs that are needed, and submits the attempts that have had theirs.
-    fn tend_attempts(&mut self, observer: &mut impl Observer, now: Now, time_ms: u64, effects: &mut Vec<Effect<C>>) {
-        while let Some((mut attempt, at)) = self.jobs.to_find.pop() {
+    fn tend_attempts(&mut self, now: Now, time_ms: u64, effects: &mut Vec<Effect<C>>) {
+        while let Some(mut attempt) = self.jobs.next_to_find() {
             attempt.time_ms = time_ms.max(attempt.time_ms + 1);
             let (id, job) = (id_of(attempt.run, false, attempt.time_ms), &attempt.job);
-            match admit_dry_run(&self.registry, id, (&job.thunk(), &job.arguments), true) {
-                Ok(transaction) if self.groups.is_some() => {
-                    self.begin_trial(Box::new(attempt).into(), (at, transaction), now, effects);
+            match admit_dry_run(&self.code.registry, id, (&job.thunk(), &job.arguments), true) {
+                // Without groups the thunk itself has given that reason, and would give it again.
+                _ if attempt.misses > MISSES_MAX || !self.host.is_divided => {
+                    self.jobs.open -= 1;
+                    let error = format!("key discovery failed after {} attempts", attempt.misses);
+                    self.jobs.fail(attempt.run, &error, self.host.is_divided);
                 }
-                // Without groups the thunk itself has given that reason, and gives it again.
-                _ => self.jobs.found.push((attempt, Footprint::new())),
+                Ok(transaction) => self.begin_trial(
+                    Asker::Job(Box::new(attempt)),
+                    (self.jobs.settled, transaction),
+                    now,
+                    effects,
+                ),
+                Err(_) => self.jobs.found.push((attempt, Footprint::new())),
             }
         }
         while let Some((attempt, found)) = self.jobs.found.pop() {
             self.jobs.open -= 1;
             let (run, id) = (attempt.run, attempt.run.id);
-            let keys = match self.groups {
-                Some(_) => Keys::DiscoveredRun(
-                    found.write_all([id.job_key(), id.failure_key(), attempt.job.needed_key(id)]),
-                    run,
-                ),
-                None => Keys::Scheduled(run),
-            };
-            self.submit_run(observer, now, (attempt, keys), effects);
+            let found = found.write_all([id.job_key(), id.failure_key(), attempt.job.needed_key(id)]);
+            self.submit_run(attempt, Keys::DiscoveredRun(found, run));
         }
     }
 
@@ -310,16 +283,12 @@ impl<C: Caller> Driver<C> {
 
     /// When the next round of a group may begin, as far as that is known now.
     fn next_round(&mut self, (group, due): (GroupId, Hlc), time: Hlc, now: Now) -> Monotonic {
-        let (_, node) = self
-            .nodes()
-            .find(|(of, _)| *of == group)
-            .expect("a schedule is that of a group here");
+        let found = self.nodes().find(|(of, _)| *of == group);
+        let (_, node) = found.expect("a schedule is that of a group here");
         let is_member = |coordinator: &&_| group == GroupId::ROOT || node.membership().is_member(**coordinator);
         let mut coordinators = self.node.membership().coordinators.iter().filter(is_member);
-        let (rank, evaluated) = (
-            coordinators.position(|coordinator| *coordinator == self.node.id()),
-            node.evaluated(),
-        );
+        let (own, evaluated) = (self.node.id(), node.evaluated());
+        let rank = coordinators.position(|coordinator| *coordinator == own);
         let Some(rank) = rank.filter(|_| self.level() >= Level::JOBS) else {
             return Monotonic::NEVER;
         };
@@ -332,13 +301,18 @@ impl<C: Caller> Driver<C> {
             *since = now.monotonic;
         }
         let turn = since.plus(STAND_IN_AFTER * rank as u32);
-        self.jobs
-            .stands_in
-            .extend((rank > 0 && turn <= now.monotonic).then_some(group));
+        let stands_in = &mut self.jobs.stands_in;
+        stands_in.extend((rank > 0 && turn <= now.monotonic).then_some(group));
         // What a replica has not evaluated may hold the same run already. If that run is poison, an
         // operator would have to skip each copy.
-        let is_current = evaluated >= self.jobs.began && self.behind_by(now).is_none();
-        if !is_current || self.room.is_full() || self.is_short_of_memory() {
+        let is_current = Some(evaluated) >= self.jobs.began && self.behind_by(now).is_none();
+        if !is_current
+            || self.limits.room.is_full()
+            || self
+                .short_of_memory()
+                .iter()
+                .any(|short| [group, GroupId::ROOT].contains(short))
+        {
             return now.monotonic.plus(PAUSE);
         }
         match self.jobs.stands_in.contains(&group) {
@@ -348,19 +322,13 @@ impl<C: Caller> Driver<C> {
     }
 
     /// Submits the record of a run, or notes a failure if there can be none.
-    fn submit_run(
-        &mut self,
-        observer: &mut impl Observer,
-        now: Now,
-        (attempt, keys): (Attempt, Keys),
-        effects: &mut Vec<Effect<C>>,
-    ) {
+    fn submit_run(&mut self, attempt: Attempt, keys: Keys) {
         let (run, id) = (attempt.run, id_of(attempt.run, false, attempt.time_ms));
         if self.jobs.skipped.contains(&mark_of(id)) {
             return self.jobs.fail(run, &Abort::Skipped, false);
         }
         match self.admit_own(id, (attempt.job.thunk(), attempt.job.arguments.clone()), keys) {
-            Ok(transaction) => self.submit_own(observer, now, (Some(Box::new(attempt)), transaction), effects),
+            Ok(transaction) => self.submit(Waiting::Job(Some(Box::new(attempt))), transaction),
             Err(error) => {
                 let lacks_code = matches!(error, NotSubmitted::NoFootprint(FootprintError::UnknownThunk(_)));
                 self.jobs.fail(run, &error, lacks_code);
@@ -375,34 +343,22 @@ impl<C: Caller> Driver<C> {
         keys: Keys,
     ) -> Result<Transaction, NotSubmitted> {
         let wrapped = Wrapped::new(thunk, arguments, keys);
-        admit(&self.registry, id, Wrapped::id(), wrapped.encode())
+        admit(&self.code.registry, id, Wrapped::id(), wrapped.encode())
     }
 
     /// Submits a transaction of a built-in thunk, which a registry need not have.
-    fn submit_unless_refused(
-        &mut self,
-        observer: &mut impl Observer,
-        now: Now,
-        admitted: Result<Transaction, NotSubmitted>,
-        effects: &mut Vec<Effect<C>>,
-    ) {
+    fn submit_unless_refused(&mut self, now: Now, admitted: Result<Transaction, NotSubmitted>) {
         match admitted {
-            Ok(transaction) => self.submit_own(observer, now, (None, transaction), effects),
+            Ok(transaction) => self.submit(Waiting::Job(None), transaction),
             Err(_) => self.jobs.paused_until = now.monotonic.plus(SLEEP_MAX),
         }
     }
 
-    fn submit_own(
-        &mut self,
-        observer: &mut impl Observer,
-        now: Now,
-        (attempt, transaction): (Option<Box<Attempt>>, Transaction),
-        effects: &mut Vec<Effect<C>>,
-    ) {
-        self.requests += 1;
-        self.jobs.open += 1;
-        let request = RequestId(self.requests);
-        self.waiting.insert(request, Waiting::Job(attempt));
-        self.step_node(observer, now, protocol::Input::Submit { request, transaction }, effects);
+    /// Submits a transaction of the driver's own.
+    pub(super) fn submit(&mut self, waiting: Waiting<C>, transaction: Transaction) {
+        self.jobs.open += usize::from(matches!(waiting, Waiting::Job(_)));
+        let request = self.callers.wait(waiting);
+        let input = protocol::Input::Submit { request, transaction };
+        self.inputs.push(HostInput::Node(input));
     }
 }

@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use xxhash_rust::xxh3::xxh3_128;
-
 use super::super::call::{Call, Caller};
 use super::super::code::CodeStatus;
-use super::super::observer::Observer;
+
 use super::super::work::Work;
+use super::jobs::id_of_bytes;
 use super::{Driver, Effect, Waiting};
-use crate::id::{RequestId, TransactionId};
-use crate::protocol::{self, Refusal, Reply};
+use crate::protocol::{Refusal, Reply};
 use crate::thunk::{Level, Order, Wrapped};
 use crate::time::{Monotonic, Now};
 use crate::transaction::Outcome;
@@ -52,29 +50,32 @@ impl<C: Caller> Driver<C> {
     }
 
     /// Submits the record that raises the level by one, once every member supports that.
-    pub(super) fn raise_level(&mut self, observer: &mut impl Observer, now: Now, effects: &mut Vec<Effect<C>>) {
-        let Some(next) = self.level().above().next().filter(|_| now.monotonic >= self.raise_at) else {
+    pub(super) fn raise_level(&mut self, now: Now) {
+        let Some(next) = self
+            .level()
+            .above()
+            .next()
+            .filter(|_| now.monotonic >= self.code.raise_at)
+        else {
             return;
         };
         if !self.node.is_member() || !self.node.is_everywhere(&next.thunk(), now.monotonic) {
-            self.raise_at = now.monotonic.plus(RAISE_AGAIN);
+            self.code.raise_at = now.monotonic.plus(RAISE_AGAIN);
             return;
         }
-        self.raise_at = Monotonic::NEVER;
-        self.requests += 1;
-        let request = RequestId(self.requests);
-        self.waiting.insert(request, Waiting::Raise(next));
+        self.code.raise_at = Monotonic::NEVER;
+
         let unique = [self.node.id().number().into(), now.wall.0].map(u64::to_le_bytes);
-        let [random @ .., _, _, _, _, _, _] = xxh3_128(unique.as_flattened()).to_le_bytes();
-        let transaction = next.raising(TransactionId::from_parts(self.node.time(now).unix_millis(), random));
-        self.step_node(observer, now, protocol::Input::Submit { request, transaction }, effects);
+
+        let transaction = next.raising(id_of_bytes(unique.as_flattened(), self.node.time(now).unix_millis()));
+        self.submit(Waiting::Raise(next), transaction);
     }
 
     /// Takes the answer to that record. A node that holds no group learns of the level only so.
     pub(super) fn on_raised(&mut self, level: Level, reply: &Reply, now: Now) {
-        self.raise_at = now.monotonic.plus(RAISE_AGAIN);
+        self.code.raise_at = now.monotonic.plus(RAISE_AGAIN);
         if matches!(reply, Reply::Settled(settlement) if matches!(settlement.outcome, Outcome::Committed(_))) {
-            self.watchdog.pipeline().notes().raise_level(level);
+            self.limits.watchdog.pipeline().notes().raise_level(level);
             self.code.findings.raise_to(level);
         }
     }
@@ -84,7 +85,7 @@ impl<C: Caller> Driver<C> {
         let arose = self
             .nodes()
             .find_map(|(group, node)| Some((group, node.dispute_arose()?)));
-        if std::mem::replace(&mut self.dispute, arose) != arose
+        if std::mem::replace(&mut self.code.dispute, arose) != arose
             && let Some((group, between)) = arose
         {
             effects.push(Effect::Work(Work::Suspect { group, between }));
@@ -93,7 +94,11 @@ impl<C: Caller> Driver<C> {
 
     pub(super) fn code_status(&self, now: Now) -> CodeStatus {
         let is_deadlocked = self.nodes().any(|(_, node)| node.is_deadlocked(now.monotonic));
-        self.code
-            .status(self.node.id(), self.log_floor(), is_deadlocked, now.monotonic)
+        self.code.status(
+            self.node.id(),
+            self.host.log_floor(&self.node),
+            is_deadlocked,
+            now.monotonic,
+        )
     }
 }

@@ -12,6 +12,7 @@ use super::super::inquiry::{Finding, Inquiry, encoded};
 use super::super::ledger::AnswerLedger;
 use super::super::reader::watch_answer;
 use super::super::watches::TELL_AFTER_MS;
+use super::Effect;
 use crate::codec;
 use crate::executor::{Changes, Known, Status};
 use crate::groups::GroupSet;
@@ -87,9 +88,17 @@ impl<C: Caller> Relay<C> {
         self.calls.insert(RequestId(self.rounds), call);
     }
 
-    /// Returns the questions that are due, and the answers of calls whose groups are unavailable.
-    pub(super) fn look(&mut self, (host, root): (&Host, &Node), now: Monotonic) -> (Vec<HostInput>, Vec<(C, Answer)>) {
-        let (mut questions, mut answers) = (Vec::new(), Vec::new());
+    /// Asks the questions that are due, and answers the calls whose groups are unavailable.
+    pub(super) fn look(
+        &mut self,
+        (host, root): (&Host, &Node),
+        now: Monotonic,
+        questions: &mut Vec<HostInput>,
+        effects: &mut Vec<Effect<C>>,
+    ) {
+        if now < self.wake_at {
+            return;
+        }
         for (request, mut call) in Vec::from_iter(self.calls.extract_if(.., |_, call| call.due_at <= now)) {
             let awaited = call.awaited();
             let is_lost =
@@ -99,7 +108,8 @@ impl<C: Caller> Relay<C> {
             } else if call.attempts > 0
                 && let Some(group) = awaited.iter().find(is_lost)
             {
-                answers.push(call.without(group));
+                let (caller, answer) = call.without(group);
+                effects.push(Effect::Answer(caller, answer));
                 continue;
             } else if call.has_nothing_to_ask(host, now) {
                 call.due_at = now.plus(PAUSE);
@@ -121,7 +131,6 @@ impl<C: Caller> Relay<C> {
             .values()
             .map(|call| call.due_at)
             .fold(Monotonic::NEVER, Monotonic::min);
-        (questions, answers)
     }
 
     /// Takes the answer of a group. Returns the answer for the caller, if there is one now.

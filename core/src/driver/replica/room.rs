@@ -3,18 +3,21 @@
 //!
 //! See `docs/internals/storage.md#memory` and `#full-disks`. Tests: `tests/recovery/`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use super::super::budget::Budget;
-use super::super::call::{Answer, Call, Caller};
+use super::super::call::{Call, Caller};
 use super::super::observer::Observer;
 use super::super::work::{Pressure, Work};
-use super::{Driver, Effect};
+use super::{Driver, Effect, refuse};
 use crate::codec::decode_value;
+use crate::groups::Route;
+use crate::id::GroupId;
 use crate::names::tracing;
-use crate::protocol::{self, Refusal, Reply};
+use crate::protocol::host::Shortage;
+use crate::protocol::{self, Refusal};
 use crate::thunk::{Delete, DeleteRange, DeleteRanges, Operation, Operations, Resolve};
 use crate::time::{Monotonic, Now};
 use crate::transaction::{ThunkId, Transaction};
@@ -23,7 +26,7 @@ use crate::transaction::{ThunkId, Transaction};
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// How often the worker is asked to flush while memory is short, and while the disk is full.
-const URGE_EVERY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+const URGE_EVERY: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 
 /// How many bytes of deletions are taken while the log has no space beyond its present segment.
 const LAST_DELETIONS_BYTES: usize = 256 << 10;
@@ -38,8 +41,8 @@ pub(super) struct Room<C> {
     /// The worker's last measurement, and the last one that it has reported.
     measured: Arc<Mutex<Pressure>>,
     told: Pressure,
-    /// The transactions that wait for a flush, each since when.
-    pub(super) waiting: VecDeque<(C, Call, Monotonic)>,
+    /// The transactions that wait for a flush, by the group that needs it, each since when.
+    waiting: BTreeMap<GroupId, VecDeque<(C, Call, Monotonic)>>,
     /// When the worker may be asked again; never until it has answered.
     urge_at: Monotonic,
     /// Whether the log has no room, and the bytes of the deletions that were taken since then.
@@ -53,7 +56,7 @@ impl<C> Room<C> {
             budget,
             measured,
             told: Pressure::default(),
-            waiting: VecDeque::new(),
+            waiting: BTreeMap::new(),
             urge_at: Monotonic(0),
             is_log_full: false,
             deletions_bytes: 0,
@@ -73,7 +76,7 @@ impl<C> Room<C> {
     }
 
     /// Whether the disk has room for this transaction.
-    pub(super) fn takes(&mut self, transaction: &Transaction) -> bool {
+    fn takes(&mut self, transaction: &Transaction) -> bool {
         /// About what a record takes in the log beside its arguments, and the keys in them again.
         const RECORD_BYTES: usize = 128;
         if !self.is_full() || !only_deletes(transaction) {
@@ -90,13 +93,32 @@ impl<C> Room<C> {
     }
 
     pub(super) fn wake_at(&self) -> Monotonic {
-        let urge_at = if self.needs_flush() {
-            self.urge_at
-        } else {
-            Monotonic::NEVER
-        };
-        let first = self.waiting.front();
-        first.map_or(urge_at, |(.., since)| since.plus(PATIENCE).min(urge_at))
+        let urge_at = self.needs_flush().then_some(self.urge_at);
+        let firsts = self.waiting.values().filter_map(VecDeque::front);
+        let overdue_at = firsts.map(|(.., since)| since.plus(PATIENCE));
+        overdue_at.chain(urge_at).min().unwrap_or(Monotonic::NEVER)
+    }
+
+    pub(super) fn hold_back(&mut self, group: GroupId, call: (C, Call, Monotonic)) {
+        self.waiting.entry(group).or_default().push_back(call);
+    }
+
+    /// Refuses the transactions that have waited since `until`.
+    pub(super) fn refuse_until(&mut self, until: Monotonic, refusal: &Refusal, effects: &mut Vec<Effect<C>>) {
+        self.waiting.retain(|_, calls| {
+            while let Some((caller, ..)) = calls.pop_front_if(|(.., since)| *since <= until) {
+                effects.push(refuse(caller, refusal.clone()));
+            }
+            !calls.is_empty()
+        });
+    }
+
+    /// Asks the worker for a flush, unless that was done a moment ago.
+    fn urge(&mut self, now: Monotonic, effects: &mut Vec<Effect<C>>) {
+        if now >= self.urge_at {
+            self.urge_at = Monotonic::NEVER;
+            effects.push(Effect::Work(Work::Relieve));
+        }
     }
 }
 
@@ -117,24 +139,73 @@ fn only_deletes(transaction: &Transaction) -> bool {
 }
 
 impl<C: Caller> Driver<C> {
-    /// Whether a new transaction has to wait for a flush.
-    pub(super) fn is_short_of_memory(&self) -> bool {
-        self.room.told.is_pressed || self.node.has_unflushed(self.room.budget.unflushed_records_bytes())
+    /// The groups whose new transactions wait for a flush. The root group stands for all.
+    pub(super) fn short_of_memory(&self) -> Vec<GroupId> {
+        let mut short = self.host.unflushed(&self.node, self.host.limits.unflushed_bytes);
+        short.extend(self.limits.room.told.is_pressed.then_some(GroupId::ROOT));
+        short.extend(self.host.short_of(Shortage::Memory).map(|(group, _)| group));
+        short
+    }
+
+    fn touches(&self, transaction: &Transaction, group: GroupId) -> bool {
+        group == GroupId::ROOT || {
+            let (layout, mut marked) = (self.host.layout(), transaction.clone());
+            layout.mark(&mut marked);
+            Route::of(&marked, layout.map()).participants.contains(group)
+        }
+    }
+
+    /// The group for whose flush a call has to wait. On a full disk deletions wait for none.
+    pub(super) fn awaited_flush(&self, call: &Call) -> Option<GroupId> {
+        let Call::Submit { transaction, .. } = call else {
+            return None;
+        };
+        let mut short = self.short_of_memory().into_iter();
+        short.find(|group| !self.limits.room.is_full() && self.touches(transaction, *group))
+    }
+
+    /// Checks that this node has disk space for a transaction, and a majority in each of its
+    /// groups.
+    pub(super) fn check_disks(&mut self, transaction: &Transaction) -> Result<(), Refusal> {
+        let own = (!self.limits.room.takes(transaction)).then(|| self.node.id());
+        let is_needed = |(group, _): &(GroupId, _)| self.touches(transaction, *group) && !only_deletes(transaction);
+        let other = self.host.short_of(Shortage::Disk).find(is_needed);
+        own.or(other.map(|(_, node)| node))
+            .map_or(Ok(()), |node| Err(Refusal::StorageFull { node }))
+    }
+
+    /// Follows the progress of evaluation with the gate and the bounds.
+    pub(super) fn on_evaluated(&mut self, now: Now, effects: &mut Vec<Effect<C>>) {
+        let is_behind = self.nodes().any(|(_, node)| node.is_member() && node.is_behind());
+        let (own, coordinators) = (self.node.id(), &self.node.membership().coordinators);
+        let place = coordinators.iter().position(|coordinator| *coordinator == own);
+        self.callers.gate.set_behind(is_behind);
+        let gate = &self.callers.gate;
+        gate.set_place(place.unwrap_or_default(), coordinators.len());
+        self.bound_records();
+        let half = self.host.limits.unflushed_bytes / 2;
+        if !self.host.unflushed(&self.node, half).is_empty() {
+            self.limits.room.urge(now.monotonic, effects);
+        }
     }
 
     /// Bounds the records of the node, by the budget and by the size of a snapshot.
     pub(super) fn bound_records(&mut self) {
         let replayed = |stored: u64| (stored / 2).max(REPLAYED_BYTES_MIN) as usize;
-        let (stored, allowance) = (self.room.measured().stored_bytes, self.node.allowance());
-        allowance.out_bytes = self.room.budget.out_bytes();
-        allowance.records_bytes = self.room.budget.records_bytes();
-        allowance.replayed_bytes = stored.map_or(usize::MAX, replayed);
+        let (stored, budget) = (self.limits.room.measured().stored_bytes, self.limits.room.budget);
+        self.host.limits.unflushed_bytes = budget.unflushed_records_bytes();
+        self.host.limits.gathered_bytes = budget.answers_bytes();
+        self.host.bound_records(
+            &mut self.node,
+            budget.records_bytes(),
+            stored.map_or(usize::MAX, replayed),
+        );
     }
 
-    pub(super) fn on_pressure(&mut self, pressure: Pressure, now: Now) -> Option<protocol::Input> {
-        let (node, before) = (self.node.id(), std::mem::replace(&mut self.room.told, pressure));
+    pub(super) fn on_pressure(&mut self, pressure: Pressure, now: Now) -> protocol::Input {
+        let (node, before) = (self.node.id(), std::mem::replace(&mut self.limits.room.told, pressure));
         if pressure.wants_credit {
-            self.backpressure.on_asked(now.monotonic);
+            self.limits.backpressure.on_asked(now.monotonic);
         }
         let free_mib = pressure.space.map_or(0, |space| space.free() >> 20);
         if pressure.is_disk_full() && !before.is_disk_full() {
@@ -142,55 +213,44 @@ impl<C: Caller> Driver<C> {
         } else if pressure.is_disk_low() && !before.is_disk_low() {
             tracing::warn!(%node, free_mib, "the disk is nearly full; enlarge it, or delete rows");
         }
-        if self.room.urge_at == Monotonic::NEVER {
-            let every = if pressure.is_disk_full() {
-                URGE_EVERY.1
-            } else {
-                URGE_EVERY.0
-            };
-            self.room.urge_at = now.monotonic.plus(every);
+        if self.limits.room.urge_at == Monotonic::NEVER {
+            let every = URGE_EVERY[usize::from(pressure.is_disk_full())];
+            self.limits.room.urge_at = now.monotonic.plus(every);
         }
         if pressure.is_disk_low() && pressure.flushed > before.flushed {
-            self.unpruned_bytes = self.policy.prune_bytes;
+            self.durability.unpruned_bytes = self.policy.prune_bytes;
         }
-        // Only the worker's credit pauses groups, since one may need another before it can be
-        // flushed.
-        if self.groups.is_some() {
-            return None;
-        }
-
-        self.node.allowance().is_paused = pressure.is_pressed;
-        Some(protocol::Input::Flushed(pressure.flushed))
-    }
-
-    /// Asks the worker for a flush, unless that was done a moment ago.
-    pub(super) fn urge(&mut self, now: Now, effects: &mut Vec<Effect<C>>) {
-        if now.monotonic >= self.room.urge_at {
-            self.room.urge_at = Monotonic::NEVER;
-            effects.push(Effect::Work(Work::Relieve));
-        }
+        protocol::Input::Flushed(pressure.flushed)
     }
 
     /// Submits the waiting transactions for which there is memory, and refuses those that have
     /// waited too long.
     pub(super) fn tend_room(&mut self, observer: &mut impl Observer, now: Now, effects: &mut Vec<Effect<C>>) {
-        while !self.room.waiting.is_empty() && !self.is_short_of_memory() {
-            let next = self.room.waiting.pop_front();
-            if let Some(input) = next.and_then(|(caller, call, _)| self.take_call(now, caller, call, effects)) {
-                self.step_node(observer, now, input, effects);
+        let (disk, memory) = (self.limits.room.is_full(), self.limits.room.told.is_pressed);
+        self.host.limits.own = disk.then_some(Shortage::Disk).or(memory.then_some(Shortage::Memory));
+        if !self.limits.room.needs_flush() {
+            return;
+        }
+        for group in Vec::from_iter(self.limits.room.waiting.keys().copied()) {
+            while !self.short_of_memory().contains(&group)
+                && let Some((caller, call, since)) =
+                    self.limits.room.waiting.get_mut(&group).and_then(VecDeque::pop_front)
+            {
+                if let Some(other) = self.awaited_flush(&call) {
+                    self.limits.room.hold_back(other, (caller, call, since));
+                } else if let Some(input) = self.on_call(now, caller, call, effects) {
+                    self.step_host(observer, now, input, effects);
+                }
             }
         }
-        let is_overdue = |(.., since): &mut (C, Call, Monotonic)| now.monotonic.since(*since) >= PATIENCE;
-        while let Some((caller, call, _)) = self.room.waiting.pop_front_if(is_overdue) {
-            drop(call);
-            let refusal = Refusal::Overloaded {
-                what: "bytes of transactions wait for a flush at this replica".into(),
-                limit: self.room.budget.unflushed_records_bytes(),
-            };
-            effects.push(Effect::Answer(caller, Answer::Reply(Reply::Refused(refusal))));
-        }
-        if self.room.needs_flush() {
-            self.urge(now, effects);
+        let refusal = Refusal::overloaded(
+            "bytes of transactions wait for a flush at this replica",
+            self.host.limits.unflushed_bytes,
+        );
+        let overdue = Monotonic(now.monotonic.0.saturating_sub(PATIENCE.as_micros() as u64));
+        self.limits.room.refuse_until(overdue, &refusal, effects);
+        if self.limits.room.needs_flush() {
+            self.limits.room.urge(now.monotonic, effects);
         }
     }
 }

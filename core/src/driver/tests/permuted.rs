@@ -109,7 +109,7 @@ fn who_sees_a_bound_finds_everything_below_it_and_nobody_reads_after_the_end() {
 fn a_watch_that_waits_hears_of_every_change() {
     const CHANGES: u64 = 2;
     permute(|| {
-        let shared = Shared::new(0, Arc::default());
+        let shared = Shared::new(crate::id::GroupId::ROOT, 0, Arc::default());
         // How often the worker has told the reader of a change. In a process this is a message.
         let told = Arc::new(AtomicU64::new(0));
         let watching = {

@@ -1,14 +1,21 @@
-//! The replicas that a worker begins and deletes as groups move.
+//! The replicas that a worker begins beside that of the root group, and deletes as groups move.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use super::super::shared::Shared;
 use super::Worker;
+use super::replica::Replica;
+use crate::executor::Computed;
+use crate::groups::Layout;
+use crate::handoff::Batch;
 use crate::id::GroupId;
 use crate::protocol::host::News;
 use crate::replica::ReplicaState;
 use crate::store::StoreError;
 use crate::thunk::Registry;
+use crate::time::Hlc;
 
 /// Where a shell keeps the states of the groups that come and go.
 #[doc(hidden)]
@@ -29,6 +36,43 @@ pub trait GroupStores<S>: fmt::Debug + Send {
 }
 
 impl<S: ReplicaState> Worker<S> {
+    /// Makes this the worker of a process with groups, before anything else is done with it. Its
+    /// own state is the root group's, and gets the map if it is new.
+    ///
+    /// # Errors
+    ///
+    /// The root group's state has failed.
+    ///
+    /// # Panics
+    ///
+    /// `states` are not those of the groups that the layout gives to this node.
+    pub fn with_groups(mut self, layout: &Arc<Layout>, states: BTreeMap<GroupId, S>) -> Result<Self, StoreError> {
+        let may_move = layout.seating().is_some();
+        let are_those_held = layout.held_by(self.node) == states.keys().copied().collect();
+        assert!(may_move || are_those_held, "each group has a state");
+        if self.evaluated() == Hlc::ZERO && (may_move || layout.fronts().contains(&self.node)) {
+            let (mut root, map) = (self.shared.write(), Computed::of_map(layout.map()));
+            let (records, upto) = (Vec::new(), map.settlement().record.hlc);
+            let bound = Batch { records, upto };
+            let mut run = root.executor().begin(&bound);
+            root.apply(&mut run, map);
+            root.finish(run)?;
+        }
+        self.shared.pipeline().set_layout(Arc::clone(layout));
+        let add = |(group, state)| (group, self.add(group, state));
+        let states = states.into_iter().map(add).collect();
+        self.shared.set_groups(Arc::clone(layout), states);
+        Ok(self)
+    }
+
+    fn add(&mut self, group: GroupId, state: S) -> Arc<Shared<S>> {
+        let shared = Shared::new(group, state, self.pipeline());
+        let replica = Replica::start(self.node, Arc::clone(&shared));
+        assert!(self.replicas.insert(group, replica).is_none(), "{group} is here twice");
+        self.on_replicas_changed();
+        shared
+    }
+
     /// Lets groups move to this process, and away from it. Deletes what a crash has left of the
     /// groups that it does not hold.
     ///
@@ -37,12 +81,9 @@ impl<S: ReplicaState> Worker<S> {
     /// The medium fails.
     #[doc(hidden)]
     pub fn moving(self, stores: Box<dyn GroupStores<S>>) -> Result<Self, StoreError> {
-        let all = self
-            .shared
-            .layout()
-            .map(|layout| layout.map().all())
-            .unwrap_or_default();
-        let mut elsewhere = all.iter().filter(|group| !self.parts.contains_key(group));
+        let layout = self.shared.layout();
+        let all = layout.map(|layout| layout.map().all()).unwrap_or_default();
+        let mut elsewhere = all.iter().filter(|group| !self.replicas.contains_key(group));
         elsewhere.try_for_each(|group| stores.delete(group))?;
         let stores = Some(stores);
         Ok(Self { stores, ..self })
@@ -57,26 +98,23 @@ impl<S: ReplicaState> Worker<S> {
     pub(super) fn create(&mut self, group: GroupId) -> Result<(), StoreError> {
         let registry = self.state().executor().shared_registry();
         let state = self.stores().create(group, registry)?;
-        let layout = Arc::clone(self.shared.layout().expect("only a root group has others"));
-        self.add_part(group, &layout, state);
-        self.shared.set_group(group, Some(self.parts[&group].worker.shared()));
-        self.on_restored();
+        let shared = self.add(group, state);
+        self.shared.set_group(group, Some(shared));
         Ok(())
     }
 
     /// Deletes the replicas that the host has given up, except one whose flush is being written.
     pub(super) fn delete_given_up(&mut self, news: &mut Vec<(GroupId, News)>) -> Result<(), StoreError> {
         for group in self.given_up.iter() {
-            if self.flushing != Some(group) {
+            if self.flushes.under_way != Some(group) {
                 self.given_up = self.given_up.without(group);
                 self.shared.set_group(group, None);
-                self.parts.remove(&group);
+                self.shared.pipeline().remove(group);
+                self.replicas.remove(&group);
                 self.findings.set_outlook(group, Default::default());
-                self.closing
-                    .iter_mut()
-                    .for_each(|left| left.retain(|other| *other != group));
+
                 self.stores().delete(group)?;
-                self.note_table_sizes();
+                self.on_replicas_changed();
                 news.push((group, News::Deleted));
             }
         }

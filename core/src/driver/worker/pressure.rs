@@ -8,8 +8,8 @@ use super::super::budget::Budget;
 use super::super::work::{Pressure, Report};
 use super::Worker;
 use super::credit::Credit;
+use super::replica::Replica;
 use crate::replica::ReplicaState;
-use crate::store::Versions;
 use crate::time::Hlc;
 
 /// How often the disk is asked for its free space between flushes, in timestamp time.
@@ -21,7 +21,7 @@ pub(super) struct Gauge {
     pub(super) budget: Budget,
     /// The last measurement. The driver reads it for its metrics.
     shown: Arc<Mutex<Pressure>>,
-    last: Pressure,
+    pub(super) last: Pressure,
     ask_disk_at: Hlc,
     told: [bool; 3],
     /// Whether the driver waits for a report now, and whether for one after the flush.
@@ -46,11 +46,11 @@ impl<S: ReplicaState> Worker<S> {
     #[must_use]
     pub fn within(mut self, budget: Budget) -> Self {
         self.gauge.budget = budget;
-        self.policy.flush_bytes = self.policy.flush_bytes.min(budget.unflushed_versions_bytes() / 2);
+        let policy = &mut self.flushes.policy;
+        policy.flush_bytes = policy.flush_bytes.min(budget.unflushed_versions_bytes() / 2);
         self.shared.answers().set_bytes_max(budget.answers_bytes());
         self.credit = Credit::new(budget);
-        self.shared.pipeline().limit(budget);
-        self.limit_groups();
+        self.divide_budget();
         self.measure();
         self
     }
@@ -59,13 +59,20 @@ impl<S: ReplicaState> Worker<S> {
         (self.gauge.budget, Arc::clone(&self.gauge.shown))
     }
 
-    /// Divides what each group holds for itself among the groups here.
-    pub(super) fn limit_groups(&mut self) {
-        let each = self.gauge.budget.of_each(self.parts.len());
-        self.parts.values_mut().for_each(|part| part.limit(each));
-        let bytes = each.changes_bytes();
-        self.states()
-            .for_each(|(_, state)| state.executor().limit_changes(bytes));
+    /// How many replicas here own keys, or 1 if none does.
+    pub(super) fn owners(&self) -> usize {
+        (self.replicas.len() - 1).max(1)
+    }
+
+    /// Divides what each replica holds for itself among those here.
+    pub(super) fn divide_budget(&mut self) {
+        let owners = self.owners();
+        let each = self.gauge.budget.of_each(owners);
+        self.shared.pipeline().limit(each);
+        for replica in self.replicas.values_mut() {
+            replica.shared.read().executor().limit_changes(each.changes_bytes());
+            replica.recent.shared_by = owners;
+        }
     }
 
     /// The report of the last measurement, if the driver needs one or the worker needs credit.
@@ -73,8 +80,9 @@ impl<S: ReplicaState> Worker<S> {
         let gauge = &mut self.gauge;
         // A group that waits for another between two records of one time cannot be flushed. So if
         // no flush has begun, only further evaluation can free the memory.
-        let awaits_flush = gauge.last.is_pressed && (self.is_flushing || self.was_full);
-        let wants_credit = !awaits_flush && self.credit.ask(!self.backlog.is_empty());
+        let awaits_flush = gauge.last.is_pressed && (self.flushes.under_way.is_some() || self.flushes.was_full);
+        let has_backlog = self.replicas.values().any(|replica| replica.awaits_credit);
+        let wants_credit = !awaits_flush && self.credit.ask(has_backlog);
         let has_changed = std::mem::replace(&mut gauge.told, gauge.last.flags()) != gauge.told;
         let is_due = std::mem::take(&mut gauge.is_asked) || has_changed || wants_credit;
         is_due.then_some(Report::Pressure(Pressure {
@@ -85,7 +93,8 @@ impl<S: ReplicaState> Worker<S> {
 
     /// Measures the versions. Returns whether they should be flushed before their time.
     pub(super) fn measure(&mut self) -> bool {
-        let (mut found, evaluated) = (self.gauge.last, self.evaluated());
+        let evaluated = self.states().map(|(_, state)| state.evaluated()).max();
+        let (mut found, evaluated) = (self.gauge.last, evaluated.unwrap_or_default());
         let memory: u64 = self.states().map(|(_, state)| state.unflushed_memory_bytes()).sum();
         found.is_pressed = memory >= self.gauge.budget.unflushed_versions_bytes();
         let asks_disk = evaluated >= self.gauge.ask_disk_at;
@@ -93,8 +102,8 @@ impl<S: ReplicaState> Worker<S> {
             // The groups share a disk, and flush one after the other.
             let spaces = self.states().filter_map(|(_, state)| state.space());
             found.space = spaces.max_by_key(|space| space.reserve());
-            let root = self.shared.read();
-            (found.stored_bytes, found.flushed) = (root.stored_bytes(), root.executor().versions().flushed());
+            found.stored_bytes = self.states().map(|(_, state)| state.stored_bytes()).sum();
+            found.flushed = self.replicas.values().map(Replica::flushed).min().unwrap_or_default();
             self.gauge.ask_disk_at = evaluated.plus(ASK_DISK_EVERY);
             // A thread that panicked with this lock has changed nothing by halves.
             *self.gauge.shown.lock().unwrap_or_else(PoisonError::into_inner) = found;

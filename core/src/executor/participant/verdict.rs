@@ -1,199 +1,253 @@
 //! What becomes of one record in one group: what the group gives, and what it concludes from what
 //! the others gave. No result depends on the order in which contributions arrive (I-23).
 
+use std::sync::Arc;
+
 use super::super::digest::digest_of_record;
-use super::super::journal::Journal;
 use super::super::outcomes::Outcomes;
 use super::super::resolve::{resolution, target_of};
 use super::super::serial::SerialExecutor;
 use super::super::steps::Computed;
-use super::views::Whole;
-use crate::groups::{Contribution, Given, GroupBug, Layout, PairSum, Route};
+use super::kept;
+use super::views::{Own, Whole};
+use crate::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, PairSum, Route, Values};
+use crate::handoff::Gift;
 use crate::id::GroupId;
 use crate::key::{Key, Value};
 use crate::limits::CONTRIBUTION_BYTES_MAX;
 use crate::query::Scan;
 use crate::store::Versions;
 use crate::thunk::marks::{Mark, copy_of, is_copied, original_of};
-use crate::thunk::{Effects, Level, Order, Resolve};
-use crate::time::Timestamp;
-use crate::transaction::{Abort, Ended, Transaction};
+use crate::thunk::{Effects, Level, Order, Resolve, View};
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::{Abort, Content, Ended, Transaction};
 
-/// A record whose keys and id no earlier record of the group can change any more.
-pub(super) struct Case<'a, V> {
+/// What a record is to a group.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Kind {
+    Routed(Route),
+    /// It lies outside the tenure of its coordinator.
+    Void,
+    Forget(Forget),
+}
+
+/// One attempt at a record whose keys and id no earlier record of the group can change any more.
+#[derive(Debug)]
+pub(crate) struct Case {
     pub(super) at: Timestamp,
-    pub(super) transaction: &'a Transaction,
-    pub(super) route: Route,
-    /// The group in which it is open.
-    pub(super) open: Option<GroupId>,
-    pub(super) layout: &'a Layout,
-    pub(super) executor: &'a SerialExecutor<V>,
-    pub(super) journal: &'a Journal,
-    pub(super) view: Whole<'a, V>,
+    pub(super) group: GroupId,
+    pub(super) layout: Arc<Layout>,
+    pub(super) kind: Kind,
+    /// Whether all earlier records are applied, and whether this is the first attempt.
+    pub(super) is_in_turn: bool,
+    pub(super) is_new: bool,
+    pub(super) given: Option<Arc<Contribution>>,
+    pub(super) received: Vec<(GroupId, Given)>,
+    pub(super) found: Findings,
 }
 
-/// What a group concludes about a record.
-pub(super) enum Verdict {
-    /// This group is the home, and this is the answer for the client.
-    Ended(Computed),
-    /// This is its effect here. If there is an answer, another group gives it.
-    Done(Computed),
-    /// A contribution is missing.
-    Pending,
-}
-
-impl<V: Versions> Case<'_, V> {
-    fn is_home(&self) -> bool {
-        self.route.home == self.view.own.group
-    }
-
-    /// The result, if this is the home and the id alone decides it.
-    pub(super) fn repeated(&self) -> Option<Computed> {
-        self.is_home()
-            .then(|| self.executor.compute_repeated(self.at, self.transaction))?
-    }
-
-    /// What the group gives for a record that is not [repeated](Case::repeated).
-    pub(super) fn contribution(&self) -> Contribution {
-        if Resolve::is(&self.transaction.thunk) {
-            return Contribution::Target(self.target());
-        }
-        let footprint = &self.transaction.footprint;
-        let keys = footprint
-            .reads
-            .iter()
-            .filter(|key| !footprint.may_write(key))
-            .chain(&footprint.writes);
-        let keys = keys.filter(|key| key.is_system() || !footprint.ranges.iter().any(|range| range.contains(key)));
-        let scans = footprint
-            .ranges
-            .iter()
-            .map(|range| Scan::forward(range.clone(), usize::MAX));
-        self.view
-            .own
-            .values(keys, scans)
-            .map_or(Contribution::TooLarge, Contribution::Values)
-    }
-
+/// What an attempt has found out beside its result.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// The result, if it needs neither the thunk nor another group.
+    known: Option<Computed>,
     /// The outcome here of the id that the record resolves.
-    fn target(&self) -> Option<Ended> {
-        // Replicas forget an expired outcome at different times.
-        let target = target_of(self.transaction)
-            .ok()
-            .filter(|id| !Outcomes::is_expired(*id, self.at.hlc))?;
-        self.executor.ledger().first(target)
+    target: Option<Ended>,
+    pub(super) gift: Option<Gift>,
+    pub(super) sums: Vec<PairSum>,
+    /// Whether the outcome goes to the front, and whether it goes to the home.
+    pub(super) is_answer: bool,
+    pub(super) tells_outcome: bool,
+}
+
+impl Case {
+    /// The timestamp at which the group's keys are read.
+    pub(crate) fn reads_at(&self) -> Timestamp {
+        match self.layout.is_planted(GroupBug::ReadLatest) {
+            true => Timestamp::last_at(Hlc::MAX),
+            false => self.at,
+        }
     }
 
-    /// The verdict on a record that is not repeated. `run` is called before the thunk runs, and may
-    /// know its effects. If other groups run it too, `sums` gets what is compared with them.
-    pub(super) fn verdict(&self, run: impl FnOnce() -> Option<Effects>, sums: &mut Vec<PairSum>) -> Verdict {
-        let (group, received) = (self.view.own.group, self.view.received);
+    /// Whether the thunk sees nothing but the group's own state.
+    pub(crate) fn is_local(&self) -> bool {
+        let none = Contribution::Values(Values::default());
+        let is_empty = |(_, given): &(_, Given)| matches!(given, Given::Present(one) if **one == none);
+        self.received.iter().all(is_empty)
+    }
+
+    /// Reads what no view shows. It comes before [`Case::attempt`], and is short.
+    pub(crate) fn look_up<V: Versions>(&mut self, transaction: &Transaction, executor: &SerialExecutor<V>) {
+        let (at, found) = (self.at, &mut self.found);
+        match self.kind {
+            Kind::Void => found.known = Some(Computed::passed(at, transaction.id)),
+            Kind::Forget(forget) if self.is_in_turn => {
+                let deleted = kept::forget(executor.versions(), forget);
+                // That tells the front that more may be left to delete.
+                found.is_answer = !deleted.is_empty();
+                found.known = Some(Computed::passed(at, transaction.id).writing(deleted));
+            }
+            Kind::Routed(route) if self.is_new && route.home == self.group => {
+                found.known = executor.compute_repeated(at, transaction);
+                found.is_answer = found.known.is_some();
+            }
+            Kind::Forget(_) | Kind::Routed(_) => {}
+        }
+        if Resolve::is(&transaction.thunk) {
+            // Replicas forget an expired outcome at different times.
+            let is_kept = |id: &_| !Outcomes::is_expired(*id, at.hlc);
+            let target = target_of(transaction).ok().filter(is_kept);
+            found.target = target.and_then(|target| executor.ledger().first(target));
+        }
+    }
+
+    /// What the thunk sees, where `state` is that of the group.
+    pub(crate) fn view<'a>(&'a self, transaction: &'a Transaction, state: &'a dyn View) -> Whole<'a> {
+        let (group, map) = (self.group, self.layout.map());
+        Whole {
+            own: Own { group, map, state },
+            footprint: &transaction.footprint,
+            is_open: Route::open_in(transaction) == Some(group),
+            received: &self.received,
+            given: self.given.as_deref(),
+        }
+    }
+
+    /// Makes the group's contribution, and returns the result unless the record has to wait.
+    /// `run` says what the thunk does, if it can.
+    pub(crate) fn attempt(
+        &mut self,
+        transaction: &Transaction,
+        state: &dyn View,
+        run: impl FnOnce(&dyn View) -> Option<Effects>,
+    ) -> Option<Computed> {
+        let known = self.found.known.take();
+        let Kind::Routed(route) = self.kind else { return known };
+        let receivers = route.evaluators.without(self.group);
+        // The home of an open record needs only its outcome.
+        self.found.tells_outcome = !receivers.is_empty() && Route::open_in(transaction) == Some(self.group);
+        if self.is_new && !receivers.is_empty() && !self.found.tells_outcome {
+            let contribution = match known {
+                Some(_) => Contribution::Repeated,
+                None if Resolve::is(&transaction.thunk) => Contribution::Target(self.found.target.clone()),
+                None => contribution(&self.view(transaction, state)),
+            };
+            self.give(receivers, contribution);
+        }
+        let computed = known.or_else(|| self.verdict((transaction, route), state, run))?;
+        if self.found.tells_outcome {
+            let ended = Ended {
+                effective: self.at,
+                content: Content::UNKNOWN,
+                outcome: computed.settlement().outcome.clone(),
+            };
+            self.give(receivers, Contribution::Target(Some(ended)));
+        }
+        Some(match &self.given {
+            Some(given) => computed.writing(kept::rows(self.at, given)),
+            None => computed,
+        })
+    }
+
+    fn give(&mut self, receivers: GroupSet, contribution: Contribution) {
+        let (at, contribution) = (self.at, Arc::clone(self.given.insert(Arc::new(contribution))));
+        self.found.gift = Some(Gift {
+            at,
+            receivers,
+            contribution,
+        });
+    }
+
+    fn verdict(
+        &mut self,
+        (transaction, route): (&Transaction, Route),
+        state: &dyn View,
+        run: impl FnOnce(&dyn View) -> Option<Effects>,
+    ) -> Option<Computed> {
+        let (at, group, view) = (self.at, self.group, self.view(transaction, state));
         let is_planted = |bug| self.layout.is_planted(bug);
-        let is_void = received.iter().any(|(_, given)| *given == Given::Absent) && !is_planted(GroupBug::HeldIsPresent);
-        let is_repeated =
-            self.view.contributions().any(|one| *one == Contribution::Repeated) && !is_planted(GroupBug::HomeIgnored);
+        let has = |wanted| view.contributions().any(|one| *one == wanted);
+        let evaluated = |effects| Computed::evaluated(at, transaction, effects);
+        let is_void = view.received.iter().any(|(_, given)| *given == Given::Absent);
+        let is_void = is_void && !is_planted(GroupBug::HeldIsPresent);
+        let is_repeated = has(Contribution::Repeated) && !is_planted(GroupBug::HomeIgnored);
         if is_void && is_planted(GroupBug::VoidLedger) {
-            return Verdict::Done(self.aborted(Abort::Skipped));
+            return Some(evaluated(Effects::aborted(Abort::Skipped, 0)));
         }
-        if is_void || is_repeated || !self.route.evaluators.contains(group) {
-            return Verdict::Done(Computed::passed(self.at, self.transaction.id));
+        if is_void || is_repeated || !route.evaluators.contains(group) {
+            return Some(Computed::passed(at, transaction.id));
         }
-        let awaited = if is_planted(GroupBug::NoVerdict) {
-            self.route.evaluators
+        let awaited = match is_planted(GroupBug::NoVerdict) {
+            true => route.evaluators,
+            false => route.participants,
+        };
+        let givers = view.received.iter().map(|(giver, _)| *giver);
+        if !givers.fold(awaited.without(group), GroupSet::without).is_empty() {
+            return None;
+        }
+        let open = Route::open_in(transaction);
+        let mut computed = if open.is_some_and(|open| open != group) {
+            let Some(Ended { outcome, .. }) = view.targets().next() else {
+                return Some(Computed::passed(at, transaction.id));
+            };
+            let (writes, cost) = Default::default();
+            self.found.is_answer = true;
+            return Some(evaluated(Effects { outcome, writes, cost }));
+        } else if Resolve::is(&transaction.thunk) {
+            let targets = view.targets().chain(self.found.target.clone());
+            let first = targets.min_by_key(|ended| ended.effective);
+            Computed::resolved(at, transaction, resolution(transaction, at, |_| first))
+        } else if has(Contribution::TooLarge) {
+            let limit = CONTRIBUTION_BYTES_MAX as u64;
+            evaluated(Effects::aborted(Abort::TooWide { limit }, 0))
         } else {
-            self.route.participants
+            evaluated(run(&view)?)
         };
-        let missing = received
-            .iter()
-            .fold(awaited.without(group), |rest, (giver, _)| rest.without(*giver));
-        if !missing.is_empty() {
-            return Verdict::Pending;
-        }
-        let mut computed = match self.open {
-            Some(open) if open != group => return self.told(),
-            _ => self.evaluate(run()),
-        };
-        let partners = self.route.evaluators.without(group);
+        let partners = route.evaluators.without(group);
         // Groups on the same nodes have the same code.
-        if !partners.is_empty() && !self.layout.is_uniform() && self.open.is_none() {
-            let digest = digest_of_record(computed.settlement(), computed.writes());
-            sums.extend(partners.iter().map(|partner| PairSum::of(self.at.hlc, partner, digest)));
-        }
-        if Mark::among(&self.transaction.footprint.reads).any(|mark| mark == Mark::Everywhere) {
-            let copies = self.copies(&computed);
+        let is_compared = !partners.is_empty() && !self.layout.is_uniform() && open.is_none();
+        let digest = is_compared.then(|| digest_of_record(computed.settlement(), computed.writes()));
+        if Mark::among(&transaction.footprint.reads).any(|mark| mark == Mark::Everywhere) {
+            let copies = copies(&view, &computed);
             computed = computed.writing(copies);
         }
-        if self.route.is_across() {
-            computed.retain_writes(|key| {
-                self.layout.map().owner(key) == group || Order::is_under(key) || Level::is_under(key)
-            });
+        if route.is_across() {
+            let map = self.layout.map();
+            computed.retain_writes(|key| map.owner(key) == group || Order::is_under(key) || Level::is_under(key));
         }
-        match self.is_home() {
-            true => Verdict::Ended(computed),
-            false => Verdict::Done(computed.without_outcome()),
-        }
+        let sum = |partner| Some(PairSum::of(at.hlc, partner, digest?));
+        self.found.sums = partners.iter().filter_map(sum).collect();
+        self.found.is_answer = route.home == group;
+        Some(match self.found.is_answer {
+            true => computed,
+            false => computed.without_outcome(),
+        })
     }
+}
 
-    /// The verdict of the home on a record that is open in another group.
-    fn told(&self) -> Verdict {
-        let told = self.view.contributions().find_map(|contribution| match contribution {
-            Contribution::Target(ended) => ended.clone(),
-            Contribution::Values(_) | Contribution::TooLarge | Contribution::Repeated => None,
-        });
-        let Some(Ended { outcome, .. }) = told else {
-            return Verdict::Done(Computed::passed(self.at, self.transaction.id));
-        };
-        let (writes, cost) = Default::default();
-        Verdict::Ended(Computed::evaluated(
-            self.at,
-            self.transaction,
-            Effects { outcome, writes, cost },
-        ))
-    }
+/// What the group has of the record's footprint.
+fn contribution(Whole { own, footprint, .. }: &Whole<'_>) -> Contribution {
+    let read = footprint.reads.iter().filter(|key| !footprint.may_write(key));
+    let is_single = |key: &&Key| key.is_system() || !footprint.ranges.iter().any(|range| range.contains(key));
+    let scans = footprint
+        .ranges
+        .iter()
+        .map(|range| Scan::forward(range.clone(), usize::MAX));
+    let values = own.values(read.chain(&footprint.writes).filter(is_single), scans);
+    values.map_or(Contribution::TooLarge, Contribution::Values)
+}
 
-    /// The writes that keep this group's copies equal to what a record leaves of the originals.
-    fn copies(&self, computed: &Computed) -> Vec<(Key, Option<Value>)> {
-        let mut copies = Vec::new();
-        for (key, value) in computed.writes() {
-            if is_copied(key) {
-                copies.push((copy_of(self.view.own.group, key), value.clone()));
-            } else if let Some(Order::Delete(ranges)) = value.as_ref().and_then(|value| Order::of(key, value)) {
-                let is_deleted = |key: Key| ranges.iter().any(|range| range.contains(&key));
-                let all = self.view.own.copies().into_iter().map(|(copy, _)| (copy, None));
-                copies.extend(all.filter(|(copy, _)| original_of(copy).is_some_and(is_deleted)));
-            }
+/// The writes that keep this group's copies equal to what a record leaves of the originals.
+fn copies(view: &Whole<'_>, computed: &Computed) -> Vec<(Key, Option<Value>)> {
+    let mut copies = Vec::new();
+    for (key, value) in computed.writes() {
+        if is_copied(key) {
+            copies.push((copy_of(view.own.group, key), value.clone()));
+        } else if let Some(Order::Delete(ranges)) = value.as_ref().and_then(|value| Order::of(key, value)) {
+            let is_deleted = |key: Key| ranges.iter().any(|range| range.contains(&key));
+            let all = view.own.copies().into_iter().map(|(copy, _)| (copy, None));
+            copies.extend(all.filter(|(copy, _)| original_of(copy).is_some_and(is_deleted)));
         }
-        copies
     }
-
-    fn evaluate(&self, known: Option<Effects>) -> Computed {
-        let (at, transaction) = (self.at, self.transaction);
-        let mut contributions = self.view.contributions();
-        if Resolve::is(&transaction.thunk) {
-            let targets = contributions.filter_map(|contribution| match contribution {
-                Contribution::Target(ended) => ended.clone(),
-                Contribution::Values(_) | Contribution::TooLarge | Contribution::Repeated => None,
-            });
-            let first = targets.chain(self.target()).min_by_key(|ended| ended.effective);
-            return Computed::resolved(at, transaction, resolution(transaction, at, |_| first));
-        }
-        if contributions.any(|contribution| *contribution == Contribution::TooLarge) {
-            return self.aborted(Abort::TooWide {
-                limit: CONTRIBUTION_BYTES_MAX as u64,
-            });
-        }
-        let effects = self.journal.recall(at, transaction).unwrap_or_else(|| {
-            let evaluated = known.map_or_else(|| self.executor.registry().evaluate(transaction, at, &self.view), Ok);
-            let effects = evaluated.expect("a group stops before a record whose code is not declared");
-            if self.executor.versions().failure().is_none() {
-                self.journal.note(at, transaction, &effects);
-            }
-            effects
-        });
-        Computed::evaluated(at, transaction, effects)
-    }
-
-    fn aborted(&self, abort: Abort) -> Computed {
-        Computed::evaluated(self.at, self.transaction, Effects::aborted(abort, 0))
-    }
+    copies
 }

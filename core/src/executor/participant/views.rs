@@ -12,7 +12,7 @@ use crate::store::{Portion, Versions};
 use crate::thunk::marks::{copies, copy_of, original_of};
 use crate::thunk::{Level, Order, Reservations, View};
 use crate::time::Timestamp;
-use crate::transaction::{Footprint, Versioned};
+use crate::transaction::{Ended, Footprint, Versioned};
 
 /// Whether a group shows this key. No record declares the rows of its contribution, so no reader
 /// would wait for them.
@@ -24,40 +24,46 @@ pub(crate) fn is_readable(key: &Key) -> bool {
         || original_of(key).is_some()
 }
 
-/// The keys of one group below a timestamp, with the writes that are not applied yet.
-pub(super) struct Own<'a, V> {
-    pub(super) group: GroupId,
-    pub(super) map: &'a GroupMap,
-    pub(super) versions: &'a V,
-    pub(super) schedule: &'a Schedule,
-    pub(super) at: Timestamp,
-}
+/// The versions below a timestamp, with the writes that are not applied yet.
+pub(super) struct Overlaid<'a, V>(pub(super) &'a V, pub(super) &'a Schedule, pub(super) Timestamp);
 
-impl<V: Versions> View for Own<'_, V> {
+impl<V: Versions> View for Overlaid<'_, V> {
     fn get(&self, key: &Key) -> Option<Versioned> {
-        if !is_readable(key) {
-            return None;
-        }
-        match self.schedule.written(key, self.at) {
+        let Self(versions, schedule, at) = *self;
+        match schedule.written(key, at) {
             Some((timestamp, value)) => value.map(|value| Versioned { timestamp, value }),
-            None => self.versions.get(key, self.at),
+            None => versions.get(key, at),
         }
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
-        let range = range.of_users();
-        let stored = |rest: &KeyRange| Ok::<_, Infallible>(self.versions.portion(rest, self.at, portion, direction));
-        let written = self.schedule.written_within(&range, self.at);
-        let Ok(found) = merged(&written, (&range, portion, direction), stored);
+        let Self(versions, schedule, at) = *self;
+        let stored = |rest: &KeyRange| Ok::<_, Infallible>(versions.portion(rest, at, portion, direction));
+        let Ok(found) = merged(&schedule.written_within(range, at), (range, portion, direction), stored);
         found
     }
 }
 
-impl<V: Versions> Own<'_, V> {
-    /// The group's copies of the catalog. All earlier writers of these must be applied.
+/// The keys of one group below a timestamp.
+pub(super) struct Own<'a> {
+    pub(super) group: GroupId,
+    pub(super) map: &'a GroupMap,
+    pub(super) state: &'a dyn View,
+}
+
+impl Own<'_> {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        is_readable(key).then(|| self.state.get(key))?
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.state.scan(&range.of_users(), portion, direction)
+    }
+
+    /// The group's copies of the catalog.
     pub(super) fn copies(&self) -> Vec<(Key, Versioned)> {
-        self.versions
-            .scan(&copies(self.group), self.at, usize::MAX, Direction::Forward)
+        let all = Portion::of_entries(usize::MAX);
+        self.state.scan(&copies(self.group), all, Direction::Forward)
     }
 
     /// What the group has of these keys and ranges; none if that is more than it may give.
@@ -84,8 +90,8 @@ impl<V: Versions> Own<'_, V> {
 
 /// The footprint of a record in all its groups. Nothing else is visible, so every group that runs
 /// the thunk shows it the same.
-pub(super) struct Whole<'a, V> {
-    pub(super) own: Own<'a, V>,
+pub(crate) struct Whole<'a> {
+    pub(super) own: Own<'a>,
     pub(super) footprint: &'a Footprint,
     /// Whether the record is open in this group, and so sees all of its keys too.
     pub(super) is_open: bool,
@@ -94,7 +100,7 @@ pub(super) struct Whole<'a, V> {
     pub(super) given: Option<&'a Contribution>,
 }
 
-impl<V> Whole<'_, V> {
+impl Whole<'_> {
     /// The contributions of all groups.
     pub(super) fn contributions(&self) -> impl Iterator<Item = &Contribution> {
         let received = self.received.iter().filter_map(|(_, given)| match given {
@@ -104,7 +110,14 @@ impl<V> Whole<'_, V> {
         received.chain(self.given)
     }
 
-    pub(super) fn values(&self) -> impl Iterator<Item = &Values> {
+    pub(super) fn targets(&self) -> impl Iterator<Item = Ended> {
+        self.contributions().filter_map(|contribution| match contribution {
+            Contribution::Target(ended) => ended.clone(),
+            Contribution::Values(_) | Contribution::TooLarge | Contribution::Repeated => None,
+        })
+    }
+
+    fn values(&self) -> impl Iterator<Item = &Values> {
         self.contributions().filter_map(|contribution| match contribution {
             Contribution::Values(values) => Some(values),
             Contribution::TooLarge | Contribution::Repeated | Contribution::Target(_) => None,
@@ -112,7 +125,11 @@ impl<V> Whole<'_, V> {
     }
 }
 
-impl<V: Versions> View for Whole<'_, V> {
+impl View for Whole<'_> {
+    fn is_abandoned(&self) -> bool {
+        self.own.state.is_abandoned()
+    }
+
     fn has_groups(&self) -> bool {
         true
     }

@@ -104,7 +104,7 @@ impl Frames {
         if !root.is_introduced() {
             return self.frames.clear();
         }
-        let started = Some(root.started()).filter(|start| start.unix_millis() > now.wall.unix_millis());
+        let started = Some(root.process.started).filter(|start| start.unix_millis() > now.wall.unix_millis());
         let started = started.map(|start| Message::Host(HostMessage::Started(start)));
         for effect in effects.iter_mut() {
             if let Effect::Send { to, messages } = effect {

@@ -135,12 +135,12 @@ impl Group {
     ) -> T {
         let (now, held) = (raw.monotonic, self.node.counters().records_held);
         let state = &mut self.node.state;
-        state.take_in_forgiven(&root.process, now);
+        state.epochs.take_in_forgiven(&root.process, now);
         if !std::mem::replace(&mut self.is_stepping, true) {
             state.note_step(&mut root.process, now);
         }
         let result = act(state, &mut root.process, &mut self.effects);
-        root.state.take_in_forgiven(&root.process, now);
+        root.state.epochs.take_in_forgiven(&root.process, now);
         let has_records = self.node.counters().records_held > held;
         root.schedule_for(&mut self.node.state, has_records);
         result

@@ -3,25 +3,33 @@
 use std::collections::BTreeMap;
 
 use super::super::message::{HostMessage, Message, ReadId};
-use super::super::{Input, SyncMark};
+use super::super::{Input, Refusal, SyncMark};
+use super::Step;
 use super::group::Holding;
+use super::limits::NOTICE;
 use super::pairs::Sums;
 use super::tasks::{News, Seen, Task};
-use super::{Leaving, Step};
 use crate::codec;
 use crate::groups::{GroupSet, Values};
-use crate::id::{GroupId, NodeId};
+use crate::id::{GroupId, NodeId, RequestId};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Outcome, Settlement};
 
 impl Step<'_> {
     pub(super) fn on_input(&mut self, input: Input) {
         match input {
+            // The root group has all keys, so there is nothing to route.
+            input if !self.host.is_divided => self.take_at_root(input),
             Input::Receive { from, messages } => self.on_frame(from, messages),
-            Input::Submit { request, transaction } => self.on_submit(request, transaction),
-            Input::Read { request, mode, query } => self.on_read(request, mode, query, false),
+            Input::Submit { request, transaction } => self.try_to(request, |step| step.on_submit(request, transaction)),
+            Input::Read { request, mode, query } => {
+                self.try_to(request, |step| step.on_read(request, mode, query, false))
+            }
             Input::Change { request, change } => self.on_change(request, change),
-            Input::Resign => self.host.leaving = self.host.leaving.max(Leaving::Finishing),
+            Input::Settled { ref reads, .. } => {
+                self.on_settled(reads);
+                self.take_at_root(input);
+            }
             Input::Persisted(mark) => self.on_persisted(mark),
             Input::Declare { .. } | Input::Gone(_) => {
                 self.take_at_root(input.clone());
@@ -29,7 +37,7 @@ impl Step<'_> {
             }
             Input::Reachable(_) | Input::Wake => {}
             Input::Evaluated(_)
-            | Input::Settled { .. }
+            | Input::Resign
             | Input::Flushed(_)
             | Input::ChunkServed { .. }
             | Input::ChunkTaken(_)
@@ -39,16 +47,20 @@ impl Step<'_> {
         }
     }
 
+    pub(super) fn try_to(&mut self, request: RequestId, take: impl FnOnce(&mut Self) -> Result<(), Refusal>) {
+        take(self).unwrap_or_else(|refusal| self.refuse(request, refusal));
+    }
+
     /// Tells the groups that wait for the log. All wait for a higher ceiling.
     fn on_persisted(&mut self, mark: SyncMark) {
-        let ceiling = self.root.ceiling();
+        let ceiling = self.root.process.clock.ceiling();
         self.take_at_root(Input::Persisted(mark));
         self.delete_replicas(mark);
         let waiting = self
             .host
             .groups
             .values()
-            .filter(|group| group.unsynced.is_some() || self.root.ceiling() > ceiling);
+            .filter(|group| group.unsynced.is_some() || self.root.process.clock.ceiling() > ceiling);
         for group in waiting.map(|group| group.id).collect::<GroupSet>().iter() {
             self.host.group_mut(group).unsynced.take_if(|last| *last <= mark);
             self.take_in(group, Input::Persisted(mark));
@@ -57,7 +69,12 @@ impl Step<'_> {
 
     pub(super) fn take_at_root(&mut self, input: Input) {
         (self.observe)(Seen::Input(self.root.id(), GroupId::ROOT, &input));
-        self.root.take((self.raw, self.now), input, &mut self.host.of_root);
+        self.now = self.root.state.take(
+            &mut self.root.process,
+            (self.raw, self.now),
+            input,
+            &mut self.host.of_root,
+        );
     }
 
     pub(super) fn take_in_groups(&mut self, input: &Input) {
@@ -78,10 +95,16 @@ impl Step<'_> {
         // Where members can change, the root group talks to nodes that may join.
         let is_known = self.host.layout.has(from);
         if !is_known && self.host.layout.seating().is_none() {
-            return self.root.count_stranger();
+            return self.root.state.count_stranger();
         }
         let mut messages = messages.into_iter().peekable();
-        let greeted = self.root.greet(self.raw, from, &mut messages, &mut self.host.of_root);
+        let greeted = self.root.state.greet(
+            &mut self.root.process,
+            self.raw,
+            from,
+            &mut messages,
+            &mut self.host.of_root,
+        );
         self.keep_time();
         let (Some(hello), now) = (greeted, self.now) else {
             return;
@@ -89,7 +112,9 @@ impl Step<'_> {
         while let Some(message) = messages.next() {
             match message {
                 Message::Host(_) if !is_known => return,
-                Message::Host(HostMessage::Started(start)) => self.root.on_started(start),
+                Message::Host(HostMessage::Started(start)) => {
+                    self.root.process.started = self.root.process.started.max(start)
+                }
                 Message::Host(_) if !self.host.is_settled_in => return,
                 Message::Host(HostMessage::Group(group)) if self.host.groups.contains_key(&group) => {
                     self.with(group, |state, process, effects| {
@@ -98,11 +123,15 @@ impl Step<'_> {
                         }
                     });
                 }
-                Message::Host(HostMessage::Group(_)) => return self.root.count_stranger(),
+                Message::Host(HostMessage::Group(_)) => return self.root.state.count_stranger(),
                 Message::Host(message) => self.on_message(from, message),
-                message => self
-                    .root
-                    .take_message(now, (from, hello.as_ref()), message, &mut self.host.of_root),
+                message => self.root.state.take_message(
+                    &mut self.root.process,
+                    now,
+                    (from, hello.as_ref()),
+                    message,
+                    &mut self.host.of_root,
+                ),
             }
         }
     }
@@ -136,18 +165,19 @@ impl Step<'_> {
             HostMessage::Found { group, id, values } if speaks_for(group) => self.on_found(group, id, values),
             HostMessage::Stranded { group, epoch } if speaks_for(GroupId::ROOT) && holds(group) => {
                 let now = self.now.monotonic;
-                self.with(group, |state, _, _| state.on_stranded(epoch, now));
+                self.with(group, |state, _, _| state.epochs.on_stranded(epoch, now));
             }
             HostMessage::Inquire { group, id, question }
                 if id.front == from && speaks_for(GroupId::ROOT) && holds(group) =>
             {
                 let at = self.host.groups[&group].node.evaluated();
-                self.out
-                    .tasks
-                    .push((group, Task::Inquired(ReadId { at, ..id }, *question)));
+                let tasks = &mut self.out.tasks;
+                tasks.push((group, Task::Inquired(ReadId { at, ..id }, *question)));
             }
             HostMessage::Inform { group, id, answer } if speaks_for(group) => {
-                if self.is_own(id) {
+                if id == NOTICE {
+                    self.host.limits.on_notice((group, from), &answer, self.now.monotonic);
+                } else if self.is_own(id) {
                     self.out.tasks.push((group, Task::Informed(id.request, *answer)));
                 }
             }
@@ -164,11 +194,10 @@ impl Step<'_> {
             }
             HostMessage::Prices(group, prices) if speaks_for(group) => self.on_prices(prices),
             HostMessage::Stopped(at, evaluators) if speaks_for(GroupId::ROOT) => {
-                self.host
-                    .stopped
-                    .note(at, evaluators.into_iter().collect(), self.now.monotonic);
+                let stopped = &mut self.host.stopped;
+                stopped.note(at, evaluators.into_iter().collect(), self.now.monotonic);
             }
-            _ => self.root.count_stranger(),
+            _ => self.root.state.count_stranger(),
         }
     }
 
@@ -206,15 +235,13 @@ impl Step<'_> {
             News::Answered(to, given) => self.give(group, to, given),
             News::Informed(id, answer) => {
                 let (bytes, answer) = (answer.as_bytes().len(), Box::new(answer));
-                self.host
-                    .frames
-                    .add(id.front, HostMessage::Inform { group, id, answer }, bytes);
+                let frames = &mut self.host.frames;
+                frames.add(id.front, HostMessage::Inform { group, id, answer }, bytes);
             }
             News::Found(id, values) => {
                 let bytes = values.as_ref().map_or(0, Values::weight);
-                self.host
-                    .frames
-                    .add(id.front, HostMessage::Found { group, id, values }, bytes);
+                let frames = &mut self.host.frames;
+                frames.add(id.front, HostMessage::Found { group, id, values }, bytes);
             }
         }
     }
@@ -237,11 +264,10 @@ impl Step<'_> {
                     ended.record != ended.effective || group.is_behind(teller, ended.record.hlc) || !is_kept(ended)
                 });
             }
-            self.host
-                .frames
-                .add_list(front, settlements, codec::encoded_len, |settlements| {
-                    HostMessage::Ended { home, settlements }
-                });
+            let frames = &mut self.host.frames;
+            frames.add_list(front, settlements, codec::encoded_len, |settlements| {
+                HostMessage::Ended { home, settlements }
+            });
         }
     }
 }

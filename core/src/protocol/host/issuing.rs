@@ -3,10 +3,12 @@
 //! No group is asked whether it agrees. If a decree cuts a record off in one group, the transaction
 //! is void in all, and the front issues it again at a new timestamp.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::super::node::HeldBack;
+use super::super::submission::{Routed, Submission};
 use super::super::{Doubt, Effect, Refusal, Reply};
 use super::Step;
 use crate::codec::encoded_len;
@@ -21,28 +23,15 @@ use crate::transaction::{LOG_TARGET, Record, Settlement, Transaction};
 /// How often a front has old contributions deleted, if it issues few transactions over groups.
 const FORGET_EVERY: Duration = Duration::from_secs(1);
 
-/// The transactions of a front's clients.
+/// What a front notes of the groups for its transactions, which wait in the root group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Issuing {
-    issued: BTreeMap<Hlc, (Submission, Arc<Record>)>,
-    /// Those that wait until the front may issue in all their groups.
-    held_back: VecDeque<(Submission, Transaction)>,
     /// How far each group had evaluated at the last look.
     evaluated: BTreeMap<GroupId, Hlc>,
     /// For each group, the contributions that this front's transactions have left there.
     litter: BTreeMap<GroupId, Litter>,
     /// The prices of the costly transactions that were answered since the driver last asked.
     pub(super) prices: Vec<(Timestamp, u64)>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Submission {
-    request: RequestId,
-    route: Route,
-    /// Whether an earlier record of it may have taken effect. Then it cannot be refused.
-    is_doubtful: bool,
-    /// The bytes that its thunk has touched, if they are many.
-    price: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -58,81 +47,36 @@ struct Litter {
     issued: Hlc,
 }
 
-impl Issuing {
-    /// Whether no client waits.
-    pub(super) fn is_idle(&self) -> bool {
-        self.issued.is_empty() && self.held_back.is_empty()
-    }
-
-    pub(super) fn holds_back(&self) -> bool {
-        !self.held_back.is_empty()
-    }
-
-    /// Takes back a record that a decree has made void.
-    pub(super) fn on_void(&mut self, hlc: Hlc) {
-        let void = self.issued.remove(&hlc);
-        self.held_back
-            .extend(void.map(|(submission, record)| (submission, record.transaction.clone())));
-    }
-}
-
 impl Step<'_> {
-    pub(super) fn on_submit(&mut self, request: RequestId, mut transaction: Transaction) {
-        let (issuing, limit) = (&self.host.issuing, self.root.profile().submissions_max);
-        if self.host.is_resigning() {
-            return self.refuse(request, Refusal::Resigned { node: self.root.id() });
-        }
-        if issuing.issued.len() + issuing.held_back.len() >= limit {
-            let what = "transactions wait for their evaluation".into();
-            return self.refuse(request, Refusal::Overloaded { what, limit });
-        }
-        let is_marked = self.host.layout.mark(&mut transaction);
-        if is_marked
-            && (transaction.footprint.len() > FOOTPRINT_KEYS_MAX || encoded_len(&transaction) > RECORD_BYTES_MAX)
-        {
+    pub(super) fn on_submit(&mut self, request: RequestId, mut transaction: Transaction) -> Result<(), Refusal> {
+        self.root.state.check_takes(&self.root.process, self.now.monotonic)?;
+        let is_large =
+            |one: &Transaction| one.footprint.len() > FOOTPRINT_KEYS_MAX || encoded_len(one) > RECORD_BYTES_MAX;
+        if self.host.layout.mark(&mut transaction) && is_large(&transaction) {
             let reason = "its record leaves no room to name its groups; split the transaction".to_owned();
-            return self.refuse(
-                request,
-                Refusal::NotAdmitted {
-                    node: self.root.id(),
-                    reason,
-                },
-            );
+            let node = self.root.id();
+            return Err(Refusal::NotAdmitted { node, reason });
         }
-        let route = Route::of(&transaction, self.host.layout.map());
-        self.try_issue(
-            Submission {
-                request,
-                route,
-                is_doubtful: false,
-                price: None,
-            },
-            transaction,
-        );
+        let (route, hlc) = (Route::of(&transaction, self.host.layout.map()), Hlc::ZERO);
+        let routed = Routed {
+            record: Arc::new(Record { hlc, transaction }),
+            route,
+            is_doubtful: false,
+            price: None,
+        };
+        self.try_issue(request, Box::new(routed))
     }
 
-    fn try_issue(&mut self, submission: Submission, transaction: Transaction) {
-        let Submission {
-            request,
-            route,
-            is_doubtful,
-            ..
-        } = submission;
-        match self
-            .check_route(route, &transaction)
-            .map(|is_open| is_open.then(|| self.stamp(route)).flatten())
-        {
-            Ok(Some(hlc)) => self.issue(submission, Arc::new(Record { hlc, transaction })),
-            Ok(None) => self.host.issuing.held_back.push_back((submission, transaction)),
-            Err(_) if is_doubtful => self.reply(
-                request,
-                Reply::Unknown(Doubt::Unheard {
-                    node: self.root.id(),
-                    group: route.home,
-                }),
-            ),
-            Err(refusal) => self.refuse(request, refusal),
-        }
+    fn try_issue(&mut self, request: RequestId, mut routed: Box<Routed>) -> Result<(), Refusal> {
+        let is_open = self.check_route(routed.route, &routed.record.transaction)?;
+        let Some(hlc) = is_open.then(|| self.stamp(routed.route)).flatten() else {
+            let held_back = HeldBack::Routed(request, routed);
+            return self.root.state.front.hold_back(held_back, &self.host.profile);
+        };
+        Arc::make_mut(&mut routed.record).hlc = hlc;
+        self.issue(routed.route, &routed.record);
+        self.root.state.front.submissions.wait(hlc, request, Some(routed));
+        Ok(())
     }
 
     /// Checks that all participants take the transaction. Returns whether it may be issued now.
@@ -149,23 +93,25 @@ impl Step<'_> {
             group.check_available(self.root, now)?;
             // If the group has died, each further record would hold up keys of its partners.
             is_open &= !(route.is_across() && !self.host.layout.is_uniform() && group.may_have_died(self.root, now));
-            is_open &= group.node.state.check_takes(&self.root.process, now)?;
-            is_open &= !self
-                .root
-                .check_code(Some(&group.node.membership().members), now, transaction)?;
+            group.node.state.check_takes(&self.root.process, now)?;
+            if group.node.is_member() {
+                group.node.state.check_keeps_up()?;
+            }
+            is_open &= group.node.state.is_seated(&self.root.process);
+            is_open &= !self.root.state.check_code(
+                &self.root.process,
+                Some(&group.node.membership().members),
+                now,
+                transaction,
+            )?;
         }
         if !is_open {
             // The caller is better off at another front, if one coordinates in all these groups.
-            let nodes = || {
-                route
-                    .participants
-                    .iter()
-                    .map(|group| &self.host.groups[&group].node)
-                    .chain([&*self.root])
-            };
+            let groups = route.participants.iter().map(|group| &self.host.groups[&group].node);
+            let nodes = || groups.clone().chain([&*self.root]);
             let is_seated = |front: &NodeId| nodes().all(|node| node.membership().is_coordinator(*front));
             if self.host.layout.fronts().iter().any(is_seated) {
-                nodes().try_for_each(|node| node.check_coordinates())?;
+                nodes().try_for_each(|node| node.state.check_coordinates())?;
             }
         }
         Ok(is_open)
@@ -177,29 +123,26 @@ impl Step<'_> {
             let promised = route
                 .participants
                 .iter()
-                .map(|group| self.host.groups[&group].node.promised());
+                .map(|group| self.host.groups[&group].node.state.epochs.promised());
             return Some(promised.max()?.next())
-                .filter(|low| !self.host.issuing.issued.contains_key(low))
+                .filter(|low| self.root.state.front.submissions.routed(*low..=*low).next().is_none())
                 .or(Some(hlc));
         }
         Some(hlc)
     }
 
-    fn issue(&mut self, submission: Submission, record: Arc<Record>) {
-        let (node, hlc, now, groups) = (self.root.id(), record.hlc, self.now, submission.route.participants);
+    fn issue(&mut self, route: Route, record: &Arc<Record>) {
+        let (node, hlc, now, groups) = (self.root.id(), record.hlc, self.now, route.participants);
         tracing::trace!(target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, ?groups, "transaction issued");
         for group in groups.iter() {
             let (all, across) = &mut self.host.group_mut(group).issued;
-            (*all, *across) = (*all + 1, *across + u64::from(submission.route.is_across()));
-            self.with(group, |state, process, _| state.place(process, &record, now));
+            (*all, *across) = (*all + 1, *across + u64::from(route.is_across()));
+            self.with(group, |state, process, _| state.place(process, record, now));
         }
-        self.host
-            .group_mut(submission.route.home)
-            .node
-            .begin_trace(&record, now.monotonic);
-        let before = self.host.issuing.issued.insert(hlc, (submission, record));
-        assert!(before.is_none(), "I-20: two transactions at {hlc}");
-        for group in groups.iter().filter(|_| submission.route.is_across()) {
+        let home = &mut self.host.group_mut(route.home).node.state;
+        home.traces.begin(&record.transaction, hlc, now.monotonic);
+
+        for group in groups.iter().filter(|_| route.is_across()) {
             let litter = self.host.issuing.litter.entry(group).or_default();
             (litter.last, litter.count) = (hlc, litter.count + 1);
             // So rows can be deleted twice as fast as they are made.
@@ -216,15 +159,12 @@ impl Step<'_> {
         if node != self.root.id() {
             return;
         }
-        if let Some((submission, _)) = issuing.issued.remove(&hlc) {
-            issuing
-                .prices
-                .extend(submission.price.map(|price| (settlement.record, price)));
-            self.host
-                .group_mut(submission.route.home)
-                .node
-                .end_trace(&settlement, self.now.monotonic);
-            self.reply(submission.request, Reply::Settled(settlement));
+        if let Some(Submission { request, routed }) = self.root.state.front.submissions.take(hlc) {
+            let Routed { route, price, .. } = *routed.expect("another group has evaluated it");
+            issuing.prices.extend(price.map(|price| (settlement.record, price)));
+            let traces = &mut self.host.group_mut(route.home).node.state.traces;
+            traces.end(node, std::slice::from_ref(&settlement), self.now.monotonic);
+            self.reply(request, Reply::Settled(settlement));
         } else if let Some((&group, &litter)) = issuing.litter.iter().find(|(_, litter)| litter.issued == hlc) {
             self.forget(group, litter.forgotten);
         }
@@ -233,64 +173,53 @@ impl Step<'_> {
     /// Notes what this front's transactions have cost.
     pub(super) fn on_prices(&mut self, prices: Vec<(Timestamp, u64)>) {
         for (at, price) in prices {
-            if let Some((submission, _)) = self.host.issuing.issued.get_mut(&at.hlc) {
-                submission.price = Some(price);
-            }
+            let found = self.root.state.front.submissions.routed(at.hlc..=at.hlc);
+            found.for_each(|routed| routed.price = Some(price));
         }
     }
 
     /// Takes back the records that the root group's last decrees have made void.
     pub(super) fn on_root_epoch(&mut self) {
-        let node = self.root.id();
-        let ended = self
-            .host
-            .issuing
-            .issued
-            .range(..=self.root.epoch_start())
-            .map(|(hlc, _)| *hlc);
-        let void: Vec<Hlc> = ended
-            .filter(|hlc| !self.root.is_in_tenure(Timestamp { hlc: *hlc, node }))
-            .collect();
-        void.into_iter().for_each(|hlc| self.host.issuing.on_void(hlc));
+        let (node, start) = (self.root.id(), self.root.epoch_start());
+        let ended = self.root.state.front.submissions.routed(..=start);
+        for hlc in Vec::from_iter(ended.map(|routed| routed.record.hlc)) {
+            if !self.root.is_in_tenure(Timestamp { hlc, node }) {
+                self.root.state.front.take_back(hlc);
+            }
+        }
     }
 
     pub(super) fn release_held_back(&mut self) {
-        for (submission, transaction) in std::mem::take(&mut self.host.issuing.held_back) {
-            self.try_issue(submission, transaction);
+        for held_back in std::mem::take(&mut self.root.state.front.held_back) {
+            let HeldBack::Routed(request, routed) = held_back else {
+                self.root.state.front.held_back.push_back(held_back);
+                continue;
+            };
+            let (node, group, is_doubtful) = (self.root.id(), routed.route.home, routed.is_doubtful);
+            match self.try_issue(request, routed) {
+                Err(_) if is_doubtful => self.reply(request, Reply::Unknown(Doubt::Unheard { node, group })),
+                Err(refusal) => self.refuse(request, refusal),
+                Ok(()) => {}
+            }
         }
     }
 
     /// Takes back the transactions whose outcomes will not come: the home passed them a while ago,
     /// or its replica here has stopped. Another record of the same id brings the first outcome.
     pub(super) fn look_at_issued(&mut self) {
-        let Issuing {
-            issued,
-            held_back,
-            evaluated,
-            ..
-        } = &mut self.host.issuing;
-        let highest = evaluated.values().copied().max().unwrap_or_default();
-        let is_passed =
-            |hlc: &Hlc, (submission, _): &mut (Submission, _)| evaluated.get(&submission.route.home) >= Some(hlc);
-        for (_, (submission, record)) in issued.extract_if(..=highest, is_passed) {
-            held_back.push_back((
-                Submission {
-                    is_doubtful: true,
-                    ..submission
-                },
-                record.transaction.clone(),
-            ));
+        let (evaluated, front) = (&mut self.host.issuing.evaluated, &mut self.root.state.front);
+        let (highest, mut passed) = (evaluated.values().copied().max().unwrap_or_default(), Vec::new());
+        for routed in front.submissions.routed(..=highest) {
+            if evaluated.get(&routed.route.home) >= Some(&routed.record.hlc) {
+                routed.is_doubtful = true;
+                passed.push(routed.record.hlc);
+            }
         }
+        passed.into_iter().for_each(|hlc| front.take_back(hlc));
         for (id, group) in &self.host.groups {
             let has_stopped = group.node.quarantine().is_some() || group.node.blocked_by().is_some();
-            evaluated.insert(
-                *id,
-                if has_stopped {
-                    group.node.watermark()
-                } else {
-                    group.evaluated()
-                },
-            );
+            let passed = has_stopped.then(|| group.node.watermark());
+            evaluated.insert(*id, passed.unwrap_or_else(|| group.evaluated()));
         }
     }
 
@@ -309,13 +238,7 @@ impl Step<'_> {
     fn needed_above(&self) -> Hlc {
         match self.host.layout.is_planted(GroupBug::ForgottenEarly) {
             true => self.root.watermark(),
-            false => self
-                .host
-                .groups
-                .values()
-                .map(|group| group.needs_above(self.now.monotonic))
-                .min()
-                .unwrap_or_default(),
+            false => self.host.needed_above(self.now.monotonic),
         }
     }
 

@@ -1,6 +1,6 @@
-//! A process in a cluster of groups: it steps the nodes of all its groups as one.
+//! A process: it steps the nodes of all its groups as one. Without groups that is the root group's.
 //!
-//! Each group runs the protocol of a cluster without groups. The host adds the rules between them,
+//! Each group runs the same protocol. The host adds the rules between them,
 //! which `docs/internals/protocol.md#groups` states and argues. Like a node it is a plain state
 //! machine. To its driver it shows one log, one frame for each peer, and one answer for each
 //! request.
@@ -18,6 +18,7 @@ mod frames;
 mod group;
 mod inputs;
 mod issuing;
+mod limits;
 mod pairs;
 mod reading;
 mod replicas;
@@ -35,7 +36,7 @@ use super::message::{HostMessage, Message};
 use super::node::{GroupState, Node, Process};
 use super::{Effect, Input, LogEntry, Placement, Recovered, Refusal};
 use super::{ReadMode, Trace};
-use crate::groups::{GroupBug, GroupSet, Layout};
+use crate::groups::{GroupBug, GroupMap, GroupSet, Layout};
 use crate::id::TransactionId;
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
@@ -44,6 +45,8 @@ use exchange::Exchange;
 use frames::Frames;
 use group::Group;
 use issuing::Issuing;
+use limits::Limits;
+pub(crate) use limits::Shortage;
 use pairs::Pairs;
 use reading::Reading;
 
@@ -60,6 +63,8 @@ pub struct Host {
     followed: Option<Epoch>,
     /// The time constants that the process was given.
     profile: Profile,
+    /// Whether the keys are in other groups than the root group.
+    pub(crate) is_divided: bool,
     /// All groups at a front, and elsewhere those whose member this node is.
     groups: BTreeMap<GroupId, Group>,
     issuing: Issuing,
@@ -70,7 +75,9 @@ pub struct Host {
     stopped: stops::Stopped,
     /// Whether a majority of the root group has answered this run.
     is_settled_in: bool,
-    leaving: Leaving,
+    /// Whether the groups were told to resign, and whether the driver was told that all have.
+    resignation: (bool, bool),
+    pub(crate) limits: Limits,
     /// When to look next for what was lost, and when to try what is held back.
     look_at: Monotonic,
     release_at: Monotonic,
@@ -80,17 +87,6 @@ pub struct Host {
     /// When the present step began, in which epoch of the root group, and its effects so far.
     begun: Option<(Monotonic, Epoch)>,
     effects: HostEffects,
-}
-
-/// How far a shutdown has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Leaving {
-    No,
-    /// Clients still wait.
-    Finishing,
-    /// The nodes end their streams.
-    Resigning,
-    Resigned,
 }
 
 /// What a process finds when it starts again.
@@ -149,26 +145,16 @@ impl Host {
         // Where members can change, a node that is not in the layout learns to become a front.
         let is_front = layout.fronts().contains(&config.id) || layout.seating().is_some();
         let node = |group, start, peers: Vec<NodeId>| {
-            let (config, first) = (
-                NodeConfig {
-                    genesis,
-                    start,
-                    profile: profile.clone(),
-                    ..config.clone()
-                },
-                first_membership(&layout, group),
-            );
-            let mut node = Restart::node(restart, group, config, first);
+            let mut config = config.clone();
+            (config.genesis, config.start, config.profile) = (genesis, start, profile.clone());
+            let mut node = Restart::node(restart, group, config, first_membership(&layout, group));
             node.join_host(group, peers, held.contains(group) || group == GroupId::ROOT && is_front);
-            node.avoid(restart.map_or(&[], |restart| restart.recovered.deadly()));
+            node.state.replica.stops.deadly = restart.map_or(Vec::new(), |found| found.recovered.deadly().to_vec());
             node
         };
         let peers = |group| [layout.members(group), layout.fronts()].concat();
-        let joined = layout
-            .map()
-            .all()
-            .iter()
-            .filter(|group| is_front || held.contains(*group));
+        let all = layout.map().all().iter();
+        let joined = all.filter(|group| is_front || held.contains(*group));
         let mut root = node(GroupId::ROOT, config.start, joined.clone().flat_map(peers).collect());
         if !layout.is_planted(GroupBug::RootForgets) {
             root.keep_promises();
@@ -177,28 +163,45 @@ impl Host {
             .map(|id| (id, Group::new(id, node(id, Start::AtOnce, peers(id)))))
             .collect();
         let mut host = Self {
+            is_divided: true,
+            groups,
+            ..Self::of_root(config, layout, restart)
+        };
+        host.follow_layout(&mut root);
+        (host, root)
+    }
+
+    /// The same for a cluster whose root group has all keys.
+    pub(crate) fn undivided(config: NodeConfig, first: Membership, restart: Option<Restart<'_>>) -> (Self, Node) {
+        let layout = GroupMap::new(1, []).and_then(|map| Layout::new(map, |_| vec![config.id]));
+        let host = Self::of_root(&config, Arc::new(layout.expect("one node may hold one group")), restart);
+        (host, Restart::node(restart, GroupId::ROOT, config, first))
+    }
+
+    fn of_root(config: &NodeConfig, layout: Arc<Layout>, restart: Option<Restart<'_>>) -> Self {
+        Self {
             first: Arc::clone(&layout),
             layout,
             followed: None,
             profile: config.profile.clone(),
             changes: Changes::default(),
             stopped: stops::Stopped::default(),
-            groups,
+            groups: BTreeMap::new(),
+            is_divided: false,
             issuing: Issuing::default(),
             reading: Reading::above(restart.map_or(Hlc::ZERO, |restart| restart.recovered.ceiling())),
             exchange: Exchange::default(),
             pairs: Pairs::recover(restart.map_or(&[], |restart| restart.recovered.mismatches())),
             is_settled_in: false,
-            leaving: Leaving::No,
+            resignation: (false, false),
+            limits: Limits::NONE,
             look_at: Monotonic(0),
             release_at: Monotonic(0),
             frames: Frames::default(),
             of_root: Vec::new(),
             begun: None,
             effects: HostEffects::default(),
-        };
-        host.follow_layout(&mut root);
-        (host, root)
+        }
     }
 
     /// The only entrance, see [`Node::step`]. It adds to `out` only at an [`Input::Wake`], and
@@ -207,8 +210,21 @@ impl Host {
         &mut self,
         root: &mut Node,
         raw: Now,
-        mut input: HostInput,
+        input: HostInput,
         out: &mut HostEffects,
+        observe: &mut dyn FnMut(Seen<'_>),
+    ) {
+        let ends = matches!(input, HostInput::Node(Input::Wake));
+        self.take(root, raw, input, ends.then_some(out), observe);
+    }
+
+    /// Takes an input, and ends the step if it gets `out`.
+    pub(crate) fn take(
+        &mut self,
+        root: &mut Node,
+        raw: Now,
+        mut input: HostInput,
+        out: Option<&mut HostEffects>,
         observe: &mut dyn FnMut(Seen<'_>),
     ) {
         if let HostInput::News(news) = &mut input {
@@ -216,9 +232,10 @@ impl Host {
             news.retain(|(group, news)| self.groups[group].holds() || *news == News::Deleted);
         }
         observe(Seen::HostInput(root.id(), &input));
-        root.note_step(raw.monotonic);
+        if self.begun.is_none_or(|(since, _)| since != raw.monotonic) {
+            root.state.note_step(&mut root.process, raw.monotonic);
+        }
         let (_, epoch) = *self.begun.get_or_insert((raw.monotonic, root.membership().epoch));
-        let ends = matches!(input, HostInput::Node(Input::Wake));
         let mut effects = std::mem::take(&mut self.effects);
         let mut step = Step {
             host: self,
@@ -237,12 +254,13 @@ impl Host {
                 attempt,
                 question,
             } => step.inquire((group, attempt), request, question),
-            HostInput::Gather { request, at, query } => step.on_read(request, ReadMode::At(at), query, true),
+            HostInput::Gather { request, at, query } => {
+                step.try_to(request, |step| step.on_read(request, ReadMode::At(at), query, true))
+            }
             HostInput::Resume(groups) => step.resume(groups),
             HostInput::News(news) => news.into_iter().for_each(|(group, news)| step.on_news(group, news)),
         }
-        if ends {
-            step.on_time();
+        if let Some(out) = out {
             step.end();
             if step.root.membership().epoch > epoch {
                 step.on_root_epoch();
@@ -269,12 +287,16 @@ impl Host {
         if let Some((since, _)) = self.begun {
             return since;
         }
+        if !self.is_divided {
+            return root.wake_at();
+        }
+        let (front, holds_back) = (&root.state.front, !root.state.front.held_back.is_empty());
         let is_evaluating = |group: &Group| group.node.handed() > Some(group.node.evaluated());
-        let is_idle = self.issuing.is_idle() && self.reading.is_idle() && self.changes.is_idle();
-        let waits = !is_idle || self.groups.values().any(is_evaluating);
+        let is_idle = front.submissions.is_empty() && self.reading.placed.is_empty() && self.changes.is_idle();
+        let waits = !is_idle || !self.limits.noticed.is_empty() || self.groups.values().any(is_evaluating);
         let own = [
             waits.then_some(self.look_at),
-            self.issuing.holds_back().then_some(self.release_at),
+            holds_back.then_some(self.release_at),
             self.frames.wake_at(),
         ];
         let of_groups = self.groups.values().map(|group| group.wake_at);
@@ -291,6 +313,11 @@ impl Host {
     /// The nodes of the groups that own keys and in which this host has a part, ascending.
     pub fn nodes(&self) -> impl Iterator<Item = (GroupId, &Node)> {
         self.groups.iter().map(|(id, group)| (*id, &group.node))
+    }
+
+    /// The same behind the root group's node.
+    pub(crate) fn all<'a>(&'a self, root: &'a Node) -> impl Iterator<Item = (GroupId, &'a Node)> {
+        std::iter::once((GroupId::ROOT, root)).chain(self.nodes())
     }
 
     /// Whether transactions over `group` are taken here, as far as its progress goes.
@@ -311,6 +338,11 @@ impl Host {
         node.is_member() && node.readable() >= Some(at)
     }
 
+    /// Whether a replica here serves `group`, and has been handed every record up to `at`.
+    pub(crate) fn has_handed(&self, group: GroupId, at: Hlc) -> bool {
+        self.has_applied(group, Hlc::ZERO) && self.groups[&group].node.handed() >= Some(at)
+    }
+
     /// How many transactions this front has issued in `group`, and how many of them in others too.
     pub(crate) fn issued_in(&self, group: GroupId) -> (u64, u64) {
         self.groups[&group].issued
@@ -323,10 +355,9 @@ impl Host {
 
     /// Up to where any key may be read here without a message, see [`Node::readable`].
     pub(crate) fn readable(&self, root: &Node) -> Option<Hlc> {
-        root.readable().filter(|_| self.layout.is_uniform())?;
-        self.nodes()
-            .map(|(_, node)| node.quarantine().is_none().then(|| node.evaluated()))
-            .min()?
+        let of_root = root.readable().filter(|_| self.layout.is_uniform())?;
+        let bound = |(_, node): (_, &Node)| node.quarantine().is_none().then(|| node.evaluated());
+        self.nodes().map(bound).min().unwrap_or(Some(of_root))
     }
 
     /// Checks that every replica here may answer for what it has evaluated.
@@ -352,12 +383,14 @@ impl Host {
 
     /// [`Node::log_floor`] for the log that all groups share.
     pub(crate) fn log_floor(&self, root: &Node) -> Hlc {
-        let nodes = self.nodes().map(|(_, node)| node).chain([root]);
-        nodes
-            .filter(|node| node.logs_records())
-            .map(Node::log_floor)
-            .min()
-            .unwrap_or_default()
+        let held = self.all(root).filter(|(_, node)| node.logs_records());
+        held.map(|(_, node)| node.log_floor()).min().unwrap_or_default()
+    }
+
+    /// No group needs a contribution or a result at or below this bound from another one (I-29).
+    pub(crate) fn needed_above(&self, now: Monotonic) -> Hlc {
+        let needed = self.groups.values().map(|group| group.needs_above(now));
+        needed.fold(Hlc::MAX, Hlc::min)
     }
 
     /// Plants a bug in the node of every group that owns keys. Never use it in production.
@@ -380,10 +413,6 @@ impl Host {
     fn group_mut(&mut self, group: GroupId) -> &mut Group {
         self.groups.get_mut(&group).expect("the host has a part in the group")
     }
-
-    fn is_resigning(&self) -> bool {
-        self.leaving > Leaving::No
-    }
 }
 
 /// A host in the middle of a step.
@@ -403,7 +432,7 @@ impl Step<'_> {
     }
 
     fn keep_time(&mut self) {
-        self.now = self.root.keep_time(self.raw);
+        self.now = self.root.state.keep_time(&mut self.root.process, self.raw);
         let now = self.now.monotonic;
         let was_settled_in = std::mem::replace(&mut self.host.is_settled_in, self.root.is_settled_in(now));
         if self.host.is_settled_in && !was_settled_in {
@@ -427,27 +456,43 @@ impl Step<'_> {
             self.look_at_changes();
             self.look_at_learners();
             self.look_at_stops();
+            self.look_at_limits();
         }
         if now >= self.host.release_at {
             self.host.release_at = now.plus(self.root.profile().active_tick);
             self.release_held_back();
         }
-        if self.host.leaving == Leaving::Finishing && self.host.issuing.is_idle() {
-            self.host.leaving = Leaving::Resigning;
-            self.take_at_root(Input::Resign);
+        if self.root.state.front.is_done() && !std::mem::replace(&mut self.host.resignation.0, true) {
             self.take_in_groups(&Input::Resign);
         }
     }
 
     fn end(&mut self) {
-        self.root.proceed(self.now, &mut self.host.of_root);
+        if self.host.is_divided {
+            self.end_all();
+        } else {
+            let Node { state, process } = self.root;
+            state.proceed(process, self.now, &mut self.host.of_root);
+            state.promise_if_due(process, self.now);
+            self.end_root();
+        }
+        let have_resigned = self.host.all(self.root).all(|(_, node)| node.state.front.has_resigned);
+        if have_resigned && !std::mem::replace(&mut self.host.resignation.1, true) {
+            self.out.effects.push(Effect::Resigned);
+        }
+    }
+
+    fn end_all(&mut self) {
+        self.on_time();
+        let state = &mut self.root.state;
+        state.proceed(&mut self.root.process, self.now, &mut self.host.of_root);
         self.host.follow_layout(self.root);
         let peers = self.root.lead(self.now);
         self.end_groups(&peers);
         self.tend_replicas();
-        self.root.note_stops(self.host.stops(self.root));
-        self.root
-            .declare_blocked(self.host.nodes().find_map(|(_, node)| node.blocked_by()));
+        self.root.state.replica.stops.all = self.host.stops(self.root);
+        let blocked = self.host.nodes().find_map(|(_, node)| node.blocked_by());
+        self.root.process.declarations.on_blocked(blocked);
         self.end_root();
         // Messages of the host to itself arrive at once.
         while let Some(messages) = self.host.frames.take(self.root.id()) {
@@ -459,29 +504,14 @@ impl Step<'_> {
             }
         }
         self.release_reads();
-        self.host
-            .frames
-            .send(self.root, (self.raw, self.now), &mut self.out.effects);
-        if self.host.leaving == Leaving::Resigning
-            && self.root.has_resigned()
-            && self.host.nodes().all(|(_, node)| node.has_resigned())
-        {
-            self.host.leaving = Leaving::Resigned;
-            self.out.effects.push(Effect::Resigned);
-        }
+        let frames = &mut self.host.frames;
+        frames.send(self.root, (self.raw, self.now), &mut self.out.effects);
     }
 
     /// Ends the steps of the groups that have something to do. `peers` get a frame now.
     fn end_groups(&mut self, peers: &[NodeId]) {
         let (clocks, now) = ((self.raw, self.now), self.now.monotonic);
-        let Host {
-            layout,
-            groups,
-            issuing,
-            reading,
-            frames,
-            ..
-        } = &mut *self.host;
+        let (layout, reading, frames) = (&self.host.layout, &mut self.host.reading, &mut self.host.frames);
         let is_rootless = layout.is_planted(GroupBug::NoRootWatermark);
         let ignores_tenure = is_rootless || layout.is_planted(GroupBug::RootCutIgnored);
         let limit = if is_rootless {
@@ -489,7 +519,7 @@ impl Step<'_> {
         } else {
             self.root.limit_of_groups()
         };
-        for group in groups.values_mut() {
+        for group in self.host.groups.values_mut() {
             let has_skip = group.node.follow_skips(self.root);
             if !has_skip && !group.is_stepping && now < group.wake_at && !group.node.is_moved_by(limit, peers, now) {
                 continue;
@@ -502,7 +532,9 @@ impl Step<'_> {
             group.is_stepping = false;
             group.chase(self.root, now);
             reading.has_news |= std::mem::replace(&mut group.reached, group.node.evaluated()) < group.reached;
-            group.node.take_void().into_iter().for_each(|hlc| issuing.on_void(hlc));
+            for hlc in group.node.state.front.void.drain(..) {
+                self.root.state.front.take_back(hlc);
+            }
             let mut effects = std::mem::take(&mut group.effects);
             (self.observe)(Seen::Step(group.id, &group.node, &effects));
             for effect in effects.drain(..) {
@@ -547,17 +579,17 @@ impl Step<'_> {
 
     fn end_root(&mut self) {
         let mut effects = std::mem::take(&mut self.host.of_root);
-        self.root.end_step(self.raw, self.now, &mut effects);
+        let state = &mut self.root.state;
+        state.end_step(&mut self.root.process, self.raw, self.now, &mut effects);
         (self.observe)(Seen::Step(GroupId::ROOT, self.root, &effects));
         for effect in effects.drain(..) {
             match effect {
-                Effect::Read { request, at, .. } => self.on_placed(request, at),
+                Effect::Read { request, at, query } if self.host.is_divided => {
+                    self.on_placed((at, request), query, false)
+                }
                 Effect::Reply { request, ref reply }
                     if self.host.changes.holds_back(request, reply, self.now.monotonic) => {}
-                Effect::Reply { request, .. } => {
-                    self.host.reading.on_refused(request);
-                    self.out.effects.push(effect);
-                }
+
                 Effect::Resigned => {}
                 effect => self.out.effects.push(effect),
             }

@@ -134,15 +134,8 @@ impl Step<'_> {
     }
 
     /// Takes the sum of a member of `group`, and compares the majorities.
-    pub(super) fn on_sum(
-        &mut self,
-        (member, group): (NodeId, GroupId),
-        PairSum {
-            boundary,
-            partner,
-            value,
-        }: PairSum,
-    ) {
+    pub(super) fn on_sum(&mut self, (member, group): (NodeId, GroupId), sum: PairSum) {
+        let (boundary, partner, value) = (sum.boundary, sum.partner, sum.value);
         let (reported, layout) = (&mut self.host.pairs.reported, &self.host.layout);
         let oldest = boundary.minus(DIGEST_INTERVAL * INTERVALS_KEPT);
         while let Some(old) = reported.first_entry().filter(|first| first.key().0 < oldest) {

@@ -4,12 +4,12 @@
 //! group, the read then waits for the replicas here. Otherwise the front asks the nearest member of
 //! each group, which answers as soon as no record that waits may write what is read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::message::{HostMessage, ReadId};
 use super::super::{Effect, Input, Query, ReadMode, Refusal};
-use super::Step;
 use super::tasks::{Gathered, Task};
+use super::{Host, Step};
 use crate::codec;
 use crate::groups::{GroupSet, Unread, Values};
 use crate::id::{GroupId, NodeId, RequestId};
@@ -21,13 +21,14 @@ use crate::time::{Hlc, Monotonic};
 /// Distances to members are compared in steps of so many milliseconds.
 const NEAR_MS: u128 = 4;
 
+/// Smaller parts of reads are bounded by the number of reads.
+const LARGE_BYTES: usize = 4 << 10;
+
 /// The reads that wait at a host.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reading {
-    /// Those of its clients for which the root group chooses a snapshot.
-    unplaced: BTreeMap<RequestId, Read>,
-    /// Those that have their snapshot.
-    placed: BTreeMap<(Hlc, RequestId), Read>,
+    /// Those of its clients that have their snapshot. Until then they wait in the root group.
+    pub(super) placed: BTreeMap<(Hlc, RequestId), Read>,
     /// Those that fronts ask of each group here, and whose snapshots are not final in it yet.
     asked: BTreeMap<GroupId, BTreeMap<ReadId, Task>>,
     /// Whether a read has been placed, or a group has evaluated, since `placed` was looked through.
@@ -38,7 +39,7 @@ pub(super) struct Reading {
 }
 
 #[derive(Clone, Debug)]
-struct Read {
+pub(super) struct Read {
     query: Query,
     /// The groups that it waits for, and what the others have sent.
     groups: GroupSet,
@@ -50,6 +51,17 @@ struct Read {
     due_at: Monotonic,
 }
 
+impl Read {
+    fn gathered(self, (at, request): (Hlc, RequestId), values: Result<Values, Unread>) -> Gathered {
+        Gathered {
+            request,
+            at,
+            query: self.query,
+            values,
+        }
+    }
+}
+
 impl Reading {
     pub(super) fn above(ceiling: Hlc) -> Self {
         Self {
@@ -58,29 +70,35 @@ impl Reading {
         }
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.placed.is_empty()
-    }
-
     /// Drops what fronts have asked of a replica that is gone. They ask another member.
     pub(super) fn on_gone(&mut self, group: GroupId) {
         self.asked.remove(&group);
     }
+}
 
-    /// Drops a read that the root group has refused.
-    pub(super) fn on_refused(&mut self, request: RequestId) {
-        self.unplaced.remove(&request);
+impl Host {
+    /// The groups that a read waits for. A caller that asks only for the snapshot may then read any
+    /// key at it. Groups elsewhere are not waited for, or a dead one would keep clients from
+    /// connecting.
+    fn read_by(&self, query: &Query) -> GroupSet {
+        match query.parts() == 0 && self.layout.is_uniform() {
+            true => self.layout.map().all(),
+            false => self.layout.map().read_by(query),
+        }
+    }
+
+    /// [`Node::reads_ahead`](super::Node::reads_ahead) for the reads of the other replicas here.
+    pub(crate) fn reads_ahead(&self) -> impl Iterator<Item = (RequestId, Hlc, &Query, GroupSet)> {
+        let all = self.reading.placed.iter().take_while(|_| self.layout.is_uniform());
+        let all = all.filter(|((at, _), read)| {
+            !read.is_for_dry_run && read.groups.iter().all(|group| self.has_handed(group, *at))
+        });
+        all.map(|((at, request), read)| (*request, *at, &read.query, read.groups))
     }
 }
 
 impl Step<'_> {
-    pub(super) fn on_read(&mut self, request: RequestId, mode: ReadMode, query: Query, is_for_dry_run: bool) {
-        if let Err(refusal) = self.try_read(request, mode, query, is_for_dry_run) {
-            self.refuse(request, refusal);
-        }
-    }
-
-    fn try_read(
+    pub(super) fn on_read(
         &mut self,
         request: RequestId,
         mode: ReadMode,
@@ -91,10 +109,7 @@ impl Step<'_> {
         self.root.check_serves()?;
         let (layout, now) = (&self.host.layout, self.now);
         if self.host.reading.placed.len() >= READS_WAITING_MAX {
-            return Err(Refusal::Overloaded {
-                what: "reads wait for their groups".into(),
-                limit: READS_WAITING_MAX,
-            });
+            return Err(Refusal::overloaded("reads wait for their groups", READS_WAITING_MAX));
         }
         if self.asks_members(is_for_dry_run) && codec::encoded_len(&query) > CONTRIBUTION_BYTES_MAX {
             let what = format!("the keys of the query have {} bytes", codec::encoded_len(&query));
@@ -103,49 +118,33 @@ impl Step<'_> {
                 limit: CONTRIBUTION_BYTES_MAX,
             });
         }
-        // A caller that asks only for the snapshot may then read any key at it. Groups elsewhere
-        // are not waited for, or a dead one would keep clients from connecting.
-        let is_up = |group: &GroupId| self.host.is_available(*group, self.root, now.monotonic);
-        let (all, read) = (layout.map().all(), layout.map().read_by(&query));
-        let (groups, bounding) = match query.parts() {
-            0 if layout.is_uniform() => (all, all),
-            0 => (read, all.iter().filter(is_up).collect()),
-            _ => (read, read),
+        let is_up = |group: &_| self.host.is_available(*group, self.root, now.monotonic);
+        let groups = self.host.read_by(&query);
+        let bounding = match groups.is_empty() {
+            true => layout.map().all().iter().filter(is_up).collect(),
+            false => groups,
         };
         let evaluated = self.host.evaluated(bounding).unwrap_or(self.root.evaluated());
-        let read = Read {
-            query,
-            groups,
-            values: Values::default(),
-            since: now.monotonic,
-            is_for_dry_run,
-            attempts: 0,
-            due_at: Monotonic::NEVER,
-        };
         let known = match mode {
             // A front knows nothing of the members' progress at the start of an epoch.
             ReadMode::Snapshot if evaluated == Hlc::ZERO && !layout.is_uniform() => None,
             ReadMode::Snapshot => Some(evaluated),
             ReadMode::After(after) if after.hlc <= evaluated => Some(evaluated),
-            ReadMode::At(at) if at <= evaluated => Some(at),
+            ReadMode::At(at) if at <= evaluated || is_for_dry_run => Some(at),
             ReadMode::Strict | ReadMode::Bounded(_) | ReadMode::After(_) | ReadMode::At(_) => None,
         };
         self.check_groups(groups, known.unwrap_or(Hlc::MAX))?;
-        self.host.reading.unplaced.insert(request, read);
-        if let Some(at) = known {
-            self.on_placed(request, at);
-            return Ok(());
+        match known {
+            Some(at) => self.on_placed((at, request), query, is_for_dry_run),
+            None => self.take_at_root(Input::Read { request, mode, query }),
         }
-        self.take_at_root(Input::Read {
-            request,
-            mode,
-            query: Query::default(),
-        });
         // The groups make their promises while the root group does.
-        let wanted = self.root.row_of(self.root.id()).map_or(Hlc::ZERO, |row| row.wanted);
-        groups
-            .iter()
-            .for_each(|group| self.with(group, |state, process, _| state.want(process, wanted, now)));
+        let wanted = known.or(self.root.row_of(self.root.id()).map(|row| row.wanted));
+        if let Some(wanted) = wanted.filter(|_| known.is_none_or(|at| at > evaluated)) {
+            for group in groups.iter() {
+                self.with(group, |state, process, _| state.want(process, wanted, now));
+            }
+        }
         Ok(())
     }
 
@@ -161,8 +160,8 @@ impl Step<'_> {
                 group.node.check_serves()?;
             }
             if group.evaluated() < at {
-                group.node.check_undisputed(self.now.monotonic)?;
-                group.node.check_evaluates()?;
+                group.node.state.check_undisputed(self.now.monotonic)?;
+                group.node.state.check_evaluates()?;
                 group.check_available(self.root, self.now.monotonic)?;
             }
         }
@@ -170,21 +169,22 @@ impl Step<'_> {
     }
 
     /// Goes on with a read whose snapshot is chosen.
-    pub(super) fn on_placed(&mut self, request: RequestId, at: Hlc) {
-        let mut read = self
-            .host
-            .reading
-            .unplaced
-            .remove(&request)
-            .expect("the host has made the request");
+    pub(super) fn on_placed(&mut self, (at, request): (Hlc, RequestId), query: Query, is_for_dry_run: bool) {
+        let mut read = Read {
+            groups: self.host.read_by(&query),
+            query,
+            values: Values::default(),
+            since: self.now.monotonic,
+            is_for_dry_run,
+            attempts: 0,
+            due_at: Monotonic::NEVER,
+        };
         if self.asks_members(read.is_for_dry_run) {
             if read.groups.is_empty() {
-                return self.out.gathered.push(Gathered {
-                    request,
-                    at,
-                    query: read.query,
-                    values: Ok(read.values),
-                });
+                return self
+                    .out
+                    .gathered
+                    .push(read.gathered((at, request), Ok(Values::default())));
             }
             self.ask_members((at, request), &mut read);
         }
@@ -196,7 +196,11 @@ impl Step<'_> {
         ReadId {
             at,
             front: self.root.id(),
-            run: self.root.run_number().wrapping_add(self.host.reading.began.bits()),
+            run: self
+                .root
+                .state
+                .run_number(&self.root.process)
+                .wrapping_add(self.host.reading.began.bits()),
             request,
         }
     }
@@ -231,9 +235,8 @@ impl Step<'_> {
     pub(super) fn inquire(&mut self, (group, attempt): (GroupId, u32), request: RequestId, question: Value) {
         let (member, id) = (self.member_to_ask(group, attempt), self.read_id(Hlc::ZERO, request));
         let (bytes, question) = (question.as_bytes().len(), Box::new(question));
-        self.host
-            .frames
-            .add(member, HostMessage::Inquire { group, id, question }, bytes);
+        let frames = &mut self.host.frames;
+        frames.add(member, HostMessage::Inquire { group, id, question }, bytes);
     }
 
     fn ask_members(&mut self, (at, request): (Hlc, RequestId), read: &mut Read) {
@@ -257,11 +260,8 @@ impl Step<'_> {
     pub(super) fn look_at_reads(&mut self) {
         let now = self.now.monotonic;
         for ((at, request), mut read) in std::mem::take(&mut self.host.reading.placed) {
-            let overdue = read
-                .groups
-                .iter()
-                .next()
-                .filter(|_| now.since(read.since) > VERSION_RETENTION);
+            let is_overdue = now.since(read.since) > VERSION_RETENTION;
+            let overdue = read.groups.iter().next().filter(|_| is_overdue);
             let refusal = self.check_groups(read.groups, at).err();
             if let Some(refusal) = refusal.or(overdue.map(|group| Refusal::Unavailable { group })) {
                 self.refuse(request, refusal);
@@ -288,14 +288,28 @@ impl Step<'_> {
             return;
         };
         read.groups = read.groups.without(group);
+        let is_large = found.as_ref().is_ok_and(|part| part.weight() >= LARGE_BYTES);
+        let limit = self.host.limits.gathered_bytes;
+        if is_large
+            && placed.values().map(|read| read.values.weight()).sum::<usize>() > limit
+            && !read.groups.is_empty()
+        {
+            let what = "bytes of reads wait for further groups".into();
+            return self.refuse(request, Refusal::Overloaded { what, limit });
+        }
         match found.map(|found| found.and(std::mem::take(&mut read.values))) {
             Ok(values) if !read.groups.is_empty() => drop(placed.insert((at, request), Read { values, ..read })),
-            values => self.out.gathered.push(Gathered {
-                request,
-                at,
-                query: read.query,
-                values,
-            }),
+            values => self.out.gathered.push(read.gathered((at, request), values)),
+        }
+    }
+
+    /// Lets these reads go without waiting for their groups, where nothing can change what they
+    /// find.
+    pub(super) fn on_settled(&mut self, requests: &[RequestId]) {
+        let requests = BTreeSet::from_iter(requests);
+        let placed = self.host.reading.placed.iter_mut();
+        for (_, read) in placed.filter(|((_, request), _)| requests.contains(request)) {
+            (read.groups, self.host.reading.has_news) = (GroupSet::default(), true);
         }
     }
 
@@ -303,25 +317,19 @@ impl Step<'_> {
     pub(super) fn release_reads(&mut self) {
         let (groups, reading) = (&self.host.groups, &mut self.host.reading);
         for (group, asked) in &mut reading.asked {
-            while let Some(first) = asked
-                .first_entry()
-                .filter(|first| Some(first.key().at) <= groups[group].node.handed())
-            {
+            let handed = groups[group].node.handed();
+            while let Some(first) = asked.first_entry().filter(|first| Some(first.key().at) <= handed) {
                 self.out.tasks.push((*group, first.remove()));
             }
         }
         if std::mem::take(&mut reading.has_news) && self.host.layout.is_uniform() {
+            let has_reached = |group, at| groups[&group].node.readable() >= Some(at);
             let is_ready = |(at, _): &(Hlc, _), read: &mut Read| {
-                !read.is_for_dry_run
-                    && read
-                        .groups
-                        .iter()
-                        .all(|group| groups[&group].node.readable() >= Some(*at))
+                !read.is_for_dry_run && read.groups.iter().all(|group| has_reached(group, *at))
             };
             let ready = reading.placed.extract_if(.., is_ready);
-            self.out
-                .effects
-                .extend(ready.map(|((at, request), Read { query, .. })| Effect::Read { request, at, query }));
+            let effects = &mut self.out.effects;
+            effects.extend(ready.map(|((at, request), Read { query, .. })| Effect::Read { request, at, query }));
         }
     }
 }

@@ -105,7 +105,9 @@ impl Step<'_> {
         };
         self.host.reading.on_gone(id);
         let group = self.host.group_mut(id);
-        group.node.begin_anew(first, stores, self.root.ceiling(), now);
+        group
+            .node
+            .begin_anew(first, stores, self.root.process.clock.ceiling(), now);
         group.on_begun_anew(holding);
         (self.observe)(Seen::Anew(id, &group.node));
         self.with(id, |state, process, _| state.on_time_known(process, now));

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use super::period::Period;
 use super::{GroupState, Node};
 use crate::id::NodeId;
 use crate::time::Hlc;
@@ -14,10 +13,7 @@ const AWAY_AFTER: Duration = Duration::from_secs(2);
 /// The bounds. The default ones never apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Allowance {
-    /// Whether no batch may be handed out, because the versions in memory wait for a flush.
-    pub(crate) is_paused: bool,
-    /// Bytes of the records of one stream that may be handed out at a time. A pause comes too late
-    /// for those.
+    /// Bytes of the records of one stream that may be handed out at a time.
     pub(crate) out_bytes: usize,
     /// Bytes of records. If they wait for evaluation, further ones are not taken in. Otherwise
     /// those that only other members need are dropped.
@@ -30,7 +26,6 @@ pub(crate) struct Allowance {
 impl Default for Allowance {
     fn default() -> Self {
         Self {
-            is_paused: false,
             out_bytes: usize::MAX,
             records_bytes: usize::MAX,
             replayed_bytes: usize::MAX,
@@ -39,63 +34,55 @@ impl Default for Allowance {
 }
 
 impl Node {
-    /// The bounds, to change them. They apply from the next step on.
-    pub(crate) fn allowance(&mut self) -> &mut Allowance {
-        &mut self.state.allowance
-    }
-
-    /// Whether the records that are not flushed here have at least so many bytes.
-    pub(crate) fn has_unflushed(&self, bytes: usize) -> bool {
-        self.state.has_above(self.state.flushed(), bytes)
+    /// The size of the records that are not flushed here.
+    pub(crate) fn unflushed_bytes(&self) -> usize {
+        self.state.epochs.bytes_above(self.state.flushed())
     }
 }
 
 impl GroupState {
     pub(super) fn on_flushed(&mut self, flushed: Hlc) {
-        if self.quarantine.is_none() {
-            let (evaluated, row) = (self.evaluated(), self.period.own_row());
+        if self.replica.quarantine.is_none() {
+            let (evaluated, row) = (self.evaluated(), self.epochs.period.own_row());
             row.flushed = row.flushed.max(flushed.min(evaluated));
-            self.period.drop_through(self.droppable(), 0);
+            self.epochs.period.drop_through(self.droppable(), 0);
             self.make_room();
         }
-    }
-
-    fn bytes_above(&self, bound: Hlc) -> usize {
-        let streams = self.periods().map(Period::streams).flat_map(|streams| streams.values());
-        streams.map(|stream| stream.bytes_above(bound)).sum()
-    }
-
-    /// The first condition saves the search.
-    fn has_above(&self, bound: Hlc, bytes: usize) -> bool {
-        self.records_bytes_kept() >= bytes && self.bytes_above(bound) >= bytes
     }
 
     /// Whether records of `coordinator` must be dropped for now. The node gets them again later, or
     /// a snapshot. It still takes those of a stream for which evaluation waits.
     pub(super) fn is_swamped_by(&self, coordinator: NodeId) -> bool {
-        if !self.period.is_open() {
+        if !self.epochs.period.is_open() {
             return self.is_swamped();
         }
-        self.has_above(self.evaluated(), self.allowance.records_bytes)
-            && self.period.streams()[&coordinator].received() > self.evaluation.bound_out()
+        self.epochs
+            .has_above(self.evaluated(), self.replica.allowance.records_bytes)
+            && self.epochs.period.streams()[&coordinator].received() > self.replica.evaluation.bound_out()
     }
 
     /// The same for the records of an epoch that ends or has ended. Votes and later epochs wait for
     /// those, so they are dropped only while evaluation or a snapshot is about to make room.
     pub(super) fn is_swamped(&self) -> bool {
-        let makes_room =
-            self.allowance.is_paused || self.transfer.is_pending() || self.evaluation.bound_out() > self.evaluated();
-        makes_room && self.has_above(self.evaluated(), self.allowance.records_bytes)
+        let makes_room = self.replica.transfer.is_pending() || self.replica.evaluation.bound_out() > self.evaluated();
+        makes_room
+            && self
+                .epochs
+                .has_above(self.evaluated(), self.replica.allowance.records_bytes)
     }
 
     /// How many bytes of the records that are kept should be dropped.
     pub(super) fn excess_bytes(&self) -> usize {
-        let (kept, replayed) = (self.records_bytes_kept(), self.allowance.replayed_bytes);
-        let limit = self.config.profile.records_kept_bytes.min(self.allowance.records_bytes);
+        let (kept, replayed) = (self.epochs.records_bytes_kept(), self.replica.allowance.replayed_bytes);
+        let limit = self
+            .config
+            .profile
+            .records_kept_bytes
+            .min(self.replica.allowance.records_bytes);
         let beyond_limit = kept.saturating_sub(limit);
         let is_away = |evaluated: Hlc| evaluated.plus(AWAY_AFTER) < self.flushed();
         match kept > replayed && self.others_evaluated().any(is_away) {
-            true => beyond_limit.max((kept - self.bytes_above(self.flushed())).saturating_sub(replayed)),
+            true => beyond_limit.max((kept - self.epochs.bytes_above(self.flushed())).saturating_sub(replayed)),
             false => beyond_limit,
         }
     }
@@ -107,7 +94,7 @@ impl GroupState {
             .members
             .iter()
             .filter(|member| **member != self.config.id);
-        let rows = others.map(|member| self.period.watermark().matrix().row(*member));
+        let rows = others.map(|member| self.epochs.period.watermark().matrix().row(*member));
         rows.map(|row| row.map_or(Hlc::ZERO, |row| row.evaluated))
     }
 }

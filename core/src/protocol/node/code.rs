@@ -5,33 +5,29 @@
 //! of submitting comes through here. In a process with groups, the root group's node declares and
 //! judges for all of them.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use super::super::config::Membership;
 use super::super::declared::Verdict;
 use super::super::message::{Declared, Message};
-use super::super::{Batch, Change, ChangeError, Doubt, Effect, Refusal, Reply};
-use super::{GroupState, Hosted, Node, Process, Stop};
+use super::super::{Change, ChangeError, Doubt, Effect, Refusal, Reply};
+use super::{GroupState, Links, Node, Process, Stop};
 use crate::id::NodeId;
 use crate::names::tracing;
-use crate::thunk::{Skipped, Wrapped, required};
+use crate::thunk::{Wrapped, required};
 use crate::time::{Monotonic, Now, Timestamp};
-use crate::transaction::{Record, ThunkId, Transaction};
+use crate::transaction::{ThunkId, Transaction};
 
 impl Node {
     /// The members because of which this node refuses a transaction of the thunk. With groups,
     /// these are the members of all of them.
     pub fn lacking(&self, thunk: &ThunkId, now: Monotonic) -> Vec<NodeId> {
-        self.process
-            .declarations
-            .lacking(thunk, self.state.present(&self.process, &self.all_members(), now))
+        let declarations = &self.process.declarations;
+        declarations.lacking(thunk, self.state.present(&self.process, &self.all_members(), now))
     }
 
     /// The members of all groups, ascending.
     fn all_members(&self) -> Vec<NodeId> {
         let mut members = self.membership().members.clone();
-        members.extend(self.state.hosted.iter().flat_map(|hosted| &hosted.peers));
+        members.extend(&self.state.links.peers);
         members.sort_unstable();
         members.dedup();
         members
@@ -47,19 +43,14 @@ impl Node {
     /// The transaction at this timestamp, if this node holds its record and has not evaluated it
     /// yet; none otherwise.
     pub fn transaction_at(&self, at: Timestamp) -> Option<&Transaction> {
-        let mut streams = self.state.periods().filter_map(|period| period.streams().get(&at.node));
+        let epochs = &self.state.epochs;
+        let mut streams = epochs.periods().filter_map(|period| period.streams().get(&at.node));
         let record = streams.find_map(|stream| stream.record_at(at.hlc))?;
         (at.hlc > self.evaluated()).then_some(&record.transaction)
     }
 }
 
 impl GroupState {
-    /// Notes that these thunks are registered here from now on.
-    pub(super) fn on_declare(&mut self, process: &mut Process, thunks: Vec<ThunkId>) {
-        process.declarations.declare(thunks);
-        self.evaluation.retry();
-    }
-
     /// Declares this node's code, if that is due and the clock gives a stamp.
     pub(super) fn stamp_declaration(&mut self, process: &mut Process, now: Now) {
         if self.leads()
@@ -67,12 +58,12 @@ impl GroupState {
             && let Some(stamp) = process.clock.issue(now.wall)
         {
             process.declarations.stamp(stamp);
-            self.schedule.hurry_all();
+            self.links.schedule.hurry_all();
         }
     }
 
     pub(super) fn on_declared(&mut self, process: &mut Process, from: NodeId, declared: Declared) {
-        let is_kept = talked_to(self.period.membership(), &self.guests, self.hosted.as_deref());
+        let is_kept = self.links.talks_to(self.epochs.period.membership());
         if !is_kept(from) || !self.leads() {
             // The other messages of such a node make it a guest. Then the two nodes exchange
             // declarations.
@@ -80,19 +71,19 @@ impl GroupState {
             return;
         }
         if process.declarations.on_declared(from, declared, is_kept) {
-            self.schedule.hurry(from);
+            self.links.schedule.hurry(from);
         }
     }
 
     /// The message about declarations that is due for `peer`, if there is one.
     pub(super) fn declared_for(&mut self, process: &mut Process, peer: NodeId, now: Monotonic) -> Option<Message> {
-        let membership = self.period.membership();
-        let carried = match &self.hosted {
-            None => &membership.members[..],
-            Some(_) if !self.leads() => return None,
+        let membership = self.epochs.period.membership();
+        let carried = match self.has_groups {
+            false => &membership.members[..],
+            true if !self.leads() => return None,
             // Only fronts judge transactions.
-            Some(hosted) if membership.is_member(peer) => &hosted.peers,
-            Some(_) => &[],
+            true if membership.is_member(peer) => &self.links.peers,
+            true => &[],
         };
         let declared = process
             .declarations
@@ -103,8 +94,8 @@ impl GroupState {
 
     /// Removes the declarations of nodes that this node no longer talks to.
     pub(super) fn forget_declarations(&mut self, process: &mut Process) {
-        if self.hosted.is_none() || self.membership().placement.seating().is_some() {
-            let is_kept = talked_to(self.period.membership(), &self.guests, self.hosted.as_deref());
+        if !self.has_groups || self.membership().placement.seating().is_some() {
+            let is_kept = self.links.talks_to(self.epochs.period.membership());
             process.declarations.retain(is_kept);
         }
     }
@@ -152,17 +143,17 @@ impl GroupState {
     /// The members that count: those that were heard recently, and the coordinators that have not
     /// resigned.
     fn present(&self, process: &Process, members: &[NodeId], now: Monotonic) -> impl Iterator<Item = NodeId> + Clone {
-        let (succession, profile) = (&self.succession, &self.config.profile);
+        let (succession, profile) = (&self.epochs.succession, &self.config.profile);
         let members = members.iter().copied();
         members.filter(move |member| succession.is_present(&process.liveness, *member, now, profile))
     }
 
     pub(crate) fn stands_before(&self, process: &Process) -> Option<Stop> {
-        if self.hosted.is_some() {
-            return self.stop().cloned();
+        if self.has_groups {
+            return self.replica.stop().cloned();
         }
-        let (thunk, evaluated) = (self.blocked_by()?, self.evaluated());
-        let streams = self.periods().flat_map(|period| period.streams().iter());
+        let (thunk, evaluated) = (self.replica.blocked_by()?, self.evaluated());
+        let streams = self.epochs.periods().flat_map(|period| period.streams().iter());
         let next =
             streams.filter_map(|(coordinator, stream)| Some((*coordinator, stream.record_at(evaluated.next())?)));
         let mut stopped = next.filter(|(_, record)| required(&record.transaction).any(|needed| needed == *thunk));
@@ -178,13 +169,13 @@ impl GroupState {
     /// Ends a change whose learner lacks code, unless it has been proposed already. Returns whether
     /// the change must wait, because the learner's declaration may still be on its way.
     pub(super) fn check_learners_code(&mut self, process: &Process, now: Monotonic, effects: &mut Vec<Effect>) -> bool {
-        let (membership, profile) = (self.period.membership(), &self.config.profile);
-        let heard = self.reconfiguration.heard_learner(now, profile);
+        let (membership, profile) = (self.epochs.period.membership(), &self.config.profile);
+        let heard = self.epochs.reconfiguration.heard_learner(now, profile);
         let Some((learner, since)) = heard.filter(|(learner, _)| !membership.is_member(*learner)) else {
             return false;
         };
         if let Some(thunk) = process.declarations.missed_by(learner, &membership.members)
-            && let Some(request) = self.reconfiguration.give_up()
+            && let Some(request) = self.epochs.reconfiguration.give_up()
         {
             let reply = Reply::Refused(Refusal::Lacking {
                 thunk,
@@ -198,9 +189,9 @@ impl GroupState {
     /// If the change is a skip, this checks that evaluation has stopped before the record.
     pub(super) fn check_stands_before(&self, process: &Process, change: &Change) -> Result<(), Refusal> {
         let Change::Skip(record) = *change else { return Ok(()) };
-        let stands = match &self.hosted {
-            Some(hosted) => hosted.stops.has(record),
-            None => self.stands_before(process).is_some_and(|stop| stop.at == record),
+        let stands = match self.has_groups {
+            true => self.replica.stops.has(record),
+            false => self.stands_before(process).is_some_and(|stop| stop.at == record),
         };
         stands
             .then_some(())
@@ -209,28 +200,16 @@ impl GroupState {
 
     /// Whether evaluation has gone on, after it had stopped before `record`.
     pub(super) fn has_passed(&self, record: Timestamp) -> bool {
-        match &self.hosted {
-            Some(hosted) => !hosted.stops.has(record),
-            None => self.evaluated() >= record.hlc,
-        }
-    }
-
-    /// Replaces the records that decrees skip by [`Skipped`]. Every replica evaluates these to the
-    /// same outcome, and they write nothing.
-    pub(super) fn pass_over_skipped(&self, batch: &mut Batch) {
-        for (timestamp, record) in &mut batch.records {
-            if self.skipped.contains(timestamp) {
-                let transaction = Skipped::in_place_of(&record.transaction);
-                let hlc = record.hlc;
-                *record = Arc::new(Record { hlc, transaction });
-            }
+        match self.has_groups {
+            true => !self.replica.stops.has(record),
+            false => self.evaluated() >= record.hlc,
         }
     }
 
     /// Checks that evaluation goes on here. While a thunk is missing, nothing that waits for
     /// evaluation finishes.
     pub(crate) fn check_evaluates(&self) -> Result<(), Refusal> {
-        match self.blocked_by().cloned() {
+        match self.replica.blocked_by().cloned() {
             Some(thunk) => Err(Refusal::Blocked {
                 node: self.config.id,
                 thunk,
@@ -242,7 +221,7 @@ impl GroupState {
     /// Reports that evaluation has stopped, or goes on. `before` is the thunk that had stopped it
     /// until now.
     pub(super) fn note_blocked(&mut self, process: &mut Process, before: Option<&ThunkId>) {
-        let (node, blocked) = (self.config.id, self.blocked_by().cloned());
+        let (node, blocked) = (self.config.id, self.replica.blocked_by().cloned());
         if blocked.as_ref() == before {
             return;
         }
@@ -254,42 +233,36 @@ impl GroupState {
             }
             None => tracing::info!(%node, "evaluation resumed"),
         }
-        if self.hosted.is_none() {
-            self.declare_blocked(process, blocked.as_ref());
+        if !self.has_groups {
+            process.declarations.on_blocked(blocked.as_ref());
         }
-    }
-
-    /// Declares which thunk keeps this process from evaluating, or that none does.
-    pub(crate) fn declare_blocked(&mut self, process: &mut Process, thunk: Option<&ThunkId>) {
-        process.declarations.on_blocked(thunk);
     }
 
     /// If a missing thunk has stopped evaluation, this answers the callers that wait for it. They
     /// can then ask another node.
     pub(super) fn abandon_if_blocked(&mut self, effects: &mut Vec<Effect>) {
-        let Some(thunk) = self.evaluation.blocked_by().cloned() else {
+        let Some(thunk) = self.replica.evaluation.blocked_by().cloned() else {
             return;
         };
         // What is evaluated can still be read.
-        self.reads.take_ready(self.evaluation.evaluated(), effects);
+        let reads = &mut self.front.reads;
+        reads.take_ready(self.replica.evaluation.evaluated(), effects);
         let node = self.config.id;
         let doubt = Doubt::Blocked {
             node,
             thunk: thunk.clone(),
         };
         let refusal = Refusal::Blocked { node, thunk };
-        self.abandon(&doubt, &refusal, effects);
+        self.front.abandon(&doubt, &refusal, effects);
     }
 }
 
-/// Whether a node talks to another one.
-fn talked_to(
-    membership: &Membership,
-    guests: &BTreeMap<NodeId, Monotonic>,
-    hosted: Option<&Hosted>,
-) -> impl Fn(NodeId) -> bool {
-    move |node| {
-        let is_peer = hosted.is_some_and(|hosted| hosted.peers.binary_search(&node).is_ok());
-        is_peer || membership.is_member(node) || membership.is_coordinator(node) || guests.contains_key(&node)
+impl Links {
+    /// Whether the node talks to another one.
+    fn talks_to(&self, membership: &Membership) -> impl Fn(NodeId) -> bool {
+        |node| {
+            let is_in_epoch = membership.is_member(node) || membership.is_coordinator(node);
+            is_in_epoch || self.peers.contains(&node) || self.guests.contains_key(&node)
+        }
     }
 }

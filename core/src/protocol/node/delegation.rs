@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::super::Refusal;
 use super::super::config::Membership;
-use super::super::hello::{Hello, Unwelcome};
+use super::super::hello::Unwelcome;
 use super::super::message::Message;
-use super::super::{Effect, Input, Refusal};
 use super::{Node, Rest, Stop};
 use crate::id::NodeId;
 use crate::lattice::Row;
 use crate::time::{Hlc, Monotonic, Now};
-use crate::transaction::{ThunkId, Transaction};
+use crate::transaction::ThunkId;
 
 impl Node {
     /// The record before which evaluation has stopped here; none if it goes on.
@@ -53,19 +53,19 @@ impl Node {
 
     /// Every timestamp of the current epoch lies above it. It is [`Hlc::ZERO`] in the first epoch.
     pub fn epoch_start(&self) -> Hlc {
-        self.state.epoch_start()
+        self.state.epochs.epoch_start()
     }
 
     /// The thunk that is not registered here and stops this replica's evaluation; none if
     /// evaluation goes on.
     pub fn blocked_by(&self) -> Option<&ThunkId> {
-        self.state.blocked_by()
+        self.state.replica.blocked_by()
     }
 
     /// The size of all records of streams that this node keeps for nodes that may need them, in
     /// bytes.
     pub fn records_bytes_kept(&self) -> usize {
-        self.state.records_bytes_kept()
+        self.state.epochs.records_bytes_kept()
     }
 
     /// Whether so much waits for evaluation here that clients of other nodes get their answers long
@@ -80,67 +80,14 @@ impl Node {
         self.state.resting(&self.process, now)
     }
 
-    /// When the next [`Input::Wake`] is due; [`Monotonic::NEVER`] if nothing is.
+    /// When the next [`Input::Wake`](super::super::Input::Wake) is due; [`Monotonic::NEVER`] if
+    /// nothing is.
     pub fn wake_at(&self) -> Monotonic {
         self.state.wake_at(&self.process)
     }
 
-    pub(crate) fn check_code(
-        &mut self,
-        members: Option<&[NodeId]>,
-        now: Monotonic,
-        transaction: &Transaction,
-    ) -> Result<bool, Refusal> {
-        self.state.check_code(&self.process, members, now, transaction)
-    }
-
-    pub(crate) fn check_evaluates(&self) -> Result<(), Refusal> {
-        self.state.check_evaluates()
-    }
-
-    pub(crate) fn declare_blocked(&mut self, thunk: Option<&ThunkId>) {
-        self.state.declare_blocked(&mut self.process, thunk)
-    }
-
-    pub(crate) fn greet(
-        &mut self,
-        raw: Now,
-        from: NodeId,
-        messages: &mut impl Iterator<Item = Message>,
-        effects: &mut Vec<Effect>,
-    ) -> Option<Option<Hello>> {
-        self.state.greet(&mut self.process, raw, from, messages, effects)
-    }
-
-    pub(crate) fn take_message(
-        &mut self,
-        now: Now,
-        sender: (NodeId, Option<&Hello>),
-        message: Message,
-        effects: &mut Vec<Effect>,
-    ) {
-        self.state
-            .take_message(&mut self.process, now, sender, message, effects)
-    }
-
-    pub(crate) fn count_stranger(&mut self) {
-        self.state.count_stranger()
-    }
-
-    pub(crate) fn keep_time(&mut self, raw: Now) -> Now {
-        self.state.keep_time(&mut self.process, raw)
-    }
-
     pub(crate) fn is_settled_in(&self, now: Monotonic) -> bool {
         self.state.is_settled_in(&self.process, now)
-    }
-
-    pub(crate) fn run_number(&self) -> u64 {
-        self.state.run_number(&self.process)
-    }
-
-    pub(crate) fn note_step(&mut self, now: Monotonic) {
-        self.state.note_step(&mut self.process, now)
     }
 
     pub(crate) fn one_way(&self, peer: NodeId) -> Duration {
@@ -155,12 +102,8 @@ impl Node {
         self.state.is_seated(&self.process)
     }
 
-    pub(crate) fn promised(&self) -> Hlc {
-        self.state.promised()
-    }
-
     pub(crate) fn row_of(&self, member: NodeId) -> Option<&Row> {
-        self.state.row_of(member)
+        self.state.epochs.row_of(member)
     }
 
     pub(crate) fn own_bytes_waiting(&self) -> (usize, usize) {
@@ -173,25 +116,5 @@ impl Node {
 
     pub(crate) fn check_serves(&self) -> Result<(), Refusal> {
         self.state.check_serves(&self.process)
-    }
-
-    pub(crate) fn check_undisputed(&self, now: Monotonic) -> Result<(), Refusal> {
-        self.state.check_undisputed(now)
-    }
-
-    pub(crate) fn check_coordinates(&self) -> Result<(), Refusal> {
-        self.state.check_coordinates()
-    }
-
-    pub(crate) fn take(&mut self, clocks: (Now, Now), input: Input, effects: &mut Vec<Effect>) -> Now {
-        self.state.take(&mut self.process, clocks, input, effects)
-    }
-
-    pub(crate) fn proceed(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.state.proceed(&mut self.process, now, effects)
-    }
-
-    pub(crate) fn end_step(&mut self, raw: Now, now: Now, effects: &mut Vec<Effect>) {
-        self.state.end_step(&mut self.process, raw, now, effects)
     }
 }

@@ -70,12 +70,12 @@ impl History {
 impl Node {
     /// The history of the first epoch, which identifies the cluster.
     pub fn genesis(&self) -> Chain {
-        self.state.history.chains[0]
+        self.state.epochs.history.chains[0]
     }
 
     /// The history of the epoch that this node is in.
     pub fn chain(&self) -> Chain {
-        self.state.history.chain()
+        self.state.epochs.history.chain()
     }
 
     /// The nodes from which this node takes nothing, ascending, and why.
@@ -182,10 +182,13 @@ impl GroupState {
     pub(crate) fn keep_time(&mut self, process: &mut Process, raw: Now) -> Now {
         let offset_max = self.config.profile.clock_offset_max;
         let is_fastest = self.planted.is(Bug::StartFromFastest);
-        if process.time.look(raw, self.period.membership(), offset_max, is_fastest) {
+        if process
+            .time
+            .look(raw, self.epochs.period.membership(), offset_max, is_fastest)
+        {
             // A peer that was silent until now may have waited for the time as well.
-            self.succession.begin(&mut process.liveness, raw.monotonic);
-            self.schedule.hurry_all();
+            self.epochs.succession.begin(&mut process.liveness, raw.monotonic);
+            self.links.schedule.hurry_all();
         }
         process.time.corrected(raw)
     }
@@ -204,10 +207,10 @@ impl GroupState {
 
     pub(super) fn on_run_persisted(&mut self, process: &mut Process, mark: SyncMark) {
         if process.identity.on_persisted(mark) {
-            self.schedule.hurry_all();
+            self.links.schedule.hurry_all();
         }
         for peer in process.identity.peers.on_persisted(mark) {
-            self.schedule.hurry(peer);
+            self.links.schedule.hurry(peer);
         }
     }
 
@@ -217,7 +220,7 @@ impl GroupState {
     }
 
     pub(crate) fn introduction(&self, process: &Process, peer: NodeId, raw: Now) -> Option<Message> {
-        let (identity, history) = (&process.identity, &self.history);
+        let (identity, history) = (&process.identity, &self.epochs.history);
         assert!(
             self.may_send(process),
             "I-15: run {:?} speaks before it is durable",
@@ -248,7 +251,7 @@ impl GroupState {
         hello: &Hello,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        if !self.schedule.contains(from) {
+        if !self.links.schedule.contains(from) {
             self.welcome(from, raw.monotonic);
         }
         self.on_reception(process, raw, from, hello, effects);
@@ -266,7 +269,7 @@ impl GroupState {
                 self.counters.refused += 1;
                 let node = self.config.id;
                 tracing::debug!(%node, %from, %why, "ignoring messages from a rejected peer");
-                self.schedule.hurry(from);
+                self.links.schedule.hurry(from);
                 false
             }
         }
@@ -306,11 +309,9 @@ impl GroupState {
     }
 
     fn judge(&mut self, process: &mut Process, raw: Now, from: NodeId, hello: &Hello) -> Result<Met, Unwelcome> {
-        let (own, found) = (self.history.chains[0], hello.genesis);
-        let is_other_history = self
-            .history
-            .chain_of(hello.epoch)
-            .is_some_and(|chain| chain != hello.chain);
+        let (own, found) = (self.epochs.history.chains[0], hello.genesis);
+        let history = &self.epochs.history;
+        let is_other_history = history.chain_of(hello.epoch).is_some_and(|chain| chain != hello.chain);
         let why = if found != own {
             Unwelcome::Genesis { own, found }
         } else if is_other_history && !self.planted.is(Bug::EpochByNumber) {
@@ -358,14 +359,14 @@ impl GroupState {
             }
             // The peer speaks of an earlier run, or has heard of none. A frame tells it of this run
             // soon.
-            Reception::Taken { .. } | Reception::Refused { .. } | Reception::Unheard => self.schedule.hurry(from),
+            Reception::Taken { .. } | Reception::Refused { .. } | Reception::Unheard => self.links.schedule.hurry(from),
         }
     }
 
     /// Takes no part any more, in this run or a later one, if a member has shown that the storage
     /// is an older copy.
     fn note_if_outdated(&mut self, process: &mut Process, (by, hello): (NodeId, &Hello), why: Unwelcome) {
-        let is_member = self.membership().is_member(by) && hello.genesis == self.history.chains[0];
+        let is_member = self.membership().is_member(by) && hello.genesis == self.epochs.history.chains[0];
         if is_member && matches!(why, Unwelcome::Restored { .. }) && !self.planted.is(Bug::RefusalWornDown) {
             process.identity.outdated = Some((by, why));
             process.time.forget();
@@ -384,7 +385,7 @@ impl GroupState {
         ) {
             return true;
         }
-        let is_known = match self.history.chain_of(hello.epoch) {
+        let is_known = match self.epochs.history.chain_of(hello.epoch) {
             Some(chain) => chain == hello.chain || self.planted.is(Bug::EpochByNumber),
             None => false,
         };
@@ -395,8 +396,9 @@ impl GroupState {
     /// may ask for streams and snapshots. This is how a learner begins.
     fn may_say(&self, process: &Process, from: NodeId, message: &Message) -> bool {
         let membership = self.membership();
-        let is_known =
-            || membership.is_member(from) || membership.is_coordinator(from) || self.history.former.contains(&from);
+        let is_known = || {
+            membership.is_member(from) || membership.is_coordinator(from) || self.epochs.history.former.contains(&from)
+        };
         let is_refused = |node| self.leads() && process.identity.peers.is_refused(node);
         match message {
             Message::Fetch(_) | Message::SnapshotRequest(_) | Message::Declared(_) => true,
@@ -431,7 +433,7 @@ impl GroupState {
         if decree.ends() != self.membership().epoch {
             return None;
         }
-        if follows != self.history.chain() && !self.planted.is(Bug::EpochByNumber) {
+        if follows != self.epochs.history.chain() && !self.planted.is(Bug::EpochByNumber) {
             self.counters.decrees_refused += 1;
             let (node, epoch) = (self.config.id, decree.epoch);
             tracing::error!(%node, %from, %epoch, "rejected an epoch change: the sender has a different epoch history than this node");
@@ -445,17 +447,16 @@ impl GroupState {
         }
         let membership = self.membership();
         let is_known =
-            membership.is_member(from) || membership.is_coordinator(from) || self.history.former.contains(&from);
-        let is_learning = !membership.is_member(self.config.id) && !self.history.former.contains(&self.config.id);
+            membership.is_member(from) || membership.is_coordinator(from) || self.epochs.history.former.contains(&from);
+        let is_learning =
+            !membership.is_member(self.config.id) && !self.epochs.history.former.contains(&self.config.id);
         // The root group has judged who belongs to the cluster.
         if is_known || is_learning || !self.leads() {
             return Some(decree);
         }
         let (members, needed) = (membership.members.len(), majority(membership.members.len()));
-        let (heard, tellers) = self
-            .history
-            .hearsay
-            .get_or_insert_with(|| (decree.clone(), BTreeSet::new()));
+        let hearsay = &mut self.epochs.history.hearsay;
+        let (heard, tellers) = hearsay.get_or_insert_with(|| (decree.clone(), BTreeSet::new()));
         if *heard != decree {
             (*heard, *tellers) = (decree.clone(), BTreeSet::new());
         }
@@ -494,7 +495,7 @@ impl GroupState {
     /// Whether a member that has left had the number of `node`. Identity is a matter of the root
     /// group, so a node may return to any other.
     pub(super) fn is_used_up(&self, node: NodeId) -> bool {
-        self.leads() && !self.membership().is_member(node) && self.history.former.contains(&node)
+        self.leads() && !self.membership().is_member(node) && self.epochs.history.former.contains(&node)
     }
 
     /// The nodes that take nothing from this node and whose refusal counts, and why. These are the

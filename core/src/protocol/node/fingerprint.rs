@@ -6,7 +6,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use super::{GroupState, Node, Process};
+use super::{Epochs, GroupState, Links, Node, Process};
 
 /// Two nodes with one configuration and one hash behave alike from now on, except for collisions.
 impl Hash for Node {
@@ -29,45 +29,45 @@ impl Hash for Node {
         let GroupState {
             config: _,
             profile: _,
+            epochs,
+            replica,
+            front,
+            links,
+            log,
+            last_step,
+            has_groups,
+            counters: _,
+            traces: _,
+            planted,
+        } = group;
+        let Epochs {
             history,
             period,
-            schedule,
-            parking,
-            evaluation,
-            submissions,
-            forwarding,
-            reads,
-            agreement,
-            quarantine,
             succession,
             ended,
             decrees,
             // It follows from the decrees.
             skipped: _,
             installing,
-            held_back,
-            log,
-            outbox,
-            due: _,
-            last_step,
-            is_resigning,
-            has_resigned,
             reconfiguration,
-            guests,
-            transfer,
-            hosted,
-            allowance,
             bounds: _,
-            counters: _,
-            traces: _,
-            planted,
-        } = group;
+            promises,
+            keeps_promises: _,
+            moves,
+        } = epochs;
+        let Links {
+            schedule,
+            parking,
+            outbox,
+            guests,
+            due: _,
+            peers,
+        } = links;
         (identity, time, clock.last(), clock.ceiling(), floor, started).hash(state);
         (ceiling_asked, ceiling_took, mark, pacing, declarations).hash(state);
         succession.fingerprint(liveness, state);
-        (history, hosted, allowance, period, schedule, parking, evaluation).hash(state);
-        (submissions, forwarding, reads, agreement, quarantine).hash(state);
-        (ended, decrees, installing, held_back, log, outbox, last_step).hash(state);
-        (is_resigning, has_resigned, reconfiguration, guests, transfer, planted).hash(state);
+        (history, period, ended, decrees, installing, reconfiguration).hash(state);
+        (schedule, parking, outbox, guests, peers, promises, moves).hash(state);
+        (replica, front, log, last_step, has_groups, planted).hash(state);
     }
 }

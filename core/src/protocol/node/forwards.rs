@@ -7,12 +7,12 @@ use super::super::forwarding::Due;
 use super::super::message::{Ask, Forward, Message, Promised};
 use super::super::read::Snapshot;
 use super::super::{Bug, Doubt, Effect, Query, Refusal, Reply};
-use super::epochs::HeldBack;
+use super::front::HeldBack;
 use super::{GroupState, Process};
 use crate::id::{NodeId, RequestId};
 use crate::names::tracing;
 use crate::time::{Hlc, Monotonic, Now};
-use crate::transaction::{LOG_TARGET, Settlement, Transaction};
+use crate::transaction::{LOG_TARGET, Transaction};
 
 impl GroupState {
     /// Whether this member has to pass on what its clients ask for.
@@ -28,9 +28,10 @@ impl GroupState {
         request: RequestId,
         transaction: Transaction,
     ) -> Result<(), Refusal> {
-        self.forwarding.check_capacity(self.config.profile.submissions_max)?;
+        let forwarding = &self.front.forwarding;
+        forwarding.check_capacity(self.config.profile.submissions_max)?;
         tracing::trace!(target: LOG_TARGET, node = %self.config.id, id = %transaction.id, "transaction forwarded to a coordinator");
-        self.forwarding.submit(request, transaction, now.monotonic);
+        self.front.forwarding.submit(request, transaction, now.monotonic);
         self.stay_active(process, now.monotonic);
         Ok(())
     }
@@ -43,8 +44,9 @@ impl GroupState {
         request: RequestId,
         query: Query,
     ) -> Result<(), Refusal> {
-        self.forwarding.check_capacity(self.config.profile.submissions_max)?;
-        self.forwarding.read(request, query, now.monotonic);
+        let forwarding = &self.front.forwarding;
+        forwarding.check_capacity(self.config.profile.submissions_max)?;
+        self.front.forwarding.read(request, query, now.monotonic);
         self.stay_active(process, now.monotonic);
         Ok(())
     }
@@ -55,7 +57,7 @@ impl GroupState {
         if !self.is_issuing(process) {
             return;
         }
-        for transaction in self.forwarding.unissued() {
+        for transaction in self.front.forwarding.unissued() {
             if self.issue_record(process, now, None, transaction).is_err() {
                 // The ceiling will be durable soon.
                 return;
@@ -67,24 +69,21 @@ impl GroupState {
     /// transactions that it passed on.
     fn leave_passed_on(&mut self, effects: &mut Vec<Effect>) {
         let node = self.config.id;
-        let requests = self.forwarding.take_transactions().map(|(request, _)| request);
-        effects.extend(requests.map(|request| Effect::Reply {
-            request,
-            reply: Reply::Unknown(Doubt::HasLeft { node }),
-        }));
+        let requests = self.front.forwarding.take_transactions().map(|(request, _)| request);
+        effects.extend(requests.map(|request| Reply::Unknown(Doubt::HasLeft { node }).to(request)));
     }
 
     /// When the next request to a coordinator is due.
     pub(super) fn passes_on_at(&self) -> Monotonic {
-        match self.is_forwarding() && self.period.is_open() && self.is_installed() {
-            true => self.forwarding.wake_at(),
+        match self.is_forwarding() && self.epochs.period.is_open() && self.epochs.is_installed() {
+            true => self.front.forwarding.wake_at(),
             false => Monotonic::NEVER,
         }
     }
 
     /// Continues with the requests that were passed on, according to this node's part in the epoch.
     pub(super) fn pass_on(&mut self, process: &mut Process, now: Now, effects: &mut Vec<Effect>) {
-        if self.forwarding.is_empty() {
+        if self.front.forwarding.is_empty() {
             return;
         }
         if self.is_forwarding() {
@@ -102,11 +101,12 @@ impl GroupState {
             return;
         }
         let mut coordinators = self.membership().coordinators.clone();
-        let has_resigned = |node: &NodeId| self.period.watermark().furthest(*node) == Hlc::MAX;
+        let has_resigned = |node: &NodeId| self.epochs.period.watermark().furthest(*node) == Hlc::MAX;
         coordinators.retain(|node| *node != self.config.id && !has_resigned(node));
         coordinators.sort_by_key(|node| (self.one_way(process, *node), *node));
         let epoch = self.membership().epoch;
-        for due in self.forwarding.take_due(now, self.config.profile.suspect_after / 2) {
+        let forwarding = &mut self.front.forwarding;
+        for due in forwarding.take_due(now, self.config.profile.suspect_after / 2) {
             let (message, attempt) = match due {
                 Due::Transaction(mut transaction, attempt) => {
                     if self.planted.is(Bug::ForwardedUnderNewId) && attempt > 0 {
@@ -136,7 +136,7 @@ impl GroupState {
             self.counters.not_for_us += 1;
             return;
         }
-        self.parking.on_needed(now.monotonic, &self.config.profile);
+        self.links.parking.on_needed(now.monotonic, &self.config.profile);
         // If the clock has no room at the moment, the member asks again.
         let _ = self.issue_record(process, now, None, forward.transaction);
     }
@@ -148,11 +148,11 @@ impl GroupState {
             .then(|| process.clock.issue(now.wall))
             .flatten()
         {
-            self.parking.on_needed(now.monotonic, &self.config.profile);
-            self.period.issue(None, at, process.mark);
+            self.links.parking.on_needed(now.monotonic, &self.config.profile);
+            self.epochs.period.issue(None, at, process.mark);
             self.raise_positions(process);
             self.stay_active(process, now.monotonic);
-            self.schedule.hurry_all();
+            self.links.schedule.hurry_all();
             let Ask { epoch, run, request } = *ask;
             self.say(
                 from,
@@ -179,30 +179,21 @@ impl GroupState {
         {
             return;
         }
-        if let Some(query) = self.forwarding.on_promised(promised.request) {
+        if let Some(query) = self.front.forwarding.on_promised(promised.request) {
             self.want(process, promised.at, now);
-            self.reads
-                .wait(promised.at, promised.request, query, Snapshot::AtPromise);
+            let reads = &mut self.front.reads;
+            reads.wait(promised.at, promised.request, query, Snapshot::AtPromise);
         }
-    }
-
-    /// Answers the clients whose transactions other nodes have issued.
-    pub(super) fn answer_forwarded(&mut self, settlements: &[Settlement], effects: &mut Vec<Effect>) {
-        let ended = self.forwarding.on_evaluated(settlements);
-        effects.extend(ended.into_iter().map(|(request, settlement)| Effect::Reply {
-            request,
-            reply: Reply::Settled(settlement.clone()),
-        }));
     }
 
     /// Starts over after a new epoch has begun. What was passed on may be void, and this node may
     /// coordinate now.
     pub(super) fn start_forwarding_over(&mut self, now: Monotonic) {
-        self.forwarding.start_over(now);
+        self.front.forwarding.start_over(now);
         if !self.is_forwarding() {
-            let reads = self.forwarding.take_reads();
-            self.held_back
-                .extend(reads.map(|(request, query)| HeldBack::Strict { request, query }));
+            let reads = self.front.forwarding.take_reads();
+            let held_back = &mut self.front.held_back;
+            held_back.extend(reads.map(|(request, query)| HeldBack::Strict { request, query }));
         }
     }
 }

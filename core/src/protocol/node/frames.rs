@@ -27,38 +27,37 @@ pub(super) const TIDIED_EVERY: Duration = Duration::from_secs(5);
 impl GroupState {
     /// Puts a message into the next frame to `peer`, which leaves soon.
     pub(super) fn say(&mut self, peer: NodeId, message: Message) {
-        if peer != self.config.id && !self.schedule.contains(peer) {
+        if peer != self.config.id && !self.links.schedule.contains(peer) {
             if !self.may_be_guest(peer) {
                 return;
             }
             self.welcome(peer, self.last_step);
         }
-        self.outbox.push((peer, message));
-        self.schedule.hurry(peer);
+        self.links.outbox.push((peer, message));
+        self.links.schedule.hurry(peer);
     }
 
     /// With groups, only the root group takes guests, and only if its members can change.
     fn may_be_guest(&self, node: NodeId) -> bool {
-        self.hosted.as_ref().is_none_or(|hosted| {
-            self.membership().placement.seating().is_some() && hosted.peers.binary_search(&node).is_err()
-        })
+        !self.has_groups || self.membership().placement.seating().is_some() && !self.links.peers.contains(&node)
     }
 
     /// Talks for a while to a node that is no peer of the epoch.
     pub(super) fn welcome(&mut self, guest: NodeId, now: Monotonic) {
-        if !self.may_be_guest(guest) || self.guests.len() >= GUESTS_MAX && !self.guests.contains_key(&guest) {
+        if !self.may_be_guest(guest) || self.links.guests.len() >= GUESTS_MAX && !self.links.guests.contains_key(&guest)
+        {
             return;
         }
-        self.guests.insert(guest, now.plus(self.config.profile.relay_for));
-        self.schedule.add(guest);
+        self.links.guests.insert(guest, now.plus(self.config.profile.relay_for));
+        self.links.schedule.add(guest);
     }
 
     /// Removes the guests that were not heard for a while.
     pub(super) fn see_off(&mut self, process: &mut Process, now: Monotonic) {
         let mut is_any = false;
-        for (guest, _) in self.guests.extract_if(.., |_, until| *until <= now) {
-            self.schedule.remove(guest);
-            self.outbox.retain(|(to, _)| *to != guest);
+        for (guest, _) in self.links.guests.extract_if(.., |_, until| *until <= now) {
+            self.links.schedule.remove(guest);
+            self.links.outbox.retain(|(to, _)| *to != guest);
             is_any = true;
         }
         if is_any {
@@ -78,8 +77,8 @@ impl GroupState {
         let before = std::mem::replace(&mut self.last_step, now);
         if !self.leads() {
             // After a restart, the process knows only the epoch start of the root group.
-            process.clock.begin_epoch(self.epoch_start());
-            process.started = process.started.max(self.epoch_start());
+            process.clock.begin_epoch(self.epochs.epoch_start());
+            process.started = process.started.max(self.epochs.epoch_start());
             return;
         }
         let profile = &self.config.profile;
@@ -88,14 +87,14 @@ impl GroupState {
         // This node alone may be catching up with what happened long ago. The others are idle then.
         let active_since = active_since.filter(|_| {
             let furthest = match self.logs_records() {
-                true => self.period.furthest(),
+                true => self.epochs.period.furthest(),
                 false => self.watermark(),
             };
             let is_recent = |at: Hlc| at.plus(profile.active_for) >= furthest;
-            is_recent(self.period.watermark().matrix().wanted()) || is_recent(self.period.last_record())
+            is_recent(self.epochs.period.watermark().matrix().wanted()) || is_recent(self.epochs.period.last_record())
         });
-        self.succession
-            .on_step(&mut process.liveness, late, active_since, now, profile);
+        let succession = &mut self.epochs.succession;
+        succession.on_step(&mut process.liveness, late, active_since, now, profile);
     }
 
     /// Makes this node tolerate longer silences while other nodes may sleep, because there is no
@@ -106,7 +105,7 @@ impl GroupState {
             true if !is_patient => self.config.profile = self.profile.while_others_sleep(),
             false if is_patient => {
                 self.config.profile = self.profile.clone();
-                self.succession.forgive_silence(&mut process.liveness, now);
+                self.epochs.succession.forgive_silence(&mut process.liveness, now);
             }
             _ => {}
         }
@@ -123,60 +122,57 @@ impl GroupState {
         now: Now,
     ) {
         let behind_max = self.config.profile.suspect_after + self.config.profile.clock_offset_max;
-        let lowest = self.period.furthest().minus(behind_max);
+        let lowest = self.epochs.period.furthest().minus(behind_max);
         for (coordinator, position) in positions {
             if *position >= lowest {
-                self.succession
-                    .on_moved(&mut process.liveness, *coordinator, *position, carried, now.monotonic);
+                let succession = &mut self.epochs.succession;
+                succession.on_moved(&mut process.liveness, *coordinator, *position, carried, now.monotonic);
             }
         }
     }
 
     /// How long a message of `peer` is on its way, as far as that was measured.
     pub(crate) fn one_way(&self, process: &Process, peer: NodeId) -> Duration {
-        process.time.one_way(peer).unwrap_or_else(|| self.period.one_way(peer))
-    }
-
-    /// Whether a request waits for a bound that this coordinator has not promised yet.
-    pub(super) fn is_promise_awaited(&self) -> bool {
-        let wanted = self.period.watermark().matrix().wanted();
-        self.period.promised().is_some_and(|promised| promised < wanted)
+        process
+            .time
+            .one_way(peer)
+            .unwrap_or_else(|| self.epochs.period.one_way(peer))
     }
 
     /// Sends the row soon, if a request waits for positions that have risen from `left` to
     /// `reached`.
     pub(super) fn acknowledge(&mut self, left: Hlc, reached: Hlc) {
-        let wanted = self.period.watermark().matrix().wanted();
+        let wanted = self.epochs.period.watermark().matrix().wanted();
         if left < wanted {
             self.on_news(self.last_step);
-            let wanted_by = wanted_by(&self.period, wanted, self.do_rows_say_who_waits());
+            let wanted_by = wanted_by(&self.epochs.period, wanted, self.do_rows_say_who_waits());
             // A row names only the last bound that is waited for. There may be earlier ones.
-            self.schedule.tick_where(|peer| left < wanted_by(peer));
-            self.schedule
-                .hurry_where(|peer| (left.next()..=reached).contains(&wanted_by(peer)));
+            self.links.schedule.tick_where(|peer| left < wanted_by(peer));
+            let schedule = &mut self.links.schedule;
+            schedule.hurry_where(|peer| (left.next()..=reached).contains(&wanted_by(peer)));
         }
     }
 
     /// Hurries the next promise to the nodes that need it. If two members are a majority, this one
     /// and the one that waits are enough. Otherwise other members have to acknowledge it.
     fn hurry_promise(&mut self, promised: Hlc) {
-        let (matrix, membership) = (self.period.watermark().matrix(), self.period.membership());
+        let (matrix, membership) = (self.epochs.period.watermark().matrix(), self.epochs.period.membership());
         let is_other_member = |node: NodeId| node != self.config.id && membership.is_member(node);
         let are_two_enough = majority(membership.members.len()) <= 2
             && membership.is_member(self.config.id)
             && matrix
                 .rows()
                 .all(|row| row.wanted <= promised || is_other_member(row.node));
-        let wanted_by = wanted_by(&self.period, matrix.wanted(), self.do_rows_say_who_waits());
-        self.schedule
-            .hurry_where(|peer| !are_two_enough || promised < wanted_by(peer));
+        let wanted_by = wanted_by(&self.epochs.period, matrix.wanted(), self.do_rows_say_who_waits());
+        let schedule = &mut self.links.schedule;
+        schedule.hurry_where(|peer| !are_two_enough || promised < wanted_by(peer));
     }
 
     /// Whether only those peers wait whose rows say so. The replicas of groups evaluate for each
     /// other. And where a frame leaves in every tick, nodes are far apart, so their rows are old.
     pub(super) fn do_rows_say_who_waits(&self) -> bool {
         let profile = &self.config.profile;
-        self.hosted.is_none() && profile.active_pause() > profile.active_tick
+        !self.has_groups && profile.active_pause() > profile.active_tick
     }
 
     /// When a node without peers makes its next promise, even if no request waits for one. As the
@@ -184,47 +180,58 @@ impl GroupState {
     /// transaction, nothing else raises that bound. None if the last transaction was long ago.
     pub(super) fn next_tidying(&self) -> Option<Hlc> {
         let promised = self
+            .epochs
             .period
             .promised()
-            .filter(|_| self.schedule.is_alone() && self.leads())?;
-        let in_groups = self.hosted.as_ref().map_or(Hlc::ZERO, |hosted| hosted.stamped);
-        let is_fresh = promised < self.period.last_record().max(in_groups).plus(TIDIED_FOR);
+            .filter(|_| self.links.schedule.is_alone() && self.leads())?;
+
+        let is_fresh = promised
+            < self
+                .epochs
+                .period
+                .last_record()
+                .max(self.front.stamped)
+                .plus(TIDIED_FOR);
         is_fresh.then(|| promised.plus(TIDIED_EVERY))
     }
 
     /// Picks the peers that get a frame in this step, and makes the promise that it carries.
-    pub(super) fn promise_if_due(&mut self, process: &mut Process, now: Now) {
+    pub(crate) fn promise_if_due(&mut self, process: &mut Process, now: Now) {
         self.cancel_needless_hedges();
-        let is_awaited = self.is_promise_awaited();
-        if let Some(promised) = self.period.promised().filter(|_| is_awaited) {
+        let is_awaited = self.epochs.is_promise_awaited();
+        if let Some(promised) = self.epochs.period.promised().filter(|_| is_awaited) {
             self.hurry_promise(promised);
         }
-        self.schedule
-            .take_due(&process.pacing, now.monotonic, &self.config.profile, &mut self.due);
+        self.links.schedule.take_due(
+            &process.pacing,
+            now.monotonic,
+            &self.config.profile,
+            &mut self.links.due,
+        );
         let is_untidy = || {
             let tidying = self.next_tidying();
             tidying.is_some_and(|at| at <= Hlc::from_unix_millis(now.wall.unix_millis()))
         };
-        let is_due = !self.due.is_empty() || is_awaited && self.schedule.is_alone() || is_untidy();
-        if self.period.promised().is_some() && is_due && self.is_issuing(process) {
+        let is_due = !self.links.due.is_empty() || is_awaited && self.links.schedule.is_alone() || is_untidy();
+        if self.epochs.period.promised().is_some() && is_due && self.is_issuing(process) {
             self.promise(process, now);
         }
     }
 
     pub(super) fn promise(&mut self, process: &mut Process, now: Now) {
-        let lead = self.parking.lead(now.monotonic, &self.config.profile);
+        let lead = self.links.parking.lead(now.monotonic, &self.config.profile);
         // Groups share the clock, so the others would promise ahead too, without saying so.
-        let lead = lead.filter(|_| self.hosted.is_none());
+        let lead = lead.filter(|_| !self.has_groups);
         let ahead = lead.and_then(|lead| process.clock.promise_ahead(now.wall, lead));
         // The durable ceiling may leave no room for the lead, but enough for a promise without it.
         if let Some(promise) = ahead.or_else(|| process.clock.issue(now.wall)) {
-            let ahead_ms = self.parking.on_promised(promise, now.wall, lead);
+            let ahead_ms = self.links.parking.on_promised(promise, now.wall, lead);
             let is_declared = !self.planted.is(Bug::PromiseAheadUndeclared);
-            self.period
-                .promise(promise, if is_declared { ahead_ms } else { 0 }, process.mark);
+            let period = &mut self.epochs.period;
+            period.promise(promise, if is_declared { ahead_ms } else { 0 }, process.mark);
             self.raise_positions(process);
             // The frames of this step carry the row with the promise in it.
-            self.schedule.on_told(&self.due);
+            self.links.schedule.on_told(&self.links.due);
         }
     }
 
@@ -233,18 +240,16 @@ impl GroupState {
             // `on_run_persisted` makes these frames due again once the run is durable.
             return;
         }
-        let due = std::mem::take(&mut self.due);
+        let due = std::mem::take(&mut self.links.due);
         for &peer in &due {
             // Usually a hello, an append and a row, and now and then another message.
             let mut messages = Vec::with_capacity(4);
             messages.extend(self.introduction(process, peer, raw));
-            let for_peer = self.outbox.extract_if(.., |(to, _)| *to == peer);
+            let for_peer = self.links.outbox.extract_if(.., |(to, _)| *to == peer);
             messages.extend(for_peer.map(|(_, message)| message));
-            if self
-                .period
-                .messages_for(peer, raw.monotonic, &self.config.profile, &mut messages)
-            {
-                self.schedule.hurry(peer);
+            let period = &mut self.epochs.period;
+            if period.messages_for(peer, raw.monotonic, &self.config.profile, &mut messages) {
+                self.links.schedule.hurry(peer);
             }
             // It follows the row, because the row introduces a node that the peer does not know
             // yet.
@@ -252,7 +257,7 @@ impl GroupState {
             self.counters.frames += 1;
             effects.push(Effect::Send { to: peer, messages });
         }
-        self.due = due;
+        self.links.due = due;
     }
 }
 

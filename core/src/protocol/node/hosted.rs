@@ -8,39 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::config::Profile;
-use super::super::{Effect, LogEntry, Refusal, SyncMark};
-use super::moves::Moves;
-use super::stops::Stops;
+use super::super::{Effect, LogEntry, SyncMark};
+
 use super::{GroupState, Node, Period, Process};
 use crate::id::{Epoch, GroupId, NodeId};
-use crate::lattice::Row;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::Record;
 
 /// How often promises are logged while no request waits for them, unless ticks are longer. Each of
 /// their syncs may delay that of a record.
 const UNWANTED_FOR: Duration = Duration::from_millis(2);
-
-/// What a node knows of its host.
-#[derive(Clone, Debug, Default, Hash)]
-pub(super) struct Hosted {
-    /// The nodes that get frames, in every epoch, ascending.
-    pub(super) peers: Vec<NodeId>,
-    /// Whether the process has a replica of the group: as a member, as a learner, or until a
-    /// replacement is complete.
-    pub(super) stores: bool,
-    /// The last timestamp that was drawn here for other groups.
-    pub(super) stamped: Hlc,
-    /// The root watermark, above which nothing is evaluated. None in the root group.
-    pub(super) limit: Option<Hlc>,
-    /// This node's own records that a decree has cut off. The host issues them again.
-    pub(super) void: Vec<Hlc>,
-    /// How far promises are durable. None where they need not be.
-    pub(super) promises: Option<Promises>,
-    keeps_promises: bool,
-    pub(super) stops: Stops,
-    pub(super) moves: Moves,
-}
 
 /// The promises in the log of a member of the root group. They stand for records in other groups,
 /// so the member acknowledges a promise only when it cannot forget it (I-21).
@@ -70,13 +47,10 @@ impl Node {
     pub(crate) fn join_host(&mut self, group: GroupId, peers: impl IntoIterator<Item = NodeId>, stores: bool) {
         let is_root = group == GroupId::ROOT;
         if !is_root {
-            self.state.succession.detector().join_process();
+            self.state.epochs.succession.detector().join_process();
         }
-        self.state.hosted = Some(Box::new(Hosted {
-            stores,
-            limit: (!is_root).then_some(Hlc::ZERO),
-            ..Hosted::default()
-        }));
+        self.state.has_groups = true;
+        (self.state.replica.exists, self.state.replica.limit) = (stores, (!is_root).then_some(Hlc::ZERO));
         self.set_peers(peers);
         self.state.begin_hosted_epoch(&mut self.process);
     }
@@ -86,19 +60,17 @@ impl Node {
         let state = &mut self.state;
         let peers: BTreeSet<_> = peers.into_iter().filter(|peer| *peer != state.config.id).collect();
         let peers = Vec::from_iter(peers);
-        for gone in std::mem::replace(&mut state.hosted().peers, peers.clone()) {
+        for gone in std::mem::replace(&mut state.links.peers, peers.clone()) {
             if !peers.contains(&gone) {
-                state.schedule.remove(gone);
-                state.outbox.retain(|(to, _)| *to != gone);
+                state.links.schedule.remove(gone);
+                state.links.outbox.retain(|(to, _)| *to != gone);
             }
         }
-        state.guests.retain(|guest, _| !peers.contains(guest));
-        peers.iter().for_each(|peer| state.schedule.add(*peer));
+        state.links.guests.retain(|guest, _| !peers.contains(guest));
+        peers.iter().for_each(|peer| state.links.schedule.add(*peer));
         if state.leads() {
-            state
-                .succession
-                .detector()
-                .listen_to(&mut self.process.liveness, &peers);
+            let succession = &mut state.epochs.succession;
+            succession.detector().listen_to(&mut self.process.liveness, &peers);
         }
     }
 
@@ -107,7 +79,7 @@ impl Node {
         let state = &mut self.state;
         if state.profile.active_tick != tick {
             (state.profile.active_tick, state.config.profile.active_tick) = (tick, tick);
-            state.schedule.restart();
+            state.links.schedule.restart();
         }
     }
 
@@ -115,41 +87,27 @@ impl Node {
     pub(crate) fn profile(&self) -> &Profile {
         &self.state.config.profile
     }
-
-    /// Whether the driver was told that this node may stop.
-    pub(crate) fn has_resigned(&self) -> bool {
-        self.state.has_resigned
-    }
 }
 
 /// Every hosted group.
 impl GroupState {
-    pub(super) fn hosted(&mut self) -> &mut Hosted {
-        self.hosted.as_mut().expect("only a host calls this")
-    }
-
     pub(super) fn begin_hosted_epoch(&mut self, process: &mut Process) {
-        let (start, is_member) = (self.epoch_start(), self.is_member());
-        let Some(hosted) = &mut self.hosted else { return };
-        hosted.peers.iter().for_each(|peer| self.schedule.add(*peer));
+        let (start, is_member) = (self.epochs.epoch_start(), self.is_member());
+        self.links.peers.iter().for_each(|peer| self.links.schedule.add(*peer));
         process.started = process.started.max(start);
-        hosted.promises = (hosted.keeps_promises && is_member).then(Promises::default);
-        if hosted.stores {
-            self.ended
+        self.epochs.promises = (self.epochs.keeps_promises && is_member).then(Promises::default);
+        if self.replica.exists {
+            self.epochs
+                .ended
                 .iter_mut()
-                .chain([&mut self.period])
+                .chain([&mut self.epochs.period])
                 .for_each(Period::store_all);
         } else {
             assert!(!is_member, "I-13: {self:?} is a member without a replica");
             // A majority of the members holds every ended epoch up to its cut.
-            self.ended.clear();
-            self.period.store_nothing();
+            self.epochs.ended.clear();
+            self.epochs.period.store_nothing();
         }
-    }
-
-    /// Discounts the silences that other groups of the process have found to be no peer's fault.
-    pub(crate) fn take_in_forgiven(&mut self, process: &Process, now: Monotonic) {
-        self.succession.detector().take_in_forgiven(&process.liveness, now);
     }
 
     pub(crate) fn is_member(&self) -> bool {
@@ -158,22 +116,12 @@ impl GroupState {
 
     /// Whether records go into the log. A host leaves out those of groups that it does not store.
     pub(crate) fn logs_records(&self) -> bool {
-        self.hosted.as_ref().is_none_or(|hosted| hosted.stores)
+        self.replica.exists
     }
 
     /// Whether this node coordinates and may issue now.
     pub(crate) fn is_seated(&self, process: &Process) -> bool {
-        self.is_issuing(process) && self.period.promised().is_some()
-    }
-
-    /// The highest bound that this node has promised in the epoch.
-    pub(crate) fn promised(&self) -> Hlc {
-        self.period.promised().unwrap_or_default()
-    }
-
-    /// What a member has last said of its progress in this epoch.
-    pub(crate) fn row_of(&self, member: NodeId) -> Option<&Row> {
-        self.period.watermark().matrix().row(member)
+        self.is_issuing(process) && self.epochs.period.promised().is_some()
     }
 }
 
@@ -181,8 +129,8 @@ impl GroupState {
 impl Node {
     /// Makes this node acknowledge promises only when they are durable.
     pub(crate) fn keep_promises(&mut self) {
-        self.state.hosted().keeps_promises = true;
-        self.state.hosted().promises = self.is_member().then(Promises::default);
+        self.state.epochs.keeps_promises = true;
+        self.state.epochs.promises = self.is_member().then(Promises::default);
     }
 
     /// Whether the process has heard `node` recently.
@@ -191,22 +139,24 @@ impl Node {
     }
 
     pub(super) fn hears_at(&self, node: NodeId, now: Monotonic) -> bool {
-        self.state
-            .succession
-            .is_live(&self.process.liveness, node, now, &self.state.config.profile)
+        let succession = &self.state.epochs.succession;
+        succession.is_live(&self.process.liveness, node, now, &self.state.config.profile)
     }
 
     /// Makes the frames of the process due for which another group has something. `has_records`
     /// says whether that group has just taken in records.
     pub(crate) fn schedule_for(&mut self, group: &mut GroupState, has_records: bool) {
-        if group.is_promise_awaited() && group.is_issuing(&self.process) {
-            group.schedule.hurry_all();
+        if group.epochs.is_promise_awaited() && group.is_issuing(&self.process) {
+            group.links.schedule.hurry_all();
         }
-        group.schedule.urgent().for_each(|peer| self.state.schedule.hurry(peer));
+        group
+            .links
+            .schedule
+            .urgent()
+            .for_each(|peer| self.state.links.schedule.hurry(peer));
         if has_records {
-            self.state
-                .schedule
-                .on_news(self.state.last_step, &self.state.config.profile);
+            let schedule = &mut self.state.links.schedule;
+            schedule.on_news(self.state.last_step, &self.state.config.profile);
         }
     }
 
@@ -223,43 +173,28 @@ impl Node {
             .is_some_and(|since| now.since(since) > time)
     }
 
-    /// The latest start of an epoch in any group, as far as this node knows.
-    pub(crate) fn started(&self) -> Hlc {
-        self.process.started
-    }
-
-    /// The durable bound of the clock.
-    pub(crate) fn ceiling(&self) -> Hlc {
-        self.process.clock.ceiling()
-    }
-
-    /// Notes that an epoch of some group has begun at `start`.
-    pub(crate) fn on_started(&mut self, start: Hlc) {
-        self.process.started = self.process.started.max(start);
-    }
-
     /// Draws a timestamp for records in other groups. The next promise here covers it. None while
     /// the ceiling leaves no room.
     pub(crate) fn stamp(&mut self, now: Now) -> Option<Hlc> {
         assert!(self.is_seated(), "I-22: {self:?} issues outside its tenure");
         let hlc = self.process.clock.issue(now.wall)?;
-        self.state.hosted().stamped = hlc;
+        self.state.front.stamped = hlc;
         self.state.counters.submitted += 1;
         self.state.want(&mut self.process, hlc, now);
-        self.process
-            .pacing
-            .on_records(1, now.monotonic, &self.state.config.profile);
+        let pacing = &mut self.process.pacing;
+        pacing.on_records(1, now.monotonic, &self.state.config.profile);
         Some(hlc)
     }
 
     /// Whether the coordinator of `at` had the right to issue it. The answer is final once the
     /// watermark has passed `at`.
     pub(crate) fn is_in_tenure(&self, at: Timestamp) -> bool {
-        match self
-            .state
-            .decrees
-            .get(self.state.decrees.partition_point(|decree| decree.start < at.hlc))
-        {
+        match self.state.epochs.decrees.get(
+            self.state
+                .epochs
+                .decrees
+                .partition_point(|decree| decree.start < at.hlc),
+        ) {
             Some(end) => at.hlc <= end.cut_of(at.node),
             None => self.membership().is_coordinator(at.node),
         }
@@ -270,35 +205,38 @@ impl Node {
     pub(crate) fn lead(&mut self, now: Now) -> Vec<NodeId> {
         // Groups wait for the root watermark and for each other, and no row says for what. So
         // frames leave in each tick until a while after the last request.
-        let wanted = self.state.period.watermark().matrix().wanted();
+        let wanted = self.state.epochs.period.watermark().matrix().wanted();
         let is_quiet = self.watermark() >= wanted.plus(self.state.profile.active_pause());
         self.process.pacing.set_quiet(is_quiet);
         self.state.promise_if_due(&mut self.process, now);
         self.log_promises(now.monotonic);
-        self.state.period.advance(now.monotonic);
+        self.state.epochs.period.advance(now.monotonic);
         if self.state.may_send(&self.process) {
-            self.state.due.clone()
+            self.state.links.due.clone()
         } else {
             Vec::new()
         }
     }
 
     fn log_promises(&mut self, now: Monotonic) {
-        let Some(promises) = self.state.hosted.as_mut().and_then(|hosted| hosted.promises.as_mut()) else {
+        let Some(promises) = &mut self.state.epochs.promises else {
             return;
         };
         let written = promises
             .pending
             .back()
             .map_or(&promises.durable, |(_, positions)| positions);
-        let is_time = self.state.schedule.is_alone()
+        let is_time = self.state.links.schedule.is_alone()
             || now.since(promises.written_at) + self.state.profile.active_tick >= UNWANTED_FOR;
-        let wanted = self.state.period.watermark().matrix().wanted();
-        let mut streams = self.state.period.streams().values().zip(written);
+        let wanted = self.state.epochs.period.watermark().matrix().wanted();
+        let mut streams = self.state.epochs.period.streams().values().zip(written);
         if written.is_empty()
             || streams.any(|(stream, (_, written))| stream.received() > *written && (is_time || *written < wanted))
         {
-            let (epoch, positions) = (self.state.period.membership().epoch, self.state.period.positions());
+            let (epoch, positions) = (
+                self.state.epochs.period.membership().epoch,
+                self.state.epochs.period.positions(),
+            );
             promises.pending.push_back((self.process.mark, positions.clone()));
             promises.written_at = now;
             self.state.log.push(LogEntry::Promised { epoch, positions });
@@ -317,37 +255,38 @@ impl Node {
     /// Notes the root watermark, and the coordinators of the root group. Only these may return as
     /// coordinators of this group.
     pub(crate) fn follow(&mut self, limit: Hlc, seated: &[NodeId], now: Monotonic) {
-        self.state.hosted().limit = Some(limit);
-        self.state.evaluation.overlap();
-        self.state.succession.follow(seated, now);
+        self.state.replica.limit = Some(limit);
+        self.state.replica.evaluation.overlap();
+        self.state.epochs.succession.follow(seated, now);
     }
 
     /// Whether a step would do something, if the root watermark is at `limit` and these peers get
     /// a frame.
     pub(crate) fn is_moved_by(&self, limit: Hlc, peers: &[NodeId], now: Monotonic) -> bool {
-        let waits = |known: Hlc| self.logs_records() && known < self.watermark() || self.state.schedule.is_alone();
-        self.state.limit().is_some_and(|known| known < limit && waits(known))
-            || peers
-                .iter()
-                .any(|peer| self.state.schedule.rides_to(*peer, now, &self.state.config.profile))
+        let waits =
+            |known: Hlc| self.logs_records() && known < self.watermark() || self.state.links.schedule.is_alone();
+        self.state
+            .replica
+            .limit
+            .is_some_and(|known| known < limit && waits(known))
+            || peers.iter().any(|peer| {
+                let schedule = &self.state.links.schedule;
+                schedule.rides_to(*peer, now, &self.state.config.profile)
+            })
     }
 
     /// The epoch that the members must end before this node can issue again, if there is one. They
     /// cannot tell by themselves: the silence of a coordinator that has resigned means nothing.
     pub(crate) fn stranded_in(&self) -> Option<Epoch> {
-        let is_stranded = self.state.period.is_resumed() && !self.is_member() && self.state.check_coordinates().is_ok();
+        let is_stranded =
+            self.state.epochs.period.is_resumed() && !self.is_member() && self.state.check_coordinates().is_ok();
         is_stranded.then_some(self.membership().epoch)
-    }
-
-    /// Removes and returns this node's records that a decree has cut off.
-    pub(crate) fn take_void(&mut self) -> Vec<Hlc> {
-        std::mem::take(&mut self.state.hosted().void)
     }
 
     /// The executor has been handed every record of the group up to this bound. None while it
     /// installs a snapshot, which makes it drop those that it has not applied.
     pub(crate) fn handed(&self) -> Option<Hlc> {
-        (!self.state.evaluation.is_restoring()).then(|| self.state.evaluation.bound_out())
+        (!self.state.replica.evaluation.is_restoring()).then(|| self.state.replica.evaluation.bound_out())
     }
 }
 
@@ -355,12 +294,8 @@ impl Node {
 impl GroupState {
     /// Begins to judge the silence of other nodes, because the process has learnt the time.
     pub(crate) fn on_time_known(&mut self, process: &mut Process, now: Monotonic) {
-        self.succession.begin(&mut process.liveness, now);
-        self.schedule.hurry_all();
-    }
-
-    pub(super) fn limit(&self) -> Option<Hlc> {
-        self.hosted.as_ref()?.limit
+        self.epochs.succession.begin(&mut process.liveness, now);
+        self.links.schedule.hurry_all();
     }
 
     /// Ends a step. Messages leave only for `peers`, which get a frame of the process now.
@@ -372,46 +307,32 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) {
         self.proceed(process, now, effects);
-        self.schedule
-            .take_riders(peers, now.monotonic, &self.config.profile, &mut self.due);
+        let schedule = &mut self.links.schedule;
+        schedule.take_riders(peers, now.monotonic, &self.config.profile, &mut self.links.due);
         // Without peers no frame asks for a promise, and snapshots need all groups to go on.
-        let is_awaited =
-            self.schedule.is_alone() && (self.is_promise_awaited() || self.limit() > Some(self.promised()));
-        if (is_awaited || !self.due.is_empty()) && self.is_seated(process) {
+        let is_awaited = self.links.schedule.is_alone()
+            && (self.epochs.is_promise_awaited() || self.replica.limit > Some(self.epochs.promised()));
+        if (is_awaited || !self.links.due.is_empty()) && self.is_seated(process) {
             self.promise(process, now);
         }
         self.end_step(process, raw, now, effects);
-        if !self.logs_records() && !self.due.is_empty() {
+        if !self.logs_records() && !self.links.due.is_empty() {
             // A member that is further behind asks the other members.
-            self.period
+            self.epochs
+                .period
                 .drop_oldest(usize::MAX, self.watermark().minus(self.profile.suspect_after));
+            let excess = self
+                .epochs
+                .records_bytes_kept()
+                .saturating_sub(self.replica.allowance.records_bytes);
+            self.epochs.period.drop_oldest(excess, self.watermark());
         }
-    }
-
-    /// Notes that a front is [stranded](Node::stranded_in) in `epoch`.
-    pub(crate) fn on_stranded(&mut self, epoch: Epoch, now: Monotonic) {
-        if epoch == self.membership().epoch {
-            self.succession.on_stranded(now);
-        }
-    }
-
-    /// Checks that the group takes a transaction. Returns whether it may be issued now.
-    pub(crate) fn check_takes(&self, process: &Process, now: Monotonic) -> Result<bool, Refusal> {
-        if self.is_member() {
-            self.check_answers(process, now)?;
-            self.check_evaluates()?;
-            self.check_keeps_up()?;
-        }
-        let (unstable_bytes, kept_bytes) = self.own_bytes();
-        self.submissions
-            .check_capacity(usize::MAX, unstable_bytes, kept_bytes)?;
-        Ok(self.is_seated(process))
     }
 
     /// Appends a record that the root group's node has stamped.
     pub(crate) fn place(&mut self, process: &mut Process, record: &Arc<Record>, now: Now) {
         assert!(
-            self.is_seated(process) && record.hlc > self.promised(),
+            self.is_seated(process) && record.hlc > self.epochs.promised(),
             "I-20: {self:?} issues {}",
             record.hlc
         );
@@ -420,11 +341,11 @@ impl GroupState {
 
     /// Asks for a snapshot, because the record at `at` needs a contribution that is deleted.
     pub(crate) fn on_forgotten(&mut self, at: Hlc) {
-        let flushed = |member: &NodeId| self.row_of(*member).map(|row| row.flushed);
+        let flushed = |member: &NodeId| self.epochs.row_of(*member).map(|row| row.flushed);
         if let Some(from) = self.other_members().into_iter().max_by_key(flushed)
             && self.evaluated() < at
         {
-            self.transfer.begin(from, at);
+            self.replica.transfer.begin(from, at);
         }
     }
 }

@@ -7,11 +7,9 @@ use super::super::config::Membership;
 use super::super::decree::Decree;
 use super::super::stream::Stream;
 use super::counters::Counters;
-use super::period::Period;
 use super::{GroupState, Node};
 use crate::id::{Epoch, NodeId};
 use crate::time::{Hlc, Monotonic};
-use crate::transaction::ThunkId;
 
 impl Node {
     /// This node's id.
@@ -22,7 +20,7 @@ impl Node {
     /// The difference from a majority because of which this replica has stopped serving clients;
     /// none in a sound replica.
     pub fn quarantine(&self) -> Option<&Divergence> {
-        self.state.quarantine.as_ref()
+        self.state.replica.quarantine.as_ref()
     }
 
     /// The number of records of all nodes that are not evaluated here, and the number from which on
@@ -33,7 +31,7 @@ impl Node {
 
     /// The number of reads that wait for their snapshot.
     pub(crate) fn reads_waiting(&self) -> usize {
-        self.state.reads.count()
+        self.state.front.reads.count()
     }
 
     /// Up to where a majority durably holds the stream of each coordinator, as far as this node
@@ -46,7 +44,7 @@ impl Node {
 
     /// The boundaries between which replicas came to differ, while no majority agrees.
     pub(crate) fn dispute_arose(&self) -> Option<(Hlc, Hlc)> {
-        self.state.agreement.dispute_arose()
+        self.state.replica.agreement.dispute_arose()
     }
 
     /// Whether all members have reported their states, and no majority agrees with this one.
@@ -62,29 +60,29 @@ impl Node {
 
     /// Every decree installed here, ascending.
     pub(crate) fn decrees(&self) -> &[Decree] {
-        &self.state.decrees
+        &self.state.epochs.decrees
     }
 
     /// What this member has promised and accepted for the end of the current epoch.
     pub(crate) fn vote(&self) -> &Acceptor {
-        self.state.succession.acceptor()
+        self.state.epochs.succession.acceptor()
     }
 
     /// What a majority durably holds of the stream of `coordinator` in the current epoch, as far as
     /// this node knows.
     pub(crate) fn stable(&self, coordinator: NodeId) -> Hlc {
-        self.state.period.watermark().stable(coordinator)
+        self.state.epochs.period.watermark().stable(coordinator)
     }
 
     /// Whether that lies above `bound`, for the stream with this place and coordinator.
     pub(crate) fn is_stable_above(&self, bound: Hlc, coordinator: NodeId) -> bool {
-        self.state.period.watermark().is_stable_above(bound, coordinator)
+        self.state.epochs.period.watermark().is_stable_above(bound, coordinator)
     }
 
     /// The streams of the epochs that this node still keeps. The oldest epoch comes first, and its
     /// streams ascend by coordinator.
     pub(crate) fn streams_held(&self) -> impl Iterator<Item = (Epoch, NodeId, &Stream)> {
-        self.state.periods().flat_map(|period| {
+        self.state.epochs.periods().flat_map(|period| {
             let epoch = period.membership().epoch;
             let streams = period.streams().iter();
             streams.map(move |(coordinator, stream)| (epoch, *coordinator, stream))
@@ -94,34 +92,22 @@ impl Node {
 
 impl GroupState {
     pub(crate) fn watermark(&self) -> Hlc {
-        self.period.watermark().watermark()
+        self.epochs.period.watermark().watermark()
     }
 
     pub(crate) fn evaluated(&self) -> Hlc {
-        self.evaluation.evaluated()
+        self.replica.evaluation.evaluated()
     }
 
     pub(crate) fn membership(&self) -> &Membership {
-        self.period.membership()
-    }
-
-    pub(crate) fn epoch_start(&self) -> Hlc {
-        self.decrees.last().map_or(Hlc::ZERO, |decree| decree.start)
-    }
-
-    pub(crate) fn blocked_by(&self) -> Option<&ThunkId> {
-        self.evaluation.blocked_by().or(self.stop().map(|stop| &stop.thunk))
-    }
-
-    pub(crate) fn records_bytes_kept(&self) -> usize {
-        self.periods().map(Period::bytes).sum()
+        self.epochs.period.membership()
     }
 
     /// The size of this node's own records that a majority does not hold yet, and of those whose
     /// versions are not flushed, in bytes.
     pub(crate) fn own_bytes_waiting(&self) -> (usize, usize) {
         let flushed = self.flushed();
-        let kept = self.periods().map(|period| period.kept_bytes(flushed)).sum();
-        (self.period.unstable_bytes(), kept)
+        let kept = self.epochs.periods().map(|period| period.kept_bytes(flushed)).sum();
+        (self.epochs.period.unstable_bytes(), kept)
     }
 }

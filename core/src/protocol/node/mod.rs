@@ -20,10 +20,12 @@ mod epochs;
 mod fingerprint;
 mod forwards;
 mod frames;
+mod front;
 mod hosted;
 mod identity;
 mod inspection;
 mod moves;
+mod parts;
 mod period;
 mod process;
 mod requests;
@@ -43,9 +45,10 @@ pub use super::detector::Rest;
 use allowance::Allowance;
 pub use counters::Counters;
 use door::History;
-use epochs::HeldBack;
-use hosted::Hosted;
+pub(crate) use front::{Front, HeldBack};
+
 pub(crate) use moves::Plan;
+use parts::{Epochs, Links, Replica};
 use period::{Appended, Period};
 pub(crate) use process::Process;
 pub(crate) use requests::check_size;
@@ -54,15 +57,15 @@ use succession::Succession;
 
 use super::agreement::Agreement;
 use super::config::{Membership, NodeConfig, Profile, Start};
-use super::decree::Decree;
+
 use super::evaluation::Evaluation;
-use super::forwarding::Forwarding;
+
 use super::message::{Append, Message};
 use super::pacing::Schedule;
 use super::parking::Parking;
-use super::read::Reads;
+
 use super::reconfiguration::Reconfiguration;
-use super::submission::Submissions;
+
 use super::trace::Traces;
 use super::transfer::Transfer;
 use super::{
@@ -88,63 +91,22 @@ pub struct Node {
 /// for them. A cluster without groups has only the root group.
 #[derive(Clone)]
 pub(crate) struct GroupState {
+    pub(crate) epochs: Epochs,
+    pub(crate) replica: Replica,
+    pub(crate) front: Front,
+    links: Links,
     config: NodeConfig,
     /// The time constants that the node was given. Those in `config` allow longer silences while
     /// other nodes may sleep.
     profile: Profile,
-    history: History,
-    period: Period,
-    schedule: Schedule,
-    parking: Parking,
-    evaluation: Evaluation,
-    /// The transfer of another replica's state to this one.
-    transfer: Transfer,
-    submissions: Submissions,
-    /// The requests of this node's clients that coordinators serve.
-    forwarding: Forwarding,
-    reads: Reads,
-    agreement: Agreement,
-    quarantine: Option<Divergence>,
-    /// This node's part in ending the current epoch.
-    succession: Succession,
-    /// Epochs that have ended and are not yet evaluated here, or not yet flushed by every member.
-    /// The oldest one is first.
-    ended: VecDeque<Period>,
-    /// Every decree installed here, ascending. Nodes that are behind are sent these.
-    decrees: Vec<Decree>,
-    /// The records that these decrees skip.
-    skipped: BTreeSet<Timestamp>,
-    /// The mark under which the last decree is written. Until it has come back, this node issues
-    /// and acknowledges nothing in the epoch of that decree.
-    installing: Option<SyncMark>,
-    /// Requests that came while nothing could be issued, and transactions that a decree has made
-    /// void.
-    held_back: VecDeque<HeldBack>,
     /// What this step writes to the log, under the mark of the process.
     log: Vec<LogEntry>,
-    /// Messages for the next frames to peers, or to this node itself.
-    outbox: Vec<(NodeId, Message)>,
-    /// The peers that get a frame in this step.
-    due: Vec<NodeId>,
     last_step: Monotonic,
-    /// The watermark and the evaluated bound at the end of the last step.
-    bounds: (Hlc, Hlc),
-    /// The node is being shut down.
-    is_resigning: bool,
-    /// The driver has been told that the node may stop.
-    has_resigned: bool,
-    /// Changes of the members that were requested here.
-    reconfiguration: Reconfiguration,
-    /// Nodes that are no peers of the epoch, and until when this node talks to them. Most are
-    /// learners and former members.
-    guests: BTreeMap<NodeId, Monotonic>,
-    /// None in a cluster without groups.
-    hosted: Option<Box<Hosted>>,
-    allowance: Allowance,
+    has_groups: bool,
     counters: Counters,
-    traces: Traces,
     /// For checkers only.
     planted: Planted,
+    pub(crate) traces: Traces,
 }
 
 impl Node {
@@ -175,7 +137,7 @@ impl Node {
     ) -> Self {
         let state = GroupState::recover(config, genesis, recovered, evaluated, now);
         let mut process = Process::new(&state.config, state.membership(), recovered, now);
-        process.clock.begin_epoch(state.epoch_start());
+        process.clock.begin_epoch(state.epochs.epoch_start());
         Self { process, state }
     }
 
@@ -183,10 +145,10 @@ impl Node {
     #[cfg(feature = "planted")]
     pub fn plant(&mut self, bug: super::Bug) {
         self.state.planted = Planted::only(bug);
-        self.state.succession.plant(self.state.planted);
+        self.state.epochs.succession.plant(self.state.planted);
         if bug == super::Bug::StreamContinued {
-            self.state.period.continue_stream();
-            self.state.succession.continue_stream();
+            self.state.epochs.period.continue_stream();
+            self.state.epochs.succession.continue_stream();
         }
     }
 }
@@ -194,34 +156,42 @@ impl Node {
 impl GroupState {
     fn new(config: NodeConfig, membership: Membership) -> Self {
         Self {
-            history: History::new(&config, &membership, &Recovered::default()),
-            schedule: Schedule::new(membership.peers_of(config.id)),
-            parking: Parking::default(),
-            evaluation: Evaluation::new(Hlc::ZERO),
-            transfer: Transfer::default(),
-            submissions: Submissions::default(),
-            forwarding: Forwarding::default(),
-            reads: Reads::default(),
-            agreement: Agreement::new(config.id, membership.members.len()),
-            period: Period::new(config.id, membership.clone(), Hlc::ZERO),
-            quarantine: None,
-            succession: Succession::new(&config, &membership, Monotonic(0)),
-            ended: VecDeque::new(),
-            decrees: Vec::new(),
-            skipped: BTreeSet::new(),
-            installing: None,
-            held_back: VecDeque::new(),
+            epochs: Epochs {
+                history: History::new(&config, &membership, &Recovered::default()),
+                period: Period::new(config.id, membership.clone(), Hlc::ZERO),
+                ended: VecDeque::new(),
+                decrees: Vec::new(),
+                skipped: BTreeSet::new(),
+                installing: None,
+                succession: Succession::new(&config, &membership, Monotonic(0)),
+                reconfiguration: Reconfiguration::new(config.id),
+                bounds: Default::default(),
+                promises: None,
+                keeps_promises: false,
+                moves: Default::default(),
+            },
+            replica: Replica {
+                evaluation: Evaluation::new(Hlc::ZERO),
+                transfer: Transfer::default(),
+                agreement: Agreement::new(config.id, membership.members.len()),
+                quarantine: None,
+                allowance: Allowance::default(),
+                exists: true,
+                limit: None,
+                stops: Default::default(),
+            },
+            front: Front::default(),
+            links: Links {
+                schedule: Schedule::new(membership.peers_of(config.id)),
+                parking: Parking::default(),
+                outbox: Vec::new(),
+                due: Vec::new(),
+                peers: Vec::new(),
+                guests: BTreeMap::new(),
+            },
             log: Vec::new(),
-            outbox: Vec::new(),
-            due: Vec::new(),
             last_step: Monotonic(0),
-            bounds: Default::default(),
-            is_resigning: false,
-            has_resigned: false,
-            reconfiguration: Reconfiguration::new(config.id),
-            guests: BTreeMap::new(),
-            hosted: None,
-            allowance: Allowance::default(),
+            has_groups: false,
             counters: Counters::default(),
             traces: Traces::default(),
             planted: Planted::default(),
@@ -232,9 +202,14 @@ impl GroupState {
 
     fn recover(config: NodeConfig, genesis: Membership, recovered: &Recovered, evaluated: Hlc, now: Monotonic) -> Self {
         let mut state = Self::new(config, genesis.clone());
-        state.history = History::new(&state.config, &genesis, recovered);
-        state.decrees = recovered.decrees().cloned().collect();
-        state.skipped = state.decrees.iter().filter_map(|decree| decree.skipped).collect();
+        state.epochs.history = History::new(&state.config, &genesis, recovered);
+        state.epochs.decrees = recovered.decrees().cloned().collect();
+        state.epochs.skipped = state
+            .epochs
+            .decrees
+            .iter()
+            .filter_map(|decree| decree.skipped)
+            .collect();
         let own = state.config.id;
         let (mut membership, mut start) = (genesis, Hlc::ZERO);
         for decree in recovered.decrees() {
@@ -243,23 +218,23 @@ impl GroupState {
             if decree.start > recovered.covered(evaluated) {
                 let mut period = Period::recover(own, membership, start, recovered, evaluated, Some(decree));
                 period.end(decree);
-                state.ended.push_back(period);
+                state.epochs.ended.push_back(period);
             }
             (membership, start) = (decree.membership(), decree.start);
         }
         let vote = recovered.vote(membership.epoch);
-        state.period = Period::recover(own, membership.clone(), start, recovered, evaluated, None);
+        state.epochs.period = Period::recover(own, membership.clone(), start, recovered, evaluated, None);
         if vote.is_some_and(Acceptor::is_fenced) {
-            state.period.fence();
+            state.epochs.period.fence();
         }
-        state.succession = Succession::recover(&state.config, &membership, vote, now);
-        state.schedule = Schedule::new(membership.peers_of(own));
-        state.agreement = Agreement::new(own, membership.members.len());
-        state.evaluation = Evaluation::new(evaluated);
-        state.evaluation.note_reached(recovered.reached(GroupId::ROOT));
-        state.evaluation.note_journalled(recovered.journalled());
+        state.epochs.succession = Succession::recover(&state.config, &membership, vote, now);
+        state.links.schedule = Schedule::new(membership.peers_of(own));
+        state.replica.agreement = Agreement::new(own, membership.members.len());
+        state.replica.evaluation = Evaluation::new(evaluated);
+        state.replica.evaluation.note_reached(recovered.reached(GroupId::ROOT));
+        state.replica.evaluation.note_journalled(recovered.journalled());
         state.last_step = now;
-        state.bounds = (state.watermark(), state.evaluated());
+        state.epochs.bounds = (state.watermark(), state.evaluated());
         state
     }
 
@@ -285,8 +260,8 @@ impl GroupState {
             self.on_other_epoch(process, now, from, message, effects);
             return;
         }
-        self.succession
-            .on_heard(&mut process.liveness, from, now.monotonic, &self.config.profile);
+        let succession = &mut self.epochs.succession;
+        succession.on_heard(&mut process.liveness, from, now.monotonic, &self.config.profile);
         if !self.membership().is_member(from) && !self.membership().is_coordinator(from) {
             self.welcome(from, now.monotonic);
         }
@@ -295,18 +270,20 @@ impl GroupState {
             Message::Row(row) => self.on_row(process, now, row, effects),
             Message::Fetch(fetch) => {
                 if let Some(gone) = self.gone(&fetch) {
-                    self.outbox.push((from, Message::Gone(gone)));
-                } else if self.period.is_open() {
-                    self.period.on_fetch(from, &fetch, now.monotonic, &self.config.profile);
+                    self.links.outbox.push((from, Message::Gone(gone)));
+                } else if self.epochs.period.is_open() {
+                    let period = &mut self.epochs.period;
+                    period.on_fetch(from, &fetch, now.monotonic, &self.config.profile);
                 } else {
-                    let pieces = self.period.piece(&fetch);
-                    self.outbox.extend(pieces.map(|append| (from, Message::Append(append))));
+                    let pieces = self.epochs.period.piece(&fetch);
+                    let outbox = &mut self.links.outbox;
+                    outbox.extend(pieces.map(|append| (from, Message::Append(append))));
                 }
-                self.schedule.hurry(from);
+                self.links.schedule.hurry(from);
             }
             Message::Gone(gone) => self.on_gone(from, &gone),
             Message::SnapshotRequest(request) => self.on_snapshot_request(from, request, effects),
-            Message::SnapshotChunk(chunk) => self.on_chunk(now, from, chunk, effects),
+            Message::SnapshotChunk(chunk) => self.replica.on_chunk(now, from, chunk, effects),
             Message::Prepare(_)
             | Message::Promise(_)
             | Message::Accept(_)
@@ -325,15 +302,15 @@ impl GroupState {
     fn on_append(&mut self, process: &mut Process, now: Now, from: NodeId, append: Append) {
         let coordinator = append.coordinator;
         let membership = self.membership();
-        if !self.period.stores()
+        if !self.epochs.period.stores()
             || !membership.is_coordinator(coordinator)
-            || coordinator == self.config.id && !self.period.is_resumed()
+            || coordinator == self.config.id && !self.epochs.period.is_resumed()
         {
             self.counters.not_for_us += 1;
             return;
         }
         let (latest, offset_max) = (
-            self.latest_wall(process, now.wall),
+            self.epochs.latest_wall(process, now.wall),
             self.config.profile.clock_offset_max,
         );
         if let Err(ahead) = process.clock.observe(append.reading(offset_max), latest, offset_max) {
@@ -349,15 +326,16 @@ impl GroupState {
         if !append.records.is_empty() && self.is_swamped_by(coordinator) {
             return;
         }
-        let held = self.period.streams()[&coordinator].received();
-        match self.period.on_append(from, append, process.mark, now.monotonic) {
+        let held = self.epochs.period.streams()[&coordinator].received();
+        match self.epochs.period.on_append(from, append, process.mark, now.monotonic) {
             Appended::Gap => self.counters.gaps += 1,
             Appended::Fenced => self.counters.fenced += 1,
             Appended::Accepted(new) => {
-                let received = self.period.streams()[&coordinator].received();
+                let received = self.epochs.period.streams()[&coordinator].received();
                 if received > held {
                     let one_way = self.one_way(process, coordinator);
-                    self.succession.on_measured(&mut process.liveness, coordinator, one_way);
+                    let succession = &mut self.epochs.succession;
+                    succession.on_measured(&mut process.liveness, coordinator, one_way);
                     self.note_moved(process, &[(coordinator, received)], Duration::ZERO, now);
                 }
                 if !new.is_empty() {
@@ -366,16 +344,17 @@ impl GroupState {
                         let (node, id, hlc) = (self.config.id, record.transaction.id, record.hlc);
                         let issued = |node| Timestamp { hlc, node };
                         tracing::trace!(target: LOG_TARGET, %node, %id, at = %issued(coordinator), "transaction stored");
-                        self.forwarding.on_record(coordinator, record);
+                        self.front.forwarding.on_record(coordinator, record);
                     }
                     process
                         .pacing
                         .on_records(new.len(), now.monotonic, &self.config.profile);
                     self.on_news(now.monotonic);
-                    self.parking.on_other_needed(now.monotonic, &self.config.profile);
-                    self.period
+                    self.links.parking.on_other_needed(now.monotonic, &self.config.profile);
+                    self.epochs
+                        .period
                         .relay_peers(coordinator)
-                        .for_each(|peer| self.schedule.hurry(peer));
+                        .for_each(|peer| self.links.schedule.hurry(peer));
                     let epoch = self.membership().epoch;
                     self.log.push(LogEntry::Records {
                         epoch,
@@ -384,7 +363,7 @@ impl GroupState {
                     });
                 }
                 if received > held && received == Hlc::MAX {
-                    self.succession.on_resigned(coordinator);
+                    self.epochs.succession.on_resigned(coordinator);
                     // The entry must follow the records to which it refers.
                     self.log_held();
                 }
@@ -398,50 +377,51 @@ impl GroupState {
             // A relay may return this node's own row. The node never learns that from others.
             return;
         }
-        self.note_learner(&row, now.monotonic);
+        self.epochs.note_learner(&row, now.monotonic);
         if !self.membership().is_member(row.node) && !self.membership().is_coordinator(row.node) {
             self.counters.not_for_us += 1;
-            self.reconfiguration.on_learner(row.node, row.evaluated, now.monotonic);
+            let reconfiguration = &mut self.epochs.reconfiguration;
+            reconfiguration.on_learner(row.node, row.evaluated, now.monotonic);
             return;
         }
         if self.check_not_in_future(process, row.wanted, now.wall).is_err() {
             row.wanted = Hlc::ZERO;
         }
-        let known = self.period.watermark().matrix().row(row.node);
+        let known = self.epochs.period.watermark().matrix().row(row.node);
         if known.is_none_or(|known| row.evaluated > known.evaluated) {
             // The node may be heard over a third one only. If it is dead, the rows that others
             // carry for it say nothing new.
-            self.succession
-                .on_seen(&mut process.liveness, row.node, now.monotonic, &self.config.profile);
+            let succession = &mut self.epochs.succession;
+            succession.on_seen(&mut process.liveness, row.node, now.monotonic, &self.config.profile);
         }
         // A learner that coordinates has a digest, but no vote.
         let is_digest_new =
             known.is_none_or(|known| row.digest > known.digest) && self.membership().is_member(row.node);
         let is_wanted_new = row.wanted > known.map_or(Hlc::ZERO, |known| known.wanted);
-        let own = self.period.watermark().matrix().row(self.config.id);
+        let own = self.epochs.period.watermark().matrix().row(self.config.id);
         if is_wanted_new && own.is_some_and(|own| own.position(row.node) >= row.wanted) {
             // The promise has come before the row, which says that its acknowledgement is awaited.
-            self.schedule.hurry(row.node);
+            self.links.schedule.hurry(row.node);
         }
         let carried = self.one_way(process, row.node);
         self.note_moved(process, &row.positions, carried, now);
-        let wanted_before = self.period.watermark().matrix().wanted();
+        let wanted_before = self.epochs.period.watermark().matrix().wanted();
         let (node, wanted, digest) = (row.node, row.wanted, row.digest);
-        if self.period.on_row(row, now.monotonic, &self.config.profile) {
-            self.schedule.hurry(node);
+        if self.epochs.period.on_row(row, now.monotonic, &self.config.profile) {
+            self.links.schedule.hurry(node);
         }
         if wanted > wanted_before {
             // A node that has promised ahead waits for a bound that lies there. The next promise
             // here must reach it.
             let (latest, offset_max) = (
-                self.latest_wall(process, now.wall),
+                self.epochs.latest_wall(process, now.wall),
                 self.config.profile.clock_offset_max,
             );
             let _ = process.clock.observe(wanted, latest, offset_max);
             self.stay_active(process, now.monotonic);
-            self.parking.on_other_needed(now.monotonic, &self.config.profile);
+            self.links.parking.on_other_needed(now.monotonic, &self.config.profile);
         }
-        if is_digest_new && let Some(divergence) = self.agreement.on_digest(node, digest, now.monotonic) {
+        if is_digest_new && let Some(divergence) = self.replica.agreement.on_digest(node, digest, now.monotonic) {
             self.enter_quarantine(divergence, effects);
         }
     }
@@ -452,15 +432,15 @@ impl GroupState {
             process.raise_ceiling(mark, now.monotonic);
             self.on_run_persisted(process, mark);
         }
-        let has_records = self.period.on_persisted(mark);
-        for ended in &mut self.ended {
+        let has_records = self.epochs.period.on_persisted(mark);
+        for ended in &mut self.epochs.ended {
             ended.on_persisted(mark);
         }
-        if let Some(promises) = self.hosted.as_mut().and_then(|hosted| hosted.promises.as_mut()) {
+        if let Some(promises) = &mut self.epochs.promises {
             promises.on_persisted(mark);
         }
         self.on_succession_persisted(process, mark);
-        self.transfer.on_persisted(mark);
+        self.replica.transfer.on_persisted(mark);
         if let Some((left, reached)) = self.raise_row(process) {
             // Every request that waits for a later bound needs these records.
             self.acknowledge(left, if has_records { Hlc::MAX } else { reached });
@@ -469,8 +449,8 @@ impl GroupState {
 
     fn on_evaluated(&mut self, process: &mut Process, now: Now, evaluated: Evaluated, effects: &mut Vec<Effect>) {
         let retry_at = now.monotonic.plus(self.config.profile.idle_tick);
-        let before = self.blocked_by().cloned();
-        self.evaluation.on_evaluated(&evaluated, retry_at);
+        let before = self.replica.blocked_by().cloned();
+        self.replica.evaluation.on_evaluated(&evaluated, retry_at);
         self.note_blocked(process, before.as_ref());
         let is_early = |settled: &&Settlement| matches!(settled.outcome, Outcome::Aborted(Abort::FromFuture { .. }));
         let early = evaluated.settlements.iter().filter(is_early);
@@ -481,21 +461,21 @@ impl GroupState {
         for Settlement { id, record: at, .. } in &evaluated.settlements {
             tracing::trace!(target: LOG_TARGET, node = %self.config.id, %id, %at, "transaction evaluated");
         }
-        let row = self.period.own_row();
+        let row = self.epochs.period.own_row();
         row.flushed = row.flushed.max(evaluated.flushed);
         for digest in evaluated.digests {
-            self.period.own_row().digest = digest;
-            if let Some(divergence) = self.agreement.on_digest(self.config.id, digest, now.monotonic) {
+            self.epochs.period.own_row().digest = digest;
+            if let Some(divergence) = self.replica.agreement.on_digest(self.config.id, digest, now.monotonic) {
                 self.enter_quarantine(divergence, effects);
             }
         }
-        if self.quarantine.is_some() {
+        if self.replica.quarantine.is_some() {
             return;
         }
         self.traces.end(self.config.id, &evaluated.settlements, now.monotonic);
         let records = evaluated.settlements.len();
-        self.answer_settled(evaluated.settlements, effects);
-        self.period.drop_through(self.droppable(), records);
+        self.front.answer(self.config.id, evaluated.settlements, effects);
+        self.epochs.period.drop_through(self.droppable(), records);
         self.abandon_if_blocked(effects);
         self.forget_ended();
         self.make_room();
@@ -504,32 +484,21 @@ impl GroupState {
     /// Notes outcomes that came before their turn. They do not depend on the earlier transactions
     /// that are not evaluated yet.
     fn on_settled(&mut self, now: Now, settlements: Vec<Settlement>, reads: &[RequestId], effects: &mut Vec<Effect>) {
-        self.evaluation.on_settled(&settlements);
+        self.replica.evaluation.on_settled(&settlements);
         self.traces.end(self.config.id, &settlements, now.monotonic);
-        if self.quarantine.is_none() {
+        if self.replica.quarantine.is_none() {
             let before = effects.len();
-            self.answer_settled(settlements, effects);
-            self.reads.take(reads, effects);
+            self.front.answer(self.config.id, settlements, effects);
+            self.front.reads.take(reads, effects);
             self.counters.answered_ahead += (effects.len() - before) as u64;
         }
-    }
-
-    fn answer_settled(&mut self, settlements: Vec<Settlement>, effects: &mut Vec<Effect>) {
-        self.answer_forwarded(&settlements, effects);
-        let answers = self.submissions.on_evaluated(self.config.id, settlements);
-        effects.extend(answers.map(|(request, reply)| Effect::Reply { request, reply }));
-    }
-
-    /// The epochs that this node still keeps. The oldest is first, and the current one is last.
-    fn periods(&self) -> impl Iterator<Item = &Period> {
-        self.ended.iter().chain([&self.period])
     }
 
     /// The size of two parts of this node's own records: those that a majority does not hold yet,
     /// and those that cannot be dropped yet. Both values are exact only once these records reach
     /// `UNSTABLE_BYTES_MAX`. Exact values need a search, and every transaction asks for them.
     fn own_bytes(&self) -> (usize, usize) {
-        let held = self.periods().map(Period::own_bytes).sum();
+        let held = self.epochs.periods().map(Period::own_bytes).sum();
         if held < UNSTABLE_BYTES_MAX {
             return (held, held);
         }
@@ -544,14 +513,15 @@ impl GroupState {
     }
 
     fn raise_row(&mut self, process: &Process) -> Option<(Hlc, Hlc)> {
-        let promises = self.hosted.as_ref().and_then(|hosted| hosted.promises.as_ref());
+        let promises = self.epochs.promises.as_ref();
         let logged = |coordinator| promises.map_or(Hlc::MAX, |promises| promises.durable(coordinator));
         // Invariant I-13: a node that acknowledges in an epoch holds the whole history below its
         // start.
-        if !self.is_installed() {
+        if !self.epochs.is_installed() {
             return None;
         }
-        self.period
+        self.epochs
+            .period
             .raise_positions(process.clock.ceiling(), logged, self.planted)
     }
 
@@ -565,18 +535,25 @@ impl GroupState {
 
     fn on_time(&mut self, process: &mut Process, now: Now) {
         self.see_off(process, now.monotonic);
-        self.due.clear();
+        self.links.due.clear();
         let mut fetches = Vec::new();
-        let later = match self.ended.is_empty() {
+        let later = match self.epochs.ended.is_empty() {
             true => Vec::new(),
             false => self.membership().members.clone(),
         };
-        for period in self.ended.iter_mut().chain([&mut self.period]) {
-            period.on_time(now.monotonic, &self.config.profile, &later, &mut self.due, &mut fetches);
+        for period in self.epochs.ended.iter_mut().chain([&mut self.epochs.period]) {
+            period.on_time(
+                now.monotonic,
+                &self.config.profile,
+                &later,
+                &mut self.links.due,
+                &mut fetches,
+            );
         }
-        self.counters.retransmissions += self.due.len() as u64;
+        self.counters.retransmissions += self.links.due.len() as u64;
         self.counters.fetches += fetches.len() as u64;
-        self.due.drain(..).for_each(|peer| self.schedule.hurry(peer));
+        let due = &mut self.links.due;
+        due.drain(..).for_each(|peer| self.links.schedule.hurry(peer));
         for (peer, fetch) in fetches {
             self.say(peer, Message::Fetch(fetch));
         }
@@ -584,15 +561,15 @@ impl GroupState {
 
     /// Follows the watermark: hands the executor what is final, and gives reads their snapshots.
     fn advance(&mut self, process: &mut Process, now: Now, effects: &mut Vec<Effect>) {
-        self.period.advance(now.monotonic);
-        for ended in &mut self.ended {
+        self.epochs.period.advance(now.monotonic);
+        for ended in &mut self.epochs.ended {
             ended.advance(now.monotonic);
         }
         if self.traces.are_under_way() {
-            let (bounds, waited_for) = self.period.stages_passed();
+            let (bounds, waited_for) = self.epochs.period.stages_passed();
             self.traces.pass(bounds, waited_for, now.monotonic);
         }
-        if self.quarantine.is_some() || !self.period.stores() {
+        if self.replica.quarantine.is_some() || !self.epochs.period.stores() {
             return;
         }
         if let Some(batch) = self.next_batch(process, now.monotonic) {
@@ -604,8 +581,8 @@ impl GroupState {
             "I-7: evaluated to {evaluated}, beyond the watermark {}",
             self.watermark()
         );
-        self.period.own_row().evaluated = evaluated;
-        self.reads.take_ready(evaluated, effects);
+        self.epochs.period.own_row().evaluated = evaluated;
+        self.front.reads.take_ready(evaluated, effects);
     }
 
     fn persist(&mut self, process: &mut Process, effects: &mut Vec<Effect>) {
@@ -628,15 +605,16 @@ impl GroupState {
     /// Stops serving clients and evaluating. The node holds, acknowledges and relays streams as
     /// before, because these are not in doubt.
     fn enter_quarantine(&mut self, divergence: Divergence, effects: &mut Vec<Effect>) {
-        if self.quarantine.is_some() {
+        if self.replica.quarantine.is_some() {
             return;
         }
         let node = self.config.id;
         tracing::error!(%node, ?divergence, "quarantined: this replica diverged from the majority and has stopped serving; replace it (`plimsoll \
              member replace`), or with groups rebuild it (`plimsoll group rebuild`)");
-        self.abandon(&Doubt::Quarantined { node }, &Refusal::Quarantined { node }, effects);
+        self.front
+            .abandon(&Doubt::Quarantined { node }, &Refusal::Quarantined { node }, effects);
         effects.push(Effect::Quarantine(divergence.clone()));
-        self.quarantine = Some(divergence);
+        self.replica.quarantine = Some(divergence);
     }
 }
 
@@ -654,8 +632,8 @@ impl fmt::Debug for GroupState {
             .field("epoch", &self.membership().epoch)
             .field("watermark", &self.watermark())
             .field("evaluated", &self.evaluated())
-            .field("promised", &self.period.promised())
-            .field("quarantine", &self.quarantine)
+            .field("promised", &self.epochs.period.promised())
+            .field("quarantine", &self.replica.quarantine)
             .finish_non_exhaustive()
     }
 }

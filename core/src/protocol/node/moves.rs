@@ -12,7 +12,7 @@ use super::super::placement::Placement;
 use super::super::reconfiguration::NEARLY;
 use super::super::{LogEntry, Recovered};
 use super::succession::Aim;
-use super::{Agreement, GroupState, Node, Process};
+use super::{Agreement, Epochs, GroupState, Node, Process};
 use crate::id::{Epoch, NodeId};
 use crate::lattice::Row;
 use crate::limits::CONTRIBUTIONS_KEPT_FOR;
@@ -56,7 +56,7 @@ struct Learner {
 impl Node {
     /// Sets what the group should do next.
     pub(crate) fn pursue(&mut self, plan: Plan) {
-        let moves = &mut self.state.hosted().moves;
+        let moves = &mut self.state.epochs.moves;
         let is_learner = |node: &NodeId| plan.replacements.iter().any(|(joins, _)| joins == node);
         moves.learners.retain(|node, _| is_learner(node));
         moves.plan = Some(plan);
@@ -67,28 +67,28 @@ impl Node {
     pub(crate) fn begin_anew(&mut self, first: Membership, stores: bool, ceiling: Hlc, now: Monotonic) {
         let old = &mut self.state;
         assert!(!old.is_member(), "I-39: {old:?} forgets what it has acknowledged");
-        let decrees = old.decrees.iter().cloned().map(LogEntry::Decree);
+        let decrees = old.epochs.decrees.iter().cloned().map(LogEntry::Decree);
         let recovered = Recovered::from_entries(decrees.chain([LogEntry::Ceiling(ceiling)]));
         let mut new = GroupState::recover(old.config.clone(), first, &recovered, Hlc::ZERO, now);
         (new.profile, new.counters, new.planted) = (old.profile.clone(), old.counters, old.planted);
-        new.succession.plant(old.planted);
-        new.succession.detector().join_process();
-        new.hosted = old.hosted.take();
-        let hosted = new.hosted();
-        (hosted.stores, hosted.moves.is_rebuilding) = (stores, false);
-        hosted.stops.clear();
+        new.epochs.succession.plant(old.planted);
+        new.epochs.succession.detector().join_process();
+        (new.has_groups, new.replica.exists, new.replica.limit) = (true, stores, old.replica.limit);
+        (new.links.peers, new.front) = (old.links.peers.clone(), old.front.clone());
+        (new.epochs.moves, new.replica.stops) = (old.epochs.moves.clone(), old.replica.stops.clone());
+        (new.epochs.moves.is_rebuilding, new.replica.stops.own) = (false, None);
         new.begin_hosted_epoch(&mut self.process);
         self.state = new;
     }
 
     /// Whether a decree that this node has heard of makes it a member.
     pub(crate) fn is_called(&self) -> bool {
-        self.state.moves().and_then(|moves| moves.called) > Some(self.membership().epoch)
+        self.state.epochs.moves.called > Some(self.membership().epoch)
     }
 
     /// The start of the last epoch that has replaced a member, and that member.
     pub(crate) fn last_replacement(&self, first: &[NodeId]) -> Option<(Hlc, NodeId)> {
-        let decrees = &self.state.decrees;
+        let decrees = &self.state.epochs.decrees;
         decrees.iter().enumerate().rev().find_map(|(index, decree)| {
             let before = index.checked_sub(1).map_or(first, |index| &decrees[index].members);
             let leaver = before.iter().find(|member| !decree.members.contains(member))?;
@@ -114,41 +114,10 @@ impl Node {
 }
 
 impl GroupState {
-    fn moves(&self) -> Option<&Moves> {
-        self.hosted.as_ref().map(|hosted| &hosted.moves)
-    }
-
-    /// The member that has just left, and may still have what the others lack.
-    pub(super) fn leaver(&self) -> Option<NodeId> {
-        self.moves()?.plan.as_ref()?.leaver
-    }
-
-    /// Notes how far a node has come, if it is a learner.
-    pub(super) fn note_learner(&mut self, row: &Row, now: Monotonic) {
-        let Some(Moves {
-            plan: Some(plan),
-            learners,
-            ..
-        }) = self.hosted.as_mut().map(|hosted| &mut hosted.moves)
-        else {
-            return;
-        };
-        if plan.replacements.iter().any(|(joins, _)| *joins == row.node) {
-            let learner = Learner {
-                evaluated: row.evaluated,
-                flushed: row.flushed,
-                heard_at: now,
-            };
-            learners.insert(row.node, learner);
-        }
-    }
-
     /// The learners need the records above this bound (I-38). One that stays silent loses its
     /// claim.
     pub(super) fn needed_by_learners(&self) -> Option<Hlc> {
-        let moves = self
-            .moves()
-            .filter(|moves| moves.plan.as_ref().is_some_and(|plan| plan.keeps))?;
+        let moves = Some(&self.epochs.moves).filter(|moves| moves.plan.as_ref().is_some_and(|plan| plan.keeps))?;
         let is_heard = |learner: &&Learner| self.last_step.since(learner.heard_at) < CONTRIBUTIONS_KEPT_FOR;
         moves
             .learners
@@ -163,22 +132,22 @@ impl GroupState {
     pub(super) fn must_first_store(&mut self, decree: &Decree) -> bool {
         let must_wait = !self.logs_records() && decree.members.contains(&self.config.id);
         if must_wait {
-            self.hosted().moves.called = Some(decree.epoch);
+            self.epochs.moves.called = Some(decree.epoch);
         }
         must_wait
     }
 
     /// What the next epoch should bring for the plan; `None` if nothing now.
     pub(super) fn aim_of_plan(&self, process: &Process, now: Monotonic) -> Option<Aim> {
-        let (moves, membership) = (self.moves()?, self.membership());
+        let (moves, membership) = (&self.epochs.moves, self.membership());
         let plan = moves.plan.as_ref().filter(|plan| plan.epoch == membership.epoch)?;
         // A member that lags in the root group would undo what the others did for a later seating.
-        if self.limit()?.min(self.watermark()) <= self.epoch_start() {
+        if self.replica.limit?.min(self.watermark()) <= self.epochs.epoch_start() {
             return None;
         }
         let is_live = |node: NodeId| {
-            self.succession
-                .is_live(&process.liveness, node, now, &self.config.profile)
+            let succession = &self.epochs.succession;
+            succession.is_live(&process.liveness, node, now, &self.config.profile)
         };
         let furthest = self.others_evaluated().fold(self.evaluated(), Hlc::max);
         let is_ready = |(joins, _): &&(NodeId, NodeId)| {
@@ -209,22 +178,45 @@ impl GroupState {
 
     /// Asks a member that agrees with the majority for a snapshot, if this replica is quarantined.
     pub(crate) fn rebuild(&mut self) {
-        if let Some(from) = self.quarantine.as_ref().and_then(|divergence| divergence.peers.first()) {
-            self.transfer.begin(*from, self.evaluation.bound_out().next());
-            self.hosted().moves.is_rebuilding = true;
+        let quarantine = &self.replica.quarantine;
+        if let Some(from) = quarantine.as_ref().and_then(|divergence| divergence.peers.first()) {
+            let transfer = &mut self.replica.transfer;
+            transfer.begin(*from, self.replica.evaluation.bound_out().next());
+            self.epochs.moves.is_rebuilding = true;
         }
     }
 
     /// Whether this replica may take a snapshot.
     pub(super) fn takes_snapshots(&self) -> bool {
-        self.quarantine.is_none() || self.moves().is_some_and(|moves| moves.is_rebuilding)
+        self.replica.quarantine.is_none() || self.epochs.moves.is_rebuilding
     }
 
     /// Ends the quarantine if that was the purpose of the snapshot that has just been installed.
     pub(super) fn end_rebuild(&mut self) {
-        if self.hosted.is_some() && std::mem::take(&mut self.hosted().moves.is_rebuilding) {
-            self.quarantine = None;
-            self.agreement = Agreement::new(self.config.id, self.membership().members.len());
+        if std::mem::take(&mut self.epochs.moves.is_rebuilding) {
+            self.replica.quarantine = None;
+            self.replica.agreement = Agreement::new(self.config.id, self.membership().members.len());
+        }
+    }
+}
+
+impl Epochs {
+    /// The member that has just left, and may still have what the others lack.
+    pub(super) fn leaver(&self) -> Option<NodeId> {
+        self.moves.plan.as_ref()?.leaver
+    }
+
+    /// Notes how far a node has come, if it is a learner.
+    pub(super) fn note_learner(&mut self, row: &Row, now: Monotonic) {
+        let Moves { plan, learners, .. } = &mut self.moves;
+        let mut replacements = plan.iter().flat_map(|plan| &plan.replacements);
+        if replacements.any(|(joins, _)| *joins == row.node) {
+            let learner = Learner {
+                evaluated: row.evaluated,
+                flushed: row.flushed,
+                heard_at: now,
+            };
+            learners.insert(row.node, learner);
         }
     }
 }

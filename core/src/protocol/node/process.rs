@@ -24,12 +24,12 @@ const COUNTING_ROOM: Duration = Duration::from_millis(4);
 pub(crate) struct Process {
     pub(super) identity: Identity,
     pub(super) time: ClusterTime,
-    pub(super) clock: HybridClock,
+    pub(crate) clock: HybridClock,
     /// The durable ceiling with which this run began.
     pub(super) floor: Hlc,
     /// The latest start of an epoch in any group, which clocks may have followed. It stays zero in
     /// a cluster without groups.
-    pub(super) started: Hlc,
+    pub(crate) started: Hlc,
     /// The ceiling that is being written to the disk, and since when.
     pub(super) ceiling_asked: Option<(SyncMark, Hlc, Monotonic)>,
     /// How long the last ceiling took to become durable.
@@ -39,7 +39,7 @@ pub(crate) struct Process {
     pub(super) pacing: Pacing,
     pub(super) liveness: Liveness,
     /// Which node has which code.
-    pub(super) declarations: Declarations,
+    pub(crate) declarations: Declarations,
 }
 
 impl Process {

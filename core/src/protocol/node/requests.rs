@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::read::Snapshot;
-use super::super::{Doubt, Effect, LogEntry, Query, ReadMode, Refusal, Reply, Trace};
-use super::epochs::HeldBack;
+use super::super::{Effect, LogEntry, Query, ReadMode, Refusal, Trace};
+use super::front::HeldBack;
 use super::{GroupState, Node, Process};
 use crate::id::{NodeId, RequestId, TransactionId};
 use crate::limits::QUERY_PARTS_MAX;
 use crate::names::tracing;
 use crate::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
-use crate::transaction::Settlement;
 use crate::transaction::{LOG_TARGET, Record, Transaction};
 
 /// A node keeps up if it has evaluated everything that is older than this.
@@ -26,22 +25,12 @@ impl Node {
         self.state.traces.take_ended()
     }
 
-    /// Follows a record that the host has issued, and whose home is this group.
-    pub(crate) fn begin_trace(&mut self, record: &Record, now: Monotonic) {
-        self.state.traces.begin(&record.transaction, record.hlc, now);
-    }
-
-    /// Notes that the host has its outcome.
-    pub(crate) fn end_trace(&mut self, settlement: &Settlement, now: Monotonic) {
-        let own = self.id();
-        self.state.traces.end(own, std::slice::from_ref(settlement), now);
-    }
-
     /// The reads whose snapshots lie within the batches that are out, each with its snapshot. If no
     /// unevaluated record can change what such a read finds, it may be answered before these
     /// batches are finished, see [`Input::Settled`](crate::protocol::Input::Settled).
     pub fn reads_ahead(&self) -> impl Iterator<Item = (RequestId, Hlc, &Query)> {
-        self.state.reads.waiting_upto(self.state.evaluation.bound_out())
+        let reads = &self.state.front.reads;
+        reads.waiting_upto(self.state.replica.evaluation.bound_out())
     }
 
     /// Checks that this node may tell a caller that has seen everything up to `after` what is
@@ -64,6 +53,19 @@ impl Node {
 }
 
 impl GroupState {
+    /// Checks that this group takes a transaction. The root group is asked for every one.
+    pub(crate) fn check_takes(&self, process: &Process, now: Monotonic) -> Result<(), Refusal> {
+        if self.leads() || self.is_member() {
+            self.check_answers(process, now)?;
+            self.check_evaluates()?;
+        }
+        self.check_stays()?;
+        let (unstable_bytes, kept_bytes) = self.own_bytes();
+        let waiting_max = self.config.profile.submissions_max;
+        let submissions = &self.front.submissions;
+        submissions.check_capacity(waiting_max, unstable_bytes, kept_bytes)
+    }
+
     pub(super) fn on_submit(
         &mut self,
         process: &mut Process,
@@ -71,21 +73,16 @@ impl GroupState {
         request: RequestId,
         transaction: Transaction,
     ) -> Result<(), Refusal> {
-        self.check_serves(process)?;
-        self.check_undisputed(now.monotonic)?;
-        self.check_evaluates()?;
-        self.check_stays()?;
-        let (unstable_bytes, kept_bytes) = self.own_bytes();
-        let waiting_max = self.config.profile.submissions_max;
-        self.submissions
-            .check_capacity(waiting_max, unstable_bytes, kept_bytes)?;
+        self.check_takes(process, now.monotonic)?;
         let must_wait = self.check_code(process, None, now.monotonic, &transaction)?;
         if must_wait || !self.is_issuing(process) && !self.is_forwarding() {
             let request = Some(request);
-            return self.hold_back(HeldBack::Transaction { request, transaction });
+            return self
+                .front
+                .hold_back(HeldBack::Transaction { request, transaction }, &self.config.profile);
         }
         self.check_keeps_up()?;
-        self.parking.on_needed(now.monotonic, &self.config.profile);
+        self.links.parking.on_needed(now.monotonic, &self.config.profile);
         self.issue_or_forward(process, now, Some(request), transaction)
     }
 
@@ -112,23 +109,23 @@ impl GroupState {
         // The time alone says nothing where little happens.
         let is_late = self.watermark() > self.evaluated().plus(BEHIND_AFTER);
         // A node that lacks a thunk reports that instead.
-        is_late && self.blocked_by().is_none() && self.waiting_for_evaluation() > self.waiting_max()
+        is_late && self.replica.blocked_by().is_none() && self.waiting_for_evaluation() > self.waiting_max()
     }
 
-    pub(super) fn check_keeps_up(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_keeps_up(&self) -> Result<(), Refusal> {
         match self.is_behind() {
-            true => Err(Refusal::Overloaded {
-                what: "transactions of all nodes wait to be evaluated here".into(),
-                limit: self.waiting_max(),
-            }),
+            true => Err(Refusal::overloaded(
+                "transactions of all nodes wait to be evaluated here",
+                self.waiting_max(),
+            )),
             false => Ok(()),
         }
     }
 
     pub(super) fn waiting_for_evaluation(&self) -> usize {
-        let (streams, evaluated) = (self.period.streams().values(), self.evaluated());
+        let (streams, evaluated) = (self.epochs.period.streams().values(), self.evaluated());
         let above: usize = streams.map(|stream| stream.count_above(evaluated)).sum();
-        above.saturating_sub(self.evaluation.count_told_ahead())
+        above.saturating_sub(self.replica.evaluation.count_told_ahead())
     }
 
     /// Twice as many as all coordinators together may have under way.
@@ -153,7 +150,7 @@ impl GroupState {
             "transaction issued"
         );
         if let Some(request) = request {
-            self.submissions.wait(hlc, request);
+            self.front.submissions.wait(hlc, request, None);
         }
         self.append_own(process, record, now);
         Ok(())
@@ -163,9 +160,9 @@ impl GroupState {
     pub(super) fn append_own(&mut self, process: &mut Process, record: Arc<Record>, now: Now) {
         let hlc = record.hlc;
         self.hurry_record(process, hlc, now.monotonic);
-        self.period.issue(Some(&record), hlc, process.mark);
+        self.epochs.period.issue(Some(&record), hlc, process.mark);
         let (epoch, coordinator) = (self.membership().epoch, self.config.id);
-        self.forwarding.on_record(coordinator, &record);
+        self.front.forwarding.on_record(coordinator, &record);
         self.log.push(LogEntry::Records {
             epoch,
             coordinator,
@@ -173,7 +170,7 @@ impl GroupState {
         });
 
         self.counters.submitted += 1;
-        let row = self.period.own_row();
+        let row = self.epochs.period.own_row();
         row.wanted = row.wanted.max(hlc);
         self.stay_active(process, now.monotonic);
         // With groups, a transaction counts once, when it is stamped.
@@ -193,7 +190,7 @@ impl GroupState {
     ) -> Result<(), Refusal> {
         check_size(&query)?;
         self.check_serves(process)?;
-        self.reads.check_capacity()?;
+        self.front.reads.check_capacity()?;
         if mode == ReadMode::Strict {
             self.check_undisputed(now.monotonic)?;
             self.check_stays()?;
@@ -212,16 +209,18 @@ impl GroupState {
                 return self.ask_for_promise(process, now, request, query);
             }
             ReadMode::Strict if !self.is_issuing(process) => {
-                return self.hold_back(HeldBack::Strict { request, query });
+                return self
+                    .front
+                    .hold_back(HeldBack::Strict { request, query }, &self.config.profile);
             }
             ReadMode::Strict => {
                 self.check_evaluates()?;
                 self.check_coordinates()?;
-                self.parking.on_needed(now.monotonic, &self.config.profile);
+                self.links.parking.on_needed(now.monotonic, &self.config.profile);
                 let promise = process.clock.issue(now.wall).ok_or(Refusal::ClockExhausted)?;
-                self.period.issue(None, promise, process.mark);
+                self.epochs.period.issue(None, promise, process.mark);
                 self.raise_positions(process);
-                self.schedule.hurry_all();
+                self.links.schedule.hurry_all();
                 (promise, Snapshot::AtPromise)
             }
         };
@@ -231,25 +230,9 @@ impl GroupState {
             self.want(process, bound, now);
         }
         self.counters.reads += 1;
-        self.reads.wait(bound, request, query, snapshot);
-        self.reads.take_ready(evaluated, effects);
+        self.front.reads.wait(bound, request, query, snapshot);
+        self.front.reads.take_ready(evaluated, effects);
         Ok(())
-    }
-
-    /// Answers every caller that waits for an evaluation that this node will not see.
-    pub(super) fn abandon(&mut self, doubt: &Doubt, refusal: &Refusal, effects: &mut Vec<Effect>) {
-        let passed_on = self.forwarding.take_transactions().map(|(request, _)| request);
-        let doubts = self.submissions.abandon().chain(passed_on);
-        effects.extend(doubts.map(|request| Effect::Reply {
-            request,
-            reply: Reply::Unknown(doubt.clone()),
-        }));
-        let asked = self.forwarding.take_reads().map(|(request, _)| request);
-        let refusals = self.reads.abandon().chain(asked);
-        effects.extend(refusals.map(|request| Effect::Reply {
-            request,
-            reply: Reply::Refused(refusal.clone()),
-        }));
     }
 
     /// Checks that this node may answer for what it has evaluated, as far as it knows.
@@ -261,7 +244,7 @@ impl GroupState {
     pub(crate) fn check_serves(&self, process: &Process) -> Result<(), Refusal> {
         let node = self.config.id;
         self.check_admitted(process)?;
-        if self.quarantine.is_some() {
+        if self.replica.quarantine.is_some() {
             return Err(Refusal::Quarantined { node });
         }
         if !self.membership().is_member(node) {
@@ -276,7 +259,8 @@ impl GroupState {
     /// The members whose state differs from this one's while no majority shows which state is
     /// right.
     pub(super) fn disputed_with(&self, now: Monotonic) -> &[NodeId] {
-        self.agreement.disputed_with(now, self.config.profile.suspect_after)
+        let agreement = &self.replica.agreement;
+        agreement.disputed_with(now, self.config.profile.suspect_after)
     }
 
     /// Checks that there is no dispute about this node's state. A client could act on a state that
@@ -292,7 +276,7 @@ impl GroupState {
     }
 
     pub(super) fn check_stays(&self) -> Result<(), Refusal> {
-        match self.is_resigning {
+        match self.front.is_resigning {
             true => Err(Refusal::Resigned { node: self.config.id }),
             false => Ok(()),
         }
@@ -320,10 +304,10 @@ impl GroupState {
 
     /// Lets every node know that a request here waits for `bound`.
     pub(crate) fn want(&mut self, process: &mut Process, bound: Hlc, now: Now) {
-        let row = self.period.own_row();
+        let row = self.epochs.period.own_row();
         // With groups, every peer gets a frame in each tick from now on.
-        if bound > row.wanted && self.hosted.is_none() {
-            self.schedule.hurry_all();
+        if bound > row.wanted && !self.has_groups {
+            self.links.schedule.hurry_all();
         }
         row.wanted = row.wanted.max(bound);
         self.stay_active(process, now.monotonic);

@@ -33,15 +33,15 @@ impl Node {
         if self.state.config.start == Start::Asking {
             entries.push(LogEntry::Written(self.process.identity.last_counted()));
         }
-        entries.extend(self.state.decrees.iter().cloned().map(LogEntry::Decree));
-        let vote = self.state.succession.acceptor();
+        entries.extend(self.state.epochs.decrees.iter().cloned().map(LogEntry::Decree));
+        let vote = self.state.epochs.succession.acceptor();
         if *vote != Acceptor::default() {
             entries.push(LogEntry::Vote {
                 epoch: self.membership().epoch,
                 acceptor: vote.clone(),
             });
         }
-        entries.extend(self.state.periods().map(|period| LogEntry::Held {
+        entries.extend(self.state.epochs.periods().map(|period| LogEntry::Held {
             epoch: period.membership().epoch,
             positions: period.positions(),
         }));

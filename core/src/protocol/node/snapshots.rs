@@ -7,7 +7,7 @@
 use super::super::message::{Fetch, Gone, Message, SnapshotChunk, SnapshotRequest};
 use super::super::transfer::Step;
 use super::super::{ChunkTaken, Doubt, Effect, LogEntry, Reply};
-use super::{GroupState, Period, Process};
+use super::{GroupState, Process};
 use crate::id::{Epoch, NodeId};
 use crate::names::tracing;
 use crate::time::{Hlc, Now};
@@ -22,15 +22,19 @@ impl GroupState {
         }
         let (epoch, coordinator) = (fetch.epoch, fetch.coordinator);
         let oldest = self
+            .epochs
             .periods()
             .next()
             .expect("the current one at least")
             .membership()
             .epoch;
         let through = if epoch < oldest {
-            self.decrees.iter().find(|decree| decree.epoch == oldest)?.start
+            self.epochs.decrees.iter().find(|decree| decree.epoch == oldest)?.start
         } else {
-            let period = self.periods().find(|period| period.membership().epoch == epoch)?;
+            let period = self
+                .epochs
+                .periods()
+                .find(|period| period.membership().epoch == epoch)?;
             let dropped = period.streams().get(&coordinator)?.dropped();
             if fetch.after >= dropped {
                 return None;
@@ -46,26 +50,29 @@ impl GroupState {
 
     /// Begins to ask for a snapshot, if this node really lacks what `from` has dropped.
     pub(super) fn on_gone(&mut self, from: NodeId, gone: &Gone) {
-        if self.quarantine.is_some() || !self.period.stores() || self.evaluated() >= gone.through {
+        if self.replica.quarantine.is_some() || !self.epochs.period.stores() || self.evaluated() >= gone.through {
             return;
         }
-        let period = self.periods().find(|period| period.membership().epoch == gone.epoch);
+        let period = self
+            .epochs
+            .periods()
+            .find(|period| period.membership().epoch == gone.epoch);
         let lacks = period.is_some_and(|period| {
             let cut = period.ended_by().map(|decree| decree.cut_of(gone.coordinator));
             let stream = period.streams().get(&gone.coordinator);
             stream.is_some_and(|stream| stream.received() < gone.through.min(cut.unwrap_or(Hlc::MAX)))
         });
         if lacks {
-            if !self.transfer.is_pending() {
+            if !self.replica.transfer.is_pending() {
                 tracing::info!(node = %self.config.id, %from, through = %gone.through, "requesting a snapshot: peers no longer have the log records that this node needs");
             }
-            self.transfer.begin(from, gone.through);
+            self.replica.transfer.begin(from, gone.through);
         }
     }
 
     /// Has a piece of a snapshot sent to `from`, if this node has a snapshot that `from` can use.
     pub(super) fn on_snapshot_request(&mut self, from: NodeId, request: SnapshotRequest, effects: &mut Vec<Effect>) {
-        let is_of_use = self.quarantine.is_none() && self.flushed() > request.above;
+        let is_of_use = self.replica.quarantine.is_none() && self.flushed() > request.above;
         if is_of_use {
             self.counters.chunks_served += 1;
             effects.push(Effect::ServeChunk {
@@ -94,31 +101,24 @@ impl GroupState {
         }
     }
 
-    /// Takes in a piece of a snapshot. It must come from a node of this node's epoch or an earlier
-    /// one. So a snapshot never reaches into an epoch that is not known here.
-    pub(super) fn on_chunk(&mut self, now: Now, from: NodeId, chunk: SnapshotChunk, effects: &mut Vec<Effect>) {
-        if self.transfer.on_chunk(from, now.monotonic) {
-            effects.push(Effect::AddChunk { bytes: chunk.bytes });
-        }
-    }
-
     pub(super) fn on_chunk_taken(&mut self, now: Now, taken: ChunkTaken) {
         let others = self.other_members();
-        self.transfer.on_taken(taken, &others, now.monotonic);
+        self.replica.transfer.on_taken(taken, &others, now.monotonic);
     }
 
     /// Does what is due in the transfer of a snapshot to this node.
     pub(super) fn proceed_with_transfer(&mut self, process: &Process, now: Now, effects: &mut Vec<Effect>) {
-        if !self.takes_snapshots() || !self.transfer.is_pending() {
+        if !self.takes_snapshots() || !self.replica.transfer.is_pending() {
             return;
         }
         let others = self.other_members();
         // A replica that has diverged may have wrong results of everything that it was handed.
-        let above = match self.quarantine {
-            Some(_) => self.evaluation.bound_out(),
+        let above = match self.replica.quarantine {
+            Some(_) => self.replica.evaluation.bound_out(),
             None => self.evaluated(),
         };
         while let Some(step) = self
+            .replica
             .transfer
             .on_time(above, &others, now.monotonic, &self.config.profile)
         {
@@ -136,13 +136,13 @@ impl GroupState {
                     // This entry must come before the versions change. After that, the records in
                     // the log are no prefix any more.
                     self.log.push(LogEntry::Covered { bound });
-                    self.transfer.on_noted(process.mark);
+                    self.replica.transfer.on_noted(process.mark);
                 }
                 Step::Restore(bound) => {
-                    if !self.evaluation.begin_restoring() {
+                    if !self.replica.evaluation.begin_restoring() {
                         return;
                     }
-                    self.transfer.on_restoring();
+                    self.replica.transfer.on_restoring();
                     effects.push(Effect::Restore { bound });
                 }
                 Step::Discard => effects.push(Effect::DiscardChunks),
@@ -155,46 +155,43 @@ impl GroupState {
     pub(super) fn on_restored(&mut self, process: &mut Process, bound: Hlc, effects: &mut Vec<Effect>) {
         let node = self.config.id;
         tracing::info!(%node, %bound, "resuming from a snapshot");
-        self.transfer.on_restored(bound);
-        self.evaluation.on_restored(bound);
+        self.replica.transfer.on_restored(bound);
+        self.replica.evaluation.on_restored(bound);
         self.end_rebuild();
         process.declarations.on_blocked(None);
         self.counters.snapshots_installed += 1;
-        self.forget_ended_through(bound);
-        for period in self.ended.iter_mut().chain([&mut self.period]) {
+        self.epochs.forget_ended_through(bound);
+        for period in self.epochs.ended.iter_mut().chain([&mut self.epochs.period]) {
             period.cover(bound);
         }
-        let row = self.period.own_row();
+        let row = self.epochs.period.own_row();
         row.flushed = row.flushed.max(bound);
-        if self.quarantine.is_none() {
-            self.forwarding.start_over(self.last_step);
-            let doubts = self.submissions.cover(bound);
-            effects.extend(doubts.map(|request| Effect::Reply {
-                request,
-                reply: Reply::Unknown(Doubt::CoveredBySnapshot { node, bound }),
-            }));
+        if self.replica.quarantine.is_none() {
+            self.front.forwarding.start_over(self.last_step);
+            let doubts = self.front.submissions.cover(bound);
+            effects.extend(doubts.map(|request| Reply::Unknown(Doubt::CoveredBySnapshot { node, bound }).to(request)));
         }
         self.raise_positions(process);
-        self.schedule.hurry_all();
+        self.links.schedule.hurry_all();
     }
 
     /// Drops the oldest records that this node has flushed, while it keeps more than it should.
     /// Other nodes may still need them.
     pub(super) fn make_room(&mut self) {
-        let (before, mut excess) = (self.records_bytes_kept(), self.excess_bytes());
+        let (before, mut excess) = (self.epochs.records_bytes_kept(), self.excess_bytes());
         if excess == 0 {
             return;
         }
         let flushed = self.flushed().min(self.evaluated());
         while excess > 0
-            && let Some(period) = self.ended.pop_front_if(|period| period.is_through(flushed))
+            && let Some(period) = self.epochs.ended.pop_front_if(|period| period.is_through(flushed))
         {
             excess = excess.saturating_sub(period.bytes());
         }
-        for period in self.ended.iter_mut().chain([&mut self.period]) {
+        for period in self.epochs.ended.iter_mut().chain([&mut self.epochs.period]) {
             excess = excess.saturating_sub(period.drop_oldest(excess, flushed));
         }
-        self.counters.bytes_dropped_for_room += (before - self.records_bytes_kept()) as u64;
+        self.counters.bytes_dropped_for_room += (before - self.epochs.records_bytes_kept()) as u64;
     }
 
     /// Records above this bound are kept, even if every member has flushed them.
@@ -204,23 +201,13 @@ impl GroupState {
 
     /// How far the versions of this node are known to be durable.
     pub(super) fn flushed(&self) -> Hlc {
-        let row = self.period.watermark().matrix().row(self.config.id);
+        let row = self.epochs.period.watermark().matrix().row(self.config.id);
         row.map_or(Hlc::ZERO, |row| row.flushed)
-    }
-
-    /// Removes the epochs that end at or below `through`. The caller says that no node needs them
-    /// any more.
-    pub(super) fn forget_ended_through(&mut self, through: Hlc) {
-        while self
-            .ended
-            .pop_front_if(|period: &mut Period| period.is_through(through))
-            .is_some()
-        {}
     }
 
     /// The other nodes that hold the data, ascending.
     pub(super) fn other_members(&self) -> Vec<NodeId> {
-        let members = self.membership().members.iter().copied().chain(self.leaver());
+        let members = self.membership().members.iter().copied().chain(self.epochs.leaver());
         let mut others: Vec<_> = members.filter(|member| *member != self.config.id).collect();
         others.sort_unstable();
         others

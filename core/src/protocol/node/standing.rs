@@ -19,8 +19,8 @@ use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::ThunkId;
 
 /// What to do without a majority.
-const WITHOUT_MAJORITY: &str =
-    "start those nodes or check the network, or run `plimsoll recover` if their data is lost for good";
+const WITHOUT_MAJORITY: &str = "start those nodes or check the network, or run `plimsoll recover` if their data is lost \
+    for good (with groups, `plimsoll rebuild`)";
 
 /// How a node stands. Only a node that is [serving](Standing::Serving) can do everything for a
 /// client.
@@ -186,10 +186,8 @@ impl Node {
     /// The same relative to this machine's clock, for the members whose clocks keep this node from
     /// knowing the time.
     pub(crate) fn clocks_apart_ms(&self, raw: Now) -> impl Iterator<Item = (NodeId, i64)> {
-        let apart = self
-            .process
-            .time
-            .apart_ms(raw, self.state.config.profile.clock_offset_max);
+        let time = &self.process.time;
+        let apart = time.apart_ms(raw, self.state.config.profile.clock_offset_max);
         apart.filter(move |(node, _)| self.membership().is_member(*node) && !self.is_settled_in(raw.monotonic))
     }
 
@@ -224,6 +222,7 @@ impl Node {
         match self.is_settled_in(now) {
             true => self
                 .state
+                .epochs
                 .succession
                 .silent(&self.process.liveness, now, &self.state.config.profile),
             false => Vec::new(),
@@ -245,7 +244,7 @@ impl Node {
         ) {
             return Standing::Outcast { by, why };
         }
-        if self.state.quarantine.is_some() {
+        if self.state.replica.quarantine.is_some() {
             return Standing::Quarantined;
         }
         if self.state.is_used_up(own) {
@@ -273,7 +272,7 @@ impl Node {
         if let Some(stop) = self.stands_before() {
             return Standing::Blocked(stop);
         }
-        if self.state.is_resigning {
+        if self.state.front.is_resigning {
             return Standing::Resigning;
         }
         if self.is_behind() {
@@ -289,6 +288,7 @@ impl Node {
 
 impl GroupState {
     pub(crate) fn resting(&self, process: &Process, now: Monotonic) -> BTreeMap<NodeId, Rest> {
-        self.succession.resting(&process.liveness, now, &self.config.profile)
+        let succession = &self.epochs.succession;
+        succession.resting(&process.liveness, now, &self.config.profile)
     }
 }

@@ -1,8 +1,9 @@
 //! The course of a step: the input, what is due, and what leaves. A host takes these parts one by
 //! one for all its nodes.
 
-use super::super::{Effect, Input, Reply};
+use super::super::{Change, Effect, Input, Refusal, Reply};
 use super::{GroupState, Node, Process, frames};
+use crate::id::RequestId;
 use crate::time::{Monotonic, Now};
 
 impl Node {
@@ -18,16 +19,6 @@ impl Node {
         self.state.promise_if_due(&mut self.process, now);
         self.state.end_step(&mut self.process, raw, now, effects);
     }
-
-    /// Takes a request as a part of the next [step](Node::step), which must follow at the same time
-    /// and with the same `effects`.
-    pub(crate) fn take_ahead(&mut self, raw: Now, input: Input, effects: &mut Vec<Effect>) {
-        if self.state.last_step != raw.monotonic {
-            self.state.note_step(&mut self.process, raw.monotonic);
-        }
-        let now = self.state.keep_time(&mut self.process, raw);
-        self.state.take(&mut self.process, (raw, now), input, effects);
-    }
 }
 
 impl GroupState {
@@ -39,12 +30,16 @@ impl GroupState {
         input: Input,
         effects: &mut Vec<Effect>,
     ) -> Now {
+        let mut asked = None;
         match input {
             Input::Receive { from, messages } => now = self.on_frame(process, raw, from, messages, effects),
             Input::Reachable(node) => self.on_reachable(process, now, node),
-            Input::Gone(node) => self.succession.on_gone(&mut process.liveness, node, now.monotonic),
+            Input::Gone(node) => self
+                .epochs
+                .succession
+                .on_gone(&mut process.liveness, node, now.monotonic),
             Input::Wake => {}
-            Input::Resign => self.is_resigning = true,
+            Input::Resign => self.front.is_resigning = true,
             Input::Persisted(mark) => self.on_persisted(process, now, mark),
             Input::Settled { settlements, reads } => self.on_settled(now, settlements, &reads, effects),
             Input::Evaluated(evaluated) => self.on_evaluated(process, now, evaluated, effects),
@@ -52,41 +47,25 @@ impl GroupState {
             Input::ChunkTaken(taken) => self.on_chunk_taken(now, taken),
             Input::ChunkServed { to, epoch, bytes } => self.on_chunk_served(process, raw, to, epoch, bytes, effects),
             Input::Restored { bound } => self.on_restored(process, bound, effects),
+            Input::Declare { thunks } => self.replica.on_declare(process, thunks),
             Input::Submit { request, transaction } => {
-                if let Err(refusal) = self.on_submit(process, now, request, transaction) {
-                    effects.push(Effect::Reply {
-                        request,
-                        reply: Reply::Refused(refusal),
-                    });
-                }
+                asked = Some((request, self.on_submit(process, now, request, transaction)))
             }
-            Input::Declare { thunks } => self.on_declare(process, thunks),
-            Input::Change { request, change } => {
-                let result = self
-                    .check_serves(process)
-                    .and_then(|()| self.check_numbers(&change))
-                    .and_then(|()| self.check_stands_before(process, &change))
-                    .and_then(|()| {
-                        let membership = self.period.membership();
-                        self.reconfiguration.request(request, change, membership, now.monotonic)
-                    });
-                if let Err(refusal) = result {
-                    effects.push(Effect::Reply {
-                        request,
-                        reply: Reply::Refused(refusal),
-                    });
-                }
-            }
+            Input::Change { request, change } => asked = Some((request, self.on_change(process, now, request, change))),
             Input::Read { request, mode, query } => {
-                if let Err(refusal) = self.on_read(process, now, request, mode, query, effects) {
-                    effects.push(Effect::Reply {
-                        request,
-                        reply: Reply::Refused(refusal),
-                    });
-                }
+                asked = Some((request, self.on_read(process, now, request, mode, query, effects)))
             }
         }
+        effects.extend(asked.and_then(|(request, taken)| Some(Reply::Refused(taken.err()?).to(request))));
         now
+    }
+
+    fn on_change(&mut self, process: &Process, now: Now, request: RequestId, change: Change) -> Result<(), Refusal> {
+        self.check_serves(process)?;
+        self.check_numbers(&change)?;
+        self.check_stands_before(process, &change)?;
+        let (membership, changes) = (self.epochs.period.membership(), &mut self.epochs.reconfiguration);
+        changes.request(request, change, membership, now.monotonic)
     }
 
     /// Does what is due, up to the promise.
@@ -112,7 +91,7 @@ impl GroupState {
         self.advance(process, now, effects);
         self.send(process, raw, effects);
         let bounds = (self.watermark(), self.evaluated());
-        let before = std::mem::replace(&mut self.bounds, bounds);
+        let before = std::mem::replace(&mut self.epochs.bounds, bounds);
         assert!(
             bounds.0 >= before.0 && bounds.1 >= before.1,
             "I-12: watermark and evaluated bound went from {before:?} to {bounds:?}"
@@ -122,20 +101,24 @@ impl GroupState {
     /// Whether this is the root group, which writes the ceiling and sends the frames of the
     /// process. A cluster without groups has only that one.
     pub(super) fn leads(&self) -> bool {
-        self.limit().is_none()
+        self.replica.limit.is_none()
     }
 
     pub(crate) fn wake_at(&self, process: &Process) -> Monotonic {
         let profile = &self.config.profile;
         let (mut retry_at, mut promise_at) = (Monotonic::NEVER, Monotonic::NEVER);
         if self.takes_snapshots() {
-            retry_at = self.evaluation.retry_at().min(self.transfer.wake_at(profile));
+            retry_at = self
+                .replica
+                .evaluation
+                .retry_at()
+                .min(self.replica.transfer.wake_at(profile));
         }
         let succession_at = match self.is_settled_in(process, self.last_step) {
-            true => self.succession.wake_at(),
+            true => self.epochs.succession.wake_at(),
             false => Monotonic::NEVER,
         };
-        if self.schedule.is_alone() && self.is_promise_awaited() {
+        if self.links.schedule.is_alone() && self.epochs.is_promise_awaited() {
             // No frame carries this promise, so no frame wakes the node to make it.
             promise_at = self.last_step.plus(profile.active_tick);
         } else if self.next_tidying().is_some() {
@@ -143,6 +126,7 @@ impl GroupState {
         }
         let own_at = match self.leads() {
             true => self
+                .links
                 .schedule
                 .wake_at(&process.pacing, self.last_step, profile)
                 .min(process.time.wake_at()),
@@ -151,7 +135,8 @@ impl GroupState {
         own_at
             .min(succession_at)
             .min(
-                self.periods()
+                self.epochs
+                    .periods()
                     .map(|period| period.wake_at(profile))
                     .min()
                     .unwrap_or(Monotonic::NEVER),

@@ -15,13 +15,13 @@ use crate::transaction::Transaction;
 
 /// Where the groups of a process stop.
 #[derive(Clone, Debug, Default, Hash)]
-pub(super) struct Stops {
+pub(crate) struct Stops {
     /// The records that have ended earlier processes.
-    deadly: Vec<Timestamp>,
+    pub(crate) deadly: Vec<Timestamp>,
     /// The record before which this node's group has stopped.
-    own: Option<Stop>,
+    pub(super) own: Option<Stop>,
     /// In the root group: those of all groups here, and whether each may have been evaluated here.
-    all: BTreeMap<Timestamp, bool>,
+    pub(crate) all: BTreeMap<Timestamp, bool>,
 }
 
 impl Stops {
@@ -50,11 +50,6 @@ impl Stops {
         }
     }
 
-    /// Forgets where this node's group has stopped.
-    pub(super) fn clear(&mut self) {
-        self.own = None;
-    }
-
     /// Whether a group here has stopped before `record`.
     pub(super) fn has(&self, record: Timestamp) -> bool {
         self.all.contains_key(&record)
@@ -63,45 +58,36 @@ impl Stops {
 
 /// The node of a group that owns keys.
 impl Node {
-    /// Makes the group stop before these records.
-    pub(crate) fn avoid(&mut self, deadly: &[Timestamp]) {
-        self.state.hosted().stops.deadly = deadly.to_vec();
-    }
-
     /// Takes over the records that the root group skips. Returns whether one is new.
     pub(crate) fn follow_skips(&mut self, root: &Self) -> bool {
-        let is_new = self.state.skipped != root.state.skipped;
+        let is_new = self.state.epochs.skipped != root.state.epochs.skipped;
         if is_new {
-            self.state.skipped.clone_from(&root.state.skipped);
+            self.state.epochs.skipped.clone_from(&root.state.epochs.skipped);
         }
         is_new
     }
 
     /// Whether the record was handed out in this run, or may have been evaluated in an earlier one.
     pub(crate) fn may_have_evaluated(&self, record: Timestamp) -> bool {
-        self.state.evaluation.reached(Some(record)) >= record.hlc
+        self.state.replica.evaluation.reached(Some(record)) >= record.hlc
     }
 }
 
 /// The handlers of a group that owns keys.
 impl GroupState {
-    pub(super) fn stop(&self) -> Option<&Stop> {
-        self.hosted.as_ref()?.stops.own.as_ref()
-    }
-
     pub(super) fn set_stop(&mut self, process: &mut Process, stop: Option<Stop>) {
-        let before = std::mem::replace(&mut self.hosted().stops.own, stop);
+        let before = std::mem::replace(&mut self.replica.stops.own, stop);
         self.note_blocked(process, before.as_ref().map(|stop| &stop.thunk));
     }
 
     /// Ends the stop if the record is skipped, its code has come, or a snapshot covers it.
     pub(super) fn review_stop(&mut self, process: &mut Process) {
         let is_over = |stop: &Stop| {
-            self.skipped.contains(&stop.at)
+            self.epochs.skipped.contains(&stop.at)
                 || process.declarations.has(&stop.thunk) != stop.is_registered
                 || self.evaluated() >= stop.at.hlc
         };
-        if self.stop().is_some_and(is_over) {
+        if self.replica.stop().is_some_and(is_over) {
             self.set_stop(process, None);
         }
     }
@@ -109,14 +95,9 @@ impl GroupState {
 
 /// The node of the root group.
 impl Node {
-    /// Notes where the groups have stopped, and whether each record may have been evaluated here.
-    pub(crate) fn note_stops(&mut self, stops: BTreeMap<Timestamp, bool>) {
-        self.state.hosted().stops.all = stops;
-    }
-
     /// The lowest record that the end of this epoch may skip. All groups here stop before it.
     pub(crate) fn may_skip(&self) -> Option<Timestamp> {
-        self.state.succession.acceptor().waits_before
+        self.state.epochs.succession.acceptor().waits_before
     }
 
     /// How far groups may evaluate.

@@ -17,33 +17,33 @@ impl GroupState {
     /// Whether what no peer waits for is left to the quiet tick. With more members, a request
     /// also needs what third nodes have acknowledged.
     fn is_thrifty(&self) -> bool {
-        let membership = self.period.membership();
+        let membership = self.epochs.period.membership();
         membership.members.len() == 3 && self.do_rows_say_who_waits() && membership.is_member(self.config.id)
     }
 
     /// Notes that there is something that every peer should get, and for which none of them waits.
     pub(super) fn on_news(&mut self, now: Monotonic) {
         if !self.is_thrifty() {
-            self.schedule.on_news(now, &self.config.profile);
+            self.links.schedule.on_news(now, &self.config.profile);
         }
     }
 
     /// Hurries the record at `hlc`, which is about to be appended, to the peers that need it.
     pub(super) fn hurry_record(&mut self, process: &Process, hlc: Hlc, now: Monotonic) {
         let spare = self.spare_for(process, hlc, now);
-        self.schedule.hurry_where(|peer| Some(peer) != spare);
+        self.links.schedule.hurry_where(|peer| Some(peer) != spare);
         if let Some(spare) = spare {
-            self.schedule.hedge(spare, HEDGE_TICKS, now, &self.config.profile);
+            self.links.schedule.hedge(spare, HEDGE_TICKS, now, &self.config.profile);
         }
     }
 
     /// Lets the spare wait for its quiet tick, once a majority holds all of this node's records.
     pub(super) fn cancel_needless_hedges(&mut self) {
-        let (own, period) = (self.config.id, &self.period);
+        let (own, period) = (self.config.id, &self.epochs.period);
         let is_stable =
             || period.streams().get(&own).map(|stream| stream.last_record()) <= Some(period.watermark().stable(own));
-        if self.schedule.is_hedging() && is_stable() {
-            self.schedule.cancel_hedges();
+        if self.links.schedule.is_hedging() && is_stable() {
+            self.links.schedule.cancel_hedges();
         }
     }
 
@@ -53,9 +53,9 @@ impl GroupState {
         if !self.is_thrifty() || process.pacing.is_busy(now, profile) {
             return None;
         }
-        let (membership, watermark) = (self.period.membership(), self.period.watermark());
+        let (membership, watermark) = (self.epochs.period.membership(), self.epochs.period.watermark());
         let (stream, soon) = (
-            self.period.streams().get(&own)?,
+            self.epochs.period.streams().get(&own)?,
             profile.active_tick * (HEDGE_TICKS - 1),
         );
         // With a slow disk here, the majority consists of the other two.
@@ -70,7 +70,7 @@ impl GroupState {
             membership.is_coordinator(peer) && !waits && watermark.stable(peer) >= hlc
         };
         let peers = membership.members.iter().filter(|member| **member != own);
-        let mut peers = peers.map(|peer| (self.period.acknowledges_in(*peer, now), *peer));
+        let mut peers = peers.map(|peer| (self.epochs.period.acknowledges_in(*peer, now), *peer));
         let (one, other) = (peers.next()?, peers.next()?);
         let (quick, slow) = (one.min(other), one.max(other));
         let choices = [(quick.0, slow.1), (slow.0, quick.1)];

@@ -6,7 +6,7 @@ use plimsoll_workload::open::ranges_of_queue;
 use plimsoll_workload::{WorkloadKind, ranges_of};
 
 use super::{Places, Problems};
-use crate::scenario::{GroupsConfig, Place, Planted, Scenario, SlowPart};
+use crate::scenario::{GroupsConfig, Place, Planted, Scenario};
 use crate::topology::Topology;
 
 /// The layout of a scenario. Returns `None` without groups, or after it has added a problem.
@@ -159,11 +159,6 @@ fn check_supported(scenario: &Scenario, problems: &mut Problems) {
             "faults.lose_disk",
             faults.lose_disk.iter().any(|loss| loss.begins_anew),
             "no node can begin a cluster alone",
-        ),
-        (
-            "faults.slow",
-            faults.slow.iter().any(|slow| slow.part == SlowPart::Thunk),
-            "slow thunks are not simulated",
         ),
         (
             "faults.planted",

@@ -2,10 +2,10 @@
 
 use plimsoll::client;
 use plimsoll::driver::{Call, Input, Work};
-use plimsoll::handoff::Batch;
+
 use plimsoll::id::TransactionId;
 use plimsoll::protocol::Change;
-use plimsoll::protocol::host::Task;
+
 use plimsoll::thunk::Get;
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Footprint, ThunkId};
@@ -14,6 +14,7 @@ use plimsoll_workload::ranges_of;
 use super::super::caller::Caller;
 use super::super::outside::Outside;
 use super::Host;
+use super::worker::batches_in;
 
 /// When a supervisor starts a process again, in microseconds.
 const RESTART_US: u64 = 100_000;
@@ -77,7 +78,7 @@ impl Host {
         let Some(running) = self.running.as_ref().filter(|_| self.is_deadly) else {
             return;
         };
-        let doom = |batch: &Batch| {
+        for (_, batch) in batches_in(work) {
             for (at, record) in &batch.records {
                 let (id, thunk) = (record.transaction.id.as_u128(), &record.transaction.thunk);
                 if id.to_be_bytes().ends_with(MARK_KEPT) {
@@ -85,17 +86,6 @@ impl Host {
                     running.stores.worker.doom(*at, *thunk == ThunkId::of::<Get>());
                 }
             }
-        };
-        match work {
-            Work::Evaluate { batch, .. } => doom(batch),
-            Work::Groups { tasks, .. } => {
-                for (_, task) in tasks {
-                    if let Task::Evaluate { batch, .. } = task {
-                        doom(batch);
-                    }
-                }
-            }
-            _ => {}
         }
     }
 

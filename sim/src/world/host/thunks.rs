@@ -1,12 +1,12 @@
 //! Transactions that take long to evaluate. They block the worker, and helpers meanwhile do what
 //! can be done early.
 
-use plimsoll::driver::Work;
+use plimsoll::handoff::Batch;
 
 use super::super::event::{Event, content_of};
 use super::super::outside::Outside;
 use super::Host;
-use super::worker::Task;
+use super::worker::{Task, batches_in};
 
 /// One of this many batches blocks the worker.
 const HELD_UP: u64 = 4;
@@ -21,10 +21,14 @@ impl Host {
         let running = self.running.as_mut()?;
         let work = match task {
             Task::Work(work) if !running.desk.held_up.is_empty() => work,
-            Task::Work(Work::Evaluate { batch, behind }) if self.thunk_factor > 1.0 => {
-                let is_slow = content_of(&(self.place as u64, batch.upto)).is_multiple_of(HELD_UP);
-                if !is_slow || !running.stores.worker.hold(&batch) {
-                    return Some(Task::Work(Work::Evaluate { batch, behind }));
+            Task::Work(work) if self.thunk_factor > 1.0 => {
+                let is_slow =
+                    |(_, batch): &(_, &Batch)| content_of(&(self.place as u64, batch.upto)).is_multiple_of(HELD_UP);
+                let first = batches_in(&work).into_iter().next().filter(is_slow);
+                if !first
+                    .is_some_and(|(group, batch)| plimsoll_core::internal::hold(&running.stores.worker, group, batch))
+                {
+                    return Some(Task::Work(work));
                 }
                 if let Some(bug) = outside.speculation_bug {
                     running.stores.worker.pipeline().plant(bug);
@@ -33,7 +37,7 @@ impl Host {
                 let (node, incarnation) = (self.machine as u16, self.incarnation);
                 let free_us = time_us + lasts_ns as u64 / 1_000;
                 outside.queue.push(free_us, Event::Freed { node, incarnation });
-                Work::Evaluate { batch, behind }
+                work
             }
             task => return Some(task),
         };

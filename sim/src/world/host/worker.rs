@@ -102,6 +102,17 @@ impl Load {
     }
 }
 
+pub(super) fn batches_in(work: &Work) -> Vec<(GroupId, &Batch)> {
+    match work {
+        Work::Evaluate { batch, .. } => vec![(GroupId::ROOT, batch)],
+        Work::Groups { tasks, .. } => Vec::from_iter(tasks.iter().filter_map(|(group, task)| match task {
+            host::Task::Evaluate { batch, .. } => Some((*group, batch)),
+            _ => None,
+        })),
+        _ => Vec::new(),
+    }
+}
+
 /// Notes the transactions of a batch that nodes have submitted by themselves.
 fn note_own(batch: &Batch, noted: Option<&Noted>) {
     if let Some(noted) = noted {

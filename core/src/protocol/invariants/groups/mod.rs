@@ -45,6 +45,7 @@ struct HostSeen {
     logged: BTreeMap<(Epoch, NodeId), Hlc>,
     /// Its strict reads, each with the highest timestamp that had been answered when it began.
     strict_reads: BTreeMap<RequestId, Option<Timestamp>>,
+    reads_ahead: std::collections::BTreeSet<RequestId>,
 }
 
 #[derive(Clone, Debug)]
@@ -183,6 +184,7 @@ impl Look<'_> {
     fn on_request(&mut self, input: &Input) {
         let answered = self.groups.answered;
         match input {
+            Input::Settled { reads, .. } => self.host().reads_ahead.extend(reads),
             Input::Submit { transaction, .. } => {
                 self.groups.submitted.entry(transaction.id).or_insert(answered);
             }
@@ -245,7 +247,10 @@ impl Look<'_> {
                 } => self.on_answer(settlement),
                 Effect::Reply { request, .. } => drop(self.host().strict_reads.remove(request)),
                 Effect::Read { request, at, query } => {
-                    self.on_read_here(*at, query);
+                    // The driver vouches for a read that it lets pass, and the history checks that.
+                    if !self.host().reads_ahead.remove(request) {
+                        self.on_read_here(*at, query);
+                    }
                     self.on_snapshot_given(*request, *at);
                 }
                 _ => {}

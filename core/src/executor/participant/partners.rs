@@ -1,0 +1,280 @@
+//! What a group gives to other groups and gets from them, for the records that it has not applied.
+//!
+//! A contribution depends on earlier records only, so groups never wait for each other in a circle.
+//! Nothing here reads the store or runs a thunk: that happens in a [`Case`], on any thread.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::super::schedule::Role;
+use super::super::steps::Computed;
+use super::kept;
+use super::verdict::{Case, Kind};
+use crate::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, PairSum, Route};
+use crate::handoff::{Batch, Gift, Reach};
+use crate::id::GroupId;
+use crate::key::Key;
+use crate::limits::{BATCH_RECORDS_MAX, CONTRIBUTION_BYTES_MAX, COSTLY_FROM};
+use crate::store::Versions;
+use crate::thunk::Order;
+use crate::thunk::job::OWN_PREFIX;
+use crate::thunk::marks::Mark;
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::{Settlement, Transaction};
+
+/// One replica's dealings with the other groups.
+#[derive(Debug)]
+pub(crate) struct Partners {
+    pub(super) group: GroupId,
+    pub(super) layout: Arc<Layout>,
+    /// The records that are not applied, ascending.
+    slots: VecDeque<Slot>,
+    /// What other groups gave. It may come before its record.
+    received: BTreeMap<Timestamp, Vec<(GroupId, Given)>>,
+    received_bytes: usize,
+    /// The size of the contributions in the slots.
+    pub(crate) given_bytes: usize,
+    /// The time of the highest record that has its result.
+    highest: Hlc,
+    pub(crate) output: Output,
+}
+
+/// What other nodes have to be told.
+#[derive(Debug, Default)]
+pub(crate) struct Output {
+    pub(crate) gifts: Vec<Gift>,
+    /// The outcomes of the transactions whose home this group is. They need not be applied yet.
+    pub(crate) ended: Vec<Settlement>,
+    /// The digests of the results that other groups must have too.
+    pub(crate) sums: Vec<PairSum>,
+    /// The prices of costly transactions whose thunks this group answers for.
+    pub(crate) prices: Vec<(Timestamp, u64)>,
+}
+
+#[derive(Debug)]
+struct Slot {
+    at: Timestamp,
+    kind: Kind,
+    /// Whether the group has looked at the id, and has given what it has to give.
+    is_begun: bool,
+    given: Option<Arc<Contribution>>,
+    has_result: bool,
+}
+
+impl Partners {
+    pub(crate) fn new(group: GroupId, layout: Arc<Layout>) -> Self {
+        Self {
+            group,
+            layout,
+            slots: VecDeque::new(),
+            received: BTreeMap::new(),
+            received_bytes: 0,
+            given_bytes: 0,
+            highest: Hlc::ZERO,
+            output: Output::default(),
+        }
+    }
+
+    /// Adds the next batch. `void` are its records outside their coordinators' tenures, ascending.
+    pub(crate) fn add(&mut self, batch: &Batch, void: &[Timestamp]) {
+        for (at, record) in &batch.records {
+            let kind = match Forget::of(&record.transaction) {
+                _ if void.binary_search(at).is_ok() => Kind::Void,
+                Some(forget) => Kind::Forget(forget),
+                None => Kind::Routed(Route::of(&record.transaction, self.layout.map())),
+            };
+            let is_foreign = matches!(kind, Kind::Routed(route) if !route.participants.contains(self.group));
+            assert!(!is_foreign, "I-28: {} holds {at} of {kind:?}", self.group);
+            self.slots.push_back(Slot {
+                at: *at,
+                kind,
+                is_begun: false,
+                given: None,
+                has_result: false,
+            });
+        }
+    }
+
+    /// Takes what `giver` says of the record at `at`. It may come early, late, and more than once.
+    /// Without room it is dropped, and will be [missing](Self::missing).
+    pub(crate) fn receive(&mut self, giver: GroupId, at: Timestamp, given: Given, bytes_max: usize) {
+        // A replica that is far behind needs the early ones first.
+        while self.received_bytes >= bytes_max
+            && let Some(last) = self.received.last_entry().filter(|last| *last.key() > at)
+        {
+            self.received_bytes -= last.remove().iter().map(|(_, given)| given.weight()).sum::<usize>();
+        }
+        let has_room = self.received_bytes < bytes_max || self.first() == Some(at);
+        if given == Given::Forgotten || !has_room {
+            return;
+        }
+        let received = self.received.entry(at).or_default();
+        if received.iter().all(|(known, _)| *known != giver) {
+            self.received_bytes += given.weight();
+            received.push((giver, given));
+        }
+    }
+
+    /// Begins an attempt at a record that waits for no earlier one.
+    pub(crate) fn case(&self, at: Timestamp) -> Case {
+        let index = self.place(at).expect("a record that is not applied has its slot");
+        let slot = &self.slots[index];
+        Case {
+            at,
+            group: self.group,
+            layout: Arc::clone(&self.layout),
+            kind: slot.kind,
+            is_in_turn: index == 0,
+            is_new: !slot.is_begun,
+            given: slot.given.clone(),
+            received: self.received.get(&at).cloned().unwrap_or_default(),
+            found: Default::default(),
+        }
+    }
+
+    /// Whether a contribution has come since the attempt began.
+    pub(crate) fn has_more_for(&self, case: &Case) -> bool {
+        self.received.get(&case.at).map_or(0, Vec::len) > case.received.len()
+    }
+
+    /// Ends an attempt, with or without a result. Returns the contribution that it has made.
+    pub(crate) fn end(&mut self, Case { at, given, found, .. }: Case, result: Option<&Computed>) -> Option<Gift> {
+        let index = self.place(at).expect("a record that is not applied has its slot");
+        let (slot, output) = (&mut self.slots[index], &mut self.output);
+        assert!(!slot.has_result, "{at} is evaluated twice");
+        (slot.is_begun, slot.given, slot.has_result) = (true, given, result.is_some());
+        if let Some(result) = result {
+            self.highest = self.highest.max(at.hlc);
+            let is_priced = result.price() >= COSTLY_FROM && (found.is_answer || found.tells_outcome);
+            output.prices.extend(is_priced.then_some((at, result.price())));
+            output
+                .ended
+                .extend(found.is_answer.then(|| result.settlement().clone()));
+            output.sums.extend(found.sums);
+        }
+        let gift = found.gift?;
+        self.given_bytes += gift.contribution.weight();
+        output.gifts.push(gift.clone());
+        Some(gift)
+    }
+
+    /// Removes the first records, which were applied.
+    pub(crate) fn pass(&mut self, is_applied: impl Fn(Timestamp) -> bool) {
+        while let Some(slot) = self.slots.pop_front_if(|slot| is_applied(slot.at)) {
+            assert!(slot.has_result, "I-26: {} is passed without a result", slot.at);
+            self.given_bytes -= slot.given.map_or(0, |given| given.weight());
+        }
+        while let Some(first) = self.received.first_entry().filter(|first| is_applied(*first.key())) {
+            self.received_bytes -= first.remove().iter().map(|(_, given)| given.weight()).sum::<usize>();
+        }
+    }
+
+    /// Whether the thunk is likely to run here over this group's keys alone.
+    pub(crate) fn runs_alone(&self, at: Timestamp, transaction: &Transaction) -> bool {
+        let is_alone = |route: Route| !route.is_across() || Route::open_in(transaction) == Some(self.group);
+        matches!(self.place(at).map(|index| self.slots[index].kind), Some(Kind::Routed(route)) if is_alone(route))
+    }
+
+    /// The first record that is not applied.
+    pub(crate) fn first(&self) -> Option<Timestamp> {
+        self.slots.front().map(|slot| slot.at)
+    }
+
+    /// The records that have their results, applied or not.
+    pub(crate) fn reach(&self) -> Reach {
+        let below = self.slots.iter().take_while(|slot| slot.at.hlc <= self.highest);
+        Reach {
+            upto: self.highest,
+            except: below.filter(|slot| !slot.has_result).map(|slot| slot.at).collect(),
+        }
+    }
+
+    pub(crate) fn role_of(&self, transaction: &Transaction) -> Role {
+        let (footprint, map) = (&transaction.footprint, self.layout.map());
+        let is_order = |key: &Key| key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || Order::is_under(key);
+        let has_mark = |wanted| Mark::among(&footprint.reads).any(|mark| mark == wanted);
+        let has_keys = || {
+            let mut keys = footprint.reads.iter().chain(&footprint.writes);
+            keys.any(|key| map.owner(key) == self.group && Mark::of(key) != Some(Mark::Home(self.group)))
+                || footprint
+                    .ranges
+                    .iter()
+                    .any(|range| map.owners(range).contains(self.group))
+        };
+        if self.layout.is_planted(GroupBug::IgnorePending) {
+            Role::Keyless
+        } else if has_mark(Mark::Open(self.group)) {
+            Role::Open
+        } else if has_mark(Mark::Everywhere) || footprint.writes.iter().any(is_order) {
+            Role::Order
+        } else if has_mark(Mark::Home(self.group)) && !has_keys() {
+            Role::Keyless
+        } else {
+            Role::Declared
+        }
+    }
+
+    fn place(&self, at: Timestamp) -> Option<usize> {
+        let search = || self.slots.binary_search_by_key(&at, |slot| slot.at).ok();
+        (self.first() == Some(at)).then_some(0).or_else(search)
+    }
+
+    /// The groups from which the record at `at` still needs an answer.
+    pub(crate) fn awaited(&self, at: Timestamp) -> GroupSet {
+        self.place(at)
+            .map_or_else(GroupSet::default, |place| self.awaited_by(&self.slots[place]))
+    }
+
+    fn awaited_by(&self, slot: &Slot) -> GroupSet {
+        match slot.kind {
+            Kind::Routed(route) if route.is_across() && route.evaluators.contains(self.group) && !slot.has_result => {
+                let received = self.received.get(&slot.at).into_iter().flatten();
+                received.fold(route.participants.without(self.group), |rest, (giver, _)| {
+                    rest.without(*giver)
+                })
+            }
+            Kind::Routed(_) | Kind::Void | Kind::Forget(_) => GroupSet::default(),
+        }
+    }
+
+    /// For each group, the first records that still need its answer.
+    pub(crate) fn missing(&self) -> BTreeMap<GroupId, Vec<Timestamp>> {
+        let mut missing = BTreeMap::<_, Vec<_>>::new();
+        for slot in &self.slots {
+            for giver in self.awaited_by(slot).iter() {
+                missing.entry(giver).or_default().push(slot.at);
+            }
+        }
+        missing
+            .values_mut()
+            .for_each(|records| records.truncate(BATCH_RECORDS_MAX));
+        missing
+    }
+
+    /// Those of these records that can be answered now, and the contributions that are not stored
+    /// yet. Every record of the group up to the highest of them must have been added (I-24).
+    pub(crate) fn answerable(&self, records: &[Timestamp]) -> Answerable {
+        let known = |at: &Timestamp| match self.place(*at) {
+            Some(index) => Some((*at, Some(self.slots[index].given.clone()?))),
+            None => Some((*at, None)),
+        };
+        Answerable(records.iter().filter_map(known).collect())
+    }
+}
+
+/// The records about which another group can be told.
+pub(crate) struct Answerable(Vec<(Timestamp, Option<Arc<Contribution>>)>);
+
+impl Answerable {
+    /// What the group has given for them, as far as one answer has room.
+    pub(crate) fn read(self, versions: &impl Versions) -> Vec<(Timestamp, Given)> {
+        let given = |(at, known): (_, Option<_>)| (at, known.map_or_else(|| kept::given(versions, at), Given::Present));
+        let mut bytes = 0;
+        let has_room = |(_, given): &(_, Given)| {
+            let before = bytes;
+            bytes += given.weight();
+            before < CONTRIBUTION_BYTES_MAX
+        };
+        self.0.into_iter().map(given).take_while(has_room).collect()
+    }
+}

@@ -20,8 +20,8 @@ Run this once per cluster. A node that joins later starts with an empty data dir
 the rest from its peers. Never recreate a lost data directory, because the other nodes identify the
 node by it; replace the node instead.
 
-With --groups, each key is stored by only some of the nodes. This is experimental: the members of
-such a cluster cannot be changed or replaced.
+With --groups, each key is stored by only some of the nodes. `plimsoll group` shows and moves
+the groups, and `plimsoll member` changes the members as usual.
 
 Exit status:
   0  the data directories were created

@@ -17,7 +17,8 @@ Use it to keep one replica after all have diverged, to turn an embedded database
 to change its number of replicas, or to migrate a cluster of format 1. Stop the database first.
 
 The state of the first source is kept. Further sources add the transactions that it has not
-evaluated, so give the directories of all members if you can. No source is changed. With --nodes
+evaluated, so give the directories of all members if you can. No source is changed.
+With groups, the sources must together hold every group, and the rules of placement are kept. With --nodes
 or --members, move each DIR/node-N to its machine and pass it to `plimsoll serve --folder`.
 
 Exit status:
@@ -75,13 +76,26 @@ pub(crate) fn run(arguments: &RebuildArguments, thunks: Registry) -> Result<Answ
     warn_of_missing(&rebuilt);
     let folders: Vec<String> = folders.iter().map(|folder| folder.display().to_string()).collect();
     let missing: Vec<u32> = rebuilt.missing.iter().map(|node| node.number()).collect();
-    let json =
+    let mut json =
         json!({ "folders": folders, "at": rebuilt.at.to_string(), "replayed": rebuilt.replayed, "missing": missing });
+    if !rebuilt.groups_without_majority.is_empty() {
+        json["groups_without_majority"] = json!(rebuilt.groups_without_majority);
+        json["torn"] = rebuilt.torn.iter().map(ToString::to_string).collect();
+    }
     Ok(Answer::new(folders.join("\n") + "\n", json))
 }
 
 /// Warns unless the directories of a majority were read. Those hold every acknowledged transaction.
 pub(crate) fn warn_of_missing(rebuilt: &Rebuilt) {
+    for group in &rebuilt.groups_without_majority {
+        eprintln!(
+            "warning: no majority of group {group} was given; unless it was idle, its last transactions may be \
+             missing, even where other groups have their part of them"
+        );
+    }
+    for id in &rebuilt.torn {
+        eprintln!("warning: transaction {id} may be torn between groups; check the rows that it touches");
+    }
     if 2 * rebuilt.missing.len() >= rebuilt.members.len() && !rebuilt.missing.is_empty() {
         eprintln!(
             "warning: the directories of {:?} were not given; unless the database was idle when it stopped, its last \

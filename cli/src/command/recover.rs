@@ -20,6 +20,9 @@ can never join that cluster. Start the node as before, and add new nodes with `p
 The original files are kept in DIR/before-recovery. The disk needs room for two copies of the data.
 If several directories are left, `plimsoll rebuild` combines them.
 
+With groups, the node must hold all of them, and the new cluster keeps one copy of each for good.
+`plimsoll rebuild DIR --nodes 3` makes a cluster with three copies instead.
+
 Exit status:
   0  the directory belongs to the new cluster
   1  it does not, and the message says why; the data is as it was

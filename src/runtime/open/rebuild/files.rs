@@ -6,9 +6,10 @@ use std::{fs, io};
 
 use super::super::failure::OpenError;
 use super::super::folders::folder_when_free;
-use super::super::group_folders::group_folder;
+use crate::replica::{DiskState, ReplicaState, StateOptions};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
+use crate::thunk::Registry;
 
 /// Turns an error of the system into one that names the folder.
 pub(in super::super) fn failed(folder: &Path, action: &'static str) -> impl FnOnce(io::Error) -> OpenError {
@@ -34,8 +35,8 @@ pub(super) fn check_empty(folder: &Path) -> Result<(), OpenError> {
     }
 }
 
-/// Copies the versions of a replica with so many groups, durably. No process may write them.
-pub(super) fn copy_versions(from: &Path, to: &Path, groups: u32) -> Result<(), OpenError> {
+/// Copies the versions of one group, durably. No process may write them.
+pub(super) fn copy_versions(from: &Path, to: &Path) -> Result<(), OpenError> {
     let disk = folder_when_free(to)?;
     for entry in fs::read_dir(from).map_err(failed(from, "list it"))? {
         let name = entry.map_err(failed(from, "list it"))?.file_name();
@@ -47,6 +48,21 @@ pub(super) fn copy_versions(from: &Path, to: &Path, groups: u32) -> Result<(), O
             copied.map_err(failed(to, "copy the data into it"))?;
         }
     }
-    disk.sync().map_err(failed(to, "sync it"))?;
-    (1..=groups).try_for_each(|group| copy_versions(&group_folder(from, group), &group_folder(to, group), 0))
+    disk.sync().map_err(failed(to, "sync it"))
+}
+
+/// Copies them, and opens the copy.
+pub(super) fn open_copy(from: &Path, to: &Path, registry: &Arc<Registry>) -> Result<DiskState, OpenError> {
+    copy_versions(from, to)?;
+    let disk = Arc::new(folder_when_free(to)?);
+    Ok(DiskState::open(disk, Arc::clone(registry), StateOptions::default())?)
+}
+
+/// After so many bytes of new versions they are flushed.
+pub(super) const FLUSH_BYTES: u64 = 64 << 20;
+
+pub(super) fn flush(state: &mut DiskState, bytes_min: u64) -> Result<(), StoreError> {
+    state
+        .begin_flush(bytes_min)
+        .map_or(Ok(()), |flush| state.end_flush(flush.write()).map(drop))
 }

@@ -5,9 +5,12 @@
 //! are only read. See `docs/operate/recovery.md#rebuilding`. Tests: `tests/deploys/rebuild.rs`.
 
 pub(super) mod files;
+mod groups;
 mod replay;
+mod results;
 mod source;
 
+use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,11 +18,13 @@ use std::{fs, thread};
 
 use super::failure::OpenError;
 use super::folders;
+use super::group_folders::group_folder;
 use super::storage;
 use super::thunks::Thunks;
-use crate::id::{GroupId, NodeId};
+use crate::groups::Layout;
+use crate::id::{GroupId, NodeId, TransactionId};
 use crate::key::Key;
-use crate::replica::{Genesis, Seed};
+use crate::replica::{Genesis, Seed, save_layout};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::threads::replica::EVALUATION_STACK_BYTES;
 use crate::thunk::{Registry, Thunk, ThunkList};
@@ -51,6 +56,58 @@ pub struct Rebuilt {
     pub missing: Vec<NodeId>,
     /// The members of the old database, ascending.
     pub members: Vec<NodeId>,
+    /// The groups of which the sources were no majority. Their last transactions may be missing.
+    pub groups_without_majority: Vec<u32>,
+    /// Transactions that such a group had lost, and whose effects there may not match those that
+    /// another group has kept. Check the rows that they touch.
+    pub torn: Vec<TransactionId>,
+}
+
+/// The versions with which the new replicas begin.
+#[derive(Default)]
+struct Gathered {
+    folder: PathBuf,
+    bounds: BTreeMap<GroupId, Hlc>,
+    replayed: u64,
+    without_majority: Vec<u32>,
+    torn: Vec<TransactionId>,
+}
+
+impl Gathered {
+    /// Fills the folder of a replica. Without a layout it holds all groups.
+    fn copy_to(&self, folder: &Path, node: NodeId, layout: Option<&Layout>) -> Result<(), OpenError> {
+        let mut bounds = self.bounds.clone();
+        bounds.retain(|group, _| layout.is_none_or(|layout| layout.members(*group).contains(&node)));
+        Seed(bounds.clone()).save(&folders::folder_when_free(folder)?)?;
+        save_layout(&folders::folder_when_free(folder)?, layout)?;
+        files::copy_versions(&self.folder, folder)?;
+        let mut groups = bounds.keys().skip(1).map(|group| group.number());
+        groups.try_for_each(|group| {
+            files::copy_versions(&group_folder(&self.folder, group), &group_folder(folder, group))
+        })
+    }
+}
+
+/// The layout of a new cluster with groups. It keeps the old number of zones if that is above one
+/// and divides the nodes. Otherwise it has three, or every node holds every group.
+fn layout_for(sources: &Sources, nodes: &[NodeId], is_embedded: bool) -> Result<Option<Layout>, OpenError> {
+    let kept = sources.kept();
+    // The two keep the outcome of an id in different groups, so a retry could take effect twice.
+    if kept.groups > 0 && kept.layout.is_none() != is_embedded {
+        return Err(kept.fault(
+            "it has groups, so a cluster can only be rebuilt as a cluster, and an embedded database as an embedded \
+             one; for anything else, take a backup or an export of the running database",
+        ));
+    }
+    let Some(old) = &kept.layout else { return Ok(None) };
+    let zones = [old.members(GroupId::FIRST).len(), 3]
+        .into_iter()
+        .find(|zones| *zones > 1 && nodes.len().is_multiple_of(*zones));
+    Ok(Some(Layout::zoned(
+        old.map().clone(),
+        nodes,
+        zones.unwrap_or(nodes.len()) as u32,
+    )?))
 }
 
 impl Plimsoll {
@@ -60,7 +117,8 @@ impl Plimsoll {
     ///
     /// A source is the folder of a node, of an embedded database, or `replica-N` in that. The state
     /// of the first one is kept. The others only add transactions that it has not evaluated. No
-    /// source is changed, and the new database shares no identity with them.
+    /// source is changed, and the new database shares no identity with them. With groups, the
+    /// sources must together hold every group.
     ///
     /// ```
     /// # #[tokio::main]
@@ -140,10 +198,12 @@ impl Rebuild {
     ///
     /// # Errors
     ///
-    /// The same as for [`into_embedded`](Rebuild::into_embedded), or the database has groups.
+    /// The same as for [`into_embedded`](Rebuild::into_embedded).
     pub fn into_nodes<P: AsRef<Path>>(self, folders: impl IntoIterator<Item = (u32, P)>) -> Result<Rebuilt, OpenError> {
         let own = |(node, folder): (u32, P)| (NodeId::new(node), folder.as_ref().to_owned());
-        let (nodes, folders): (Vec<_>, Vec<_>) = folders.into_iter().map(own).unzip();
+        let mut named = Vec::from_iter(folders.into_iter().map(own));
+        named.sort();
+        let (nodes, folders): (Vec<_>, Vec<_>) = named.into_iter().unzip();
         self.write(&folders, &folders, &storage::new_genesis(nodes)?, false)
     }
 
@@ -153,15 +213,11 @@ impl Rebuild {
         folders: &[PathBuf],
         outer: &[PathBuf],
         genesis: &Genesis,
-        may_have_groups: bool,
+        is_embedded: bool,
     ) -> Result<Rebuilt, OpenError> {
         outer.iter().try_for_each(|folder| files::check_empty(folder))?;
         let (registry, sources) = (Arc::new(self.thunks.into_registry()?), Sources::open(&self.sources)?);
-        if sources.kept().groups > 0 && !may_have_groups {
-            return Err(sources.kept().fault(
-                "it has groups, which only an embedded database supports; restore a backup into the cluster instead",
-            ));
-        }
+        let layout = layout_for(&sources, &genesis.first.members, is_embedded)?;
         // Opening makes an empty folder private, which it would not do with files in it.
         outer
             .iter()
@@ -175,9 +231,8 @@ impl Rebuild {
             evaluating.join().unwrap_or_else(|panic| resume_unwind(panic))
         });
         let copied = gathered.and_then(|gathered| {
-            for folder in folders {
-                Seed(gathered.bounds.clone()).save(&folders::folder_when_free(folder)?)?;
-                files::copy_versions(&gathered.folder, folder, sources.kept().groups)?;
+            for (folder, node) in folders.iter().zip(&genesis.first.members) {
+                gathered.copy_to(folder, *node, layout.as_ref())?;
             }
             Ok(gathered)
         });
@@ -192,6 +247,8 @@ impl Rebuild {
             replayed: gathered.replayed,
             missing: sources.missing(),
             members: sources.kept().members.clone(),
+            groups_without_majority: gathered.without_majority,
+            torn: gathered.torn,
         })
     }
 }

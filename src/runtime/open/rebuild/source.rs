@@ -9,6 +9,7 @@ use super::super::failure::OpenError;
 use super::super::folders::{folder_when_free, has_replica};
 use super::super::storage::{embedding, replicas_in};
 use super::super::{first_format, machine};
+use crate::groups::Layout;
 use crate::id::{GroupId, NodeId};
 use crate::protocol::{LogEntry, Recovered};
 use crate::quorum::majority;
@@ -26,8 +27,10 @@ pub(super) struct Source {
     pub(super) recovered: Recovered,
     /// How many groups own keys; 0 without groups.
     pub(super) groups: u32,
+    /// The first layout, if it is a node of a cluster with groups.
+    pub(super) layout: Option<Layout>,
     pub(super) is_first_format: bool,
-    identity: Identity,
+    pub(super) identity: Identity,
     genesis: Option<Genesis>,
     /// The members of its last epoch.
     pub(super) members: Vec<NodeId>,
@@ -43,12 +46,7 @@ impl Source {
         }
         let first = first_format::Log::read(folder)?;
         let disk = folder_when_free(folder)?;
-        if load_layout(&disk)?.is_some() {
-            return Err(OpenError::NotRebuilt {
-                folder: folder.to_owned(),
-                reason: "it belongs to a cluster with groups; restore a backup into a new cluster".to_owned(),
-            });
-        }
+        let layout = load_layout(&disk)?;
         let identity = Identity::load(&disk)?.ok_or_else(no_replica)?;
         let genesis = match (Genesis::load(&disk)?, embedding(folder)) {
             (None, Some(above)) => Genesis::load(&folder_when_free(above)?)?,
@@ -71,7 +69,11 @@ impl Source {
         };
         Ok(Self {
             folder: folder.to_owned(),
-            groups: Partition::load(&disk)?.map_or(0, |partition| partition.groups),
+            groups: match &layout {
+                Some(layout) => layout.map().all().len() as u32,
+                None => Partition::load(&disk)?.map_or(0, |partition| partition.groups),
+            },
+            layout,
             members: recovered.members().map_or(first_members, <[NodeId]>::to_vec),
             disk,
             recovered,
@@ -79,6 +81,12 @@ impl Source {
             identity,
             genesis,
         })
+    }
+
+    /// Whether it has a replica of a group that owns keys.
+    pub(super) fn holds(&self, group: GroupId) -> bool {
+        let held = |first| self.recovered.held(first, self.identity.node);
+        self.layout.as_ref().is_none_or(|first| held(first).contains(group))
     }
 
     /// The error that names this source.
@@ -150,12 +158,16 @@ impl Sources {
         highest.unwrap_or(Hlc::MAX)
     }
 
+    /// What the logs of all sources have of a group.
+    pub(super) fn log(&self, group: GroupId) -> Recovered {
+        Recovered::merged(self.0.iter().map(|source| &source.recovered), group)
+    }
+
     /// The records of a group above a bound that any source holds, and that no decree has made
     /// void.
     pub(super) fn records(&self, group: GroupId, above: Hlc) -> BTreeMap<Timestamp, Arc<Record>> {
-        let logs = self.0.iter().map(|source| &source.recovered);
-        let all = Recovered::merged(logs, group);
-        all.records(GroupId::ROOT)
+        self.log(group)
+            .records(GroupId::ROOT)
             .filter(|(at, _)| at.hlc > above)
             .map(|(at, record)| (at, Arc::clone(record)))
             .collect()

@@ -1,0 +1,267 @@
+//! Replays the logs of all groups together, in timestamp order (P-5).
+//!
+//! Each group goes on from the versions of one source, and a group that is further ahead answers
+//! from the contributions that it has kept. A record that a participant lacks is void, as long as a
+//! majority of that group is among the sources. Otherwise it may have been acknowledged, and the
+//! group gets it from the log of a partner.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use plimsoll_core::internal::{is_cut_off, next_by};
+
+use super::super::failure::OpenError;
+use super::super::group_folders::group_folder;
+use super::Gathered;
+use super::files::{FLUSH_BYTES, failed, flush, open_copy};
+use super::results::Results;
+use super::source::{Source, Sources};
+use crate::executor::Participant;
+use crate::groups::{Forget, Given, GroupSet, Layout, Route};
+use crate::handoff::Batch;
+use crate::id::GroupId;
+use crate::protocol::Recovered;
+use crate::quorum::majority;
+use crate::replica::{DiskState, ReplicaState};
+use crate::store::StoreError;
+use crate::thunk::{Effects, Registry, View};
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::{Record, Transaction};
+
+/// The replica of a group that is being rebuilt.
+struct Group<'a> {
+    source: &'a Source,
+    state: DiskState,
+    participant: Participant,
+    /// The bound of the source's versions.
+    began: Hlc,
+    log: Recovered,
+    /// Whether the sources have every record that was acknowledged.
+    has_majority: bool,
+}
+
+type Groups<'a> = BTreeMap<GroupId, Group<'a>>;
+
+impl<'a> Group<'a> {
+    /// Copies the versions of the first source to which the logs of the others reach back.
+    fn open(
+        sources: &'a Sources,
+        (id, layout): (GroupId, &Arc<Layout>),
+        folder: &Path,
+        registry: &Arc<Registry>,
+    ) -> Result<Self, OpenError> {
+        let (log, number) = (sources.log(id), id.number());
+        let members = log.members().unwrap_or(layout.members(id));
+        let is_member = |source: &Source| members.contains(&source.identity.node);
+        let mut holders = Vec::from_iter(sources.all().iter().filter(|source| source.holds(id)));
+        // A learner that has no snapshot yet would pass for an empty group.
+        holders.retain(|source| is_member(source) || !source.recovered.is_new(id));
+        holders.sort_by_key(|source| !is_member(source));
+        let voters = BTreeSet::from_iter(
+            holders
+                .iter()
+                .filter(|source| is_member(source))
+                .map(|source| source.identity.node),
+        );
+        let has_majority = voters.len() >= majority(members.len());
+        let covered = holders
+            .iter()
+            .map(|source| source.recovered.of(id).highest_covered())
+            .max();
+        for source in holders {
+            let own = group_folder(folder, number);
+            let state = open_copy(&group_folder(&source.folder, number), &own, registry)?;
+            if Some(state.flushed()) >= covered {
+                return Ok(Self {
+                    source,
+                    began: state.flushed(),
+                    state,
+                    participant: Participant::new(id, Arc::clone(layout)),
+                    log,
+                    has_majority,
+                });
+            }
+            drop(state);
+            fs::remove_dir_all(&own).map_err(failed(&own, "remove it"))?;
+        }
+        Err(sources.kept().fault(format!("no directory that was given has all of group {number}, which is stored on {members:?}; give `plimsoll rebuild` \
+             the directories of all surviving nodes, or restore a backup")))
+    }
+}
+
+/// Puts the groups together within `folder`, which has the root group's versions.
+pub(super) fn gather(
+    sources: &Sources,
+    mut root: DiskState,
+    folder: PathBuf,
+    registry: &Arc<Registry>,
+) -> Result<Gathered, OpenError> {
+    let kept = sources.kept();
+    let layout = Arc::new(match (&kept.layout, root.executor().group_map()) {
+        (Some(layout), _) => layout.clone(),
+        (None, Some(map)) => Layout::new(map, |_| kept.members.clone())?,
+        (None, None) => {
+            return Err(kept.fault("it has never stored the map of its groups; open it and shut it down first"));
+        }
+    });
+    let open = |id| Ok((id, Group::open(sources, (id, &layout), &folder, registry)?));
+    let mut groups = layout
+        .map()
+        .all()
+        .iter()
+        .map(open)
+        .collect::<Result<Groups<'_>, OpenError>>()?;
+    let lowest = groups.values().map(|group| group.began).min().unwrap_or_default();
+    let mut results = Results::of(
+        sources,
+        &Vec::from_iter(groups.values().map(|group| group.source)),
+        registry,
+        lowest,
+    )?;
+    let (mut records, tenures) = (BTreeMap::<_, (_, GroupSet)>::new(), sources.log(GroupId::ROOT));
+    for (id, group) in &groups {
+        for (at, record) in group.log.records(GroupId::ROOT) {
+            if at.hlc > lowest && !is_cut_off(&tenures, at) && Forget::of(&record.transaction).is_none() {
+                let (_, holders) = records.entry(at).or_insert((Arc::clone(record), GroupSet::default()));
+                *holders = holders.with(*id);
+            }
+        }
+    }
+    let mut gathered = Gathered {
+        folder,
+        without_majority: groups
+            .iter()
+            .filter(|(_, group)| !group.has_majority)
+            .map(|(id, _)| id.number())
+            .collect(),
+        ..Gathered::default()
+    };
+    let (mut last, bytes) = (lowest, FLUSH_BYTES / groups.len() as u64);
+    for (at, (record, holders)) in records {
+        if at.hlc > last {
+            groups
+                .values_mut()
+                .try_for_each(|group| raise(&mut group.state, last, bytes))?;
+        }
+        let route = Route::of(&record.transaction, layout.map());
+        replay(
+            &mut groups,
+            (at, &record),
+            (route, holders),
+            &mut results,
+            &mut gathered,
+        )?;
+        last = at.hlc;
+    }
+    let end = groups
+        .values()
+        .map(|group| group.began)
+        .fold(last.max(root.flushed()), Hlc::max);
+    let states = groups.iter_mut().map(|(id, group)| (*id, &mut group.state));
+    for (id, state) in states.chain([(GroupId::ROOT, &mut root)]) {
+        raise(state, end, 0)?;
+        gathered.bounds.insert(id, end);
+    }
+    Ok(gathered)
+}
+
+fn bound(upto: Hlc) -> Batch {
+    let records = Vec::new();
+    Batch { records, upto }
+}
+
+fn raise(state: &mut DiskState, upto: Hlc, flush_bytes: u64) -> Result<(), StoreError> {
+    state.finish(state.executor().begin(&bound(upto)))?;
+    flush(state, flush_bytes)
+}
+
+/// Applies a record in the groups that have not flushed it. `holders` have it in their logs.
+fn replay(
+    groups: &mut Groups<'_>,
+    (at, record): (Timestamp, &Arc<Record>),
+    (route, holders): (Route, GroupSet),
+    results: &mut Results<'_>,
+    gathered: &mut Gathered,
+) -> Result<(), OpenError> {
+    let may_have_lost = |group: &Group<'_>| !group.has_majority && !is_cut_off(&group.log, at);
+    let due = route.participants.iter().filter(|id| groups[id].began < at.hlc);
+    let due: GroupSet = due
+        .filter(|id| holders.contains(*id) || may_have_lost(&groups[id]))
+        .collect();
+    let is_supplied = due.iter().any(|id| !holders.contains(id));
+    let is_apart = |group: &Group<'_>| {
+        route
+            .participants
+            .iter()
+            .any(|id| groups[&id].source.folder != group.source.folder)
+    };
+    if is_supplied
+        || due
+            .iter()
+            .any(|id| may_have_lost(&groups[&id]) && is_apart(&groups[&id]))
+    {
+        results.distrust();
+    }
+    let batch = Batch {
+        records: vec![(at, Arc::clone(record))],
+        upto: at.hlc,
+    };
+    // All groups get the same effects, even of a thunk that is not deterministic.
+    let mut effects = None;
+    let is_whole = apply(groups, due, &batch, |transaction, view| {
+        let effects = effects.get_or_insert_with(|| results.effects(at, transaction, view));
+        effects.as_ref().ok().cloned()
+    });
+    let is_flushed = route.evaluators.iter().any(|id| groups[&id].began >= at.hlc);
+    let may_differ = effects
+        .transpose()?
+        .is_some_and(|effects| match results.journalled(at) {
+            _ if results.is_changed(&record.transaction) => is_supplied,
+            Some(before) => is_flushed && before != effects,
+            None => is_flushed && is_supplied,
+        });
+    gathered
+        .torn
+        .extend((may_differ || !is_whole).then_some(record.transaction.id));
+    gathered.replayed += u64::from(!due.is_empty());
+    Ok(())
+}
+
+/// Lets the `due` groups exchange their contributions to one record, and apply it. Returns whether
+/// they have got all that they needed.
+fn apply(
+    groups: &mut Groups<'_>,
+    due: GroupSet,
+    batch: &Batch,
+    mut run: impl FnMut(&Transaction, &dyn View) -> Option<Effects>,
+) -> bool {
+    /// The home gives, the group in which the record is open tells the outcome, and the home takes
+    /// it.
+    const ROUNDS: usize = 3;
+    let (at, mut is_whole) = (batch.records[0].0, true);
+    for (_, group) in groups.iter_mut().filter(|(id, _)| due.contains(**id)) {
+        group.participant.add(batch, &[]);
+    }
+    for id in (0..ROUNDS).flat_map(|_| due.iter()) {
+        let ask = |giver| {
+            let Group { participant, state, .. } = &groups[&giver];
+            Some((giver, participant.answer(state.executor(), &[at]).pop()?.1))
+        };
+        let answers = Vec::from_iter(groups[&id].participant.awaited(at).iter().filter_map(ask));
+        let Group { participant, state, .. } = groups.get_mut(&id).expect("every group is open");
+        for (giver, given) in answers {
+            let is_lost = given == Given::Forgotten;
+            is_whole &= !is_lost;
+            participant.receive(giver, at, if is_lost { Given::Absent } else { given });
+        }
+        if let Some(computed) = next_by(participant, state.executor(), |_, transaction, view| {
+            run(transaction, view)
+        }) {
+            state.apply(&mut state.executor().begin(&bound(at.hlc)), computed);
+        }
+        drop((participant.take_gifts(), participant.take_ended()));
+    }
+    is_whole
+}

@@ -15,9 +15,15 @@ groups:
         for: 1m
         annotations: { summary: "Commits wait for a node: `plimsoll trace ID` of a recent transaction names it" }
       - alert: PlimsollEvaluationBehind
-        expr: plimsoll_evaluated_lag_seconds - plimsoll_watermark_lag_seconds > 5
+        expr: >-
+          plimsoll_evaluated_lag_seconds - plimsoll_watermark_lag_seconds > 5
+          or plimsoll_group_evaluated_lag_seconds - plimsoll_group_watermark_lag_seconds > 5
         for: 1m
         annotations: { summary: "{{ $labels.node }} evaluates more slowly than transactions arrive" }
+      - alert: PlimsollGroupUnavailable
+        expr: min by (group) (plimsoll_group_available) == 0
+        for: 1m
+        annotations: { summary: "Group {{ $labels.group }} takes no transactions: `plimsoll status` names its members" }
       - alert: PlimsollClockWrong
         expr: abs(plimsoll_clock_ahead_seconds) > 0.25
         for: 1m

@@ -57,6 +57,7 @@ class Cluster:
         size: int,
         secure: bool = False,
         days: int = 365,
+        groups: int = 1,
         environment: Callable[[int], dict[str, str]] = lambda _: {},
     ) -> None:
         self.directory, self.binary = directory, os.environ["PLIMSOLL"]
@@ -67,7 +68,7 @@ class Cluster:
         self.authority = directory / "credentials/client/authority.pem"
         certificates = ["certs", "all", "--nodes", size, "--host", "127.0.0.1", "--days", days]
         run(self.binary, *certificates, "--out", "credentials", cwd=directory)
-        run(self.binary, "init", "--nodes", size, "--out", "data", cwd=directory)
+        run(self.binary, "init", "--nodes", size, f"--groups={groups}", "--out=data", cwd=directory)
         (directory / "tokens").write_text(f"reader {READER}\nwriter {WRITER}\n")
         (directory / "tokens").chmod(0o600)
         # QUIC uses the same port numbers as HTTP, but over UDP.

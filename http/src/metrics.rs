@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use plimsoll::driver::GroupStatus;
 use plimsoll::id::NodeId;
 use plimsoll::role::ClientName;
 use plimsoll::runtime::{CodeStatus, Health, Latencies, ProcessStatus, Queue, ReplicaStatus, Stages};
@@ -125,7 +126,33 @@ type MeasureBy = (
     fn(&ReplicaStatus) -> Vec<(String, f64)>,
 );
 
-const MEASURES_BY: [MeasureBy; 6] = [
+const MEASURES_BY: [MeasureBy; 10] = [
+    (
+        "group_available",
+        "Whether each group makes progress, as the node sees it (1 or 0)",
+        "group",
+        |status| by_group(status, |group| Some(group.is_available.into())),
+    ),
+    ("group_epoch", "The current epoch of each group", "group", |status| {
+        by_group(status, |group| Some(group.epoch.number() as f64))
+    }),
+    (
+        "group_watermark_lag_seconds",
+        "Lag of each group's watermark behind cluster time, beyond what idling explains",
+        "group",
+        |status| by_group(status, |group| Some(behind_s(status, group.watermark.unix_millis()))),
+    ),
+    (
+        "group_evaluated_lag_seconds",
+        "Lag of evaluation behind cluster time, in each group that the node stores",
+        "group",
+        |status| {
+            by_group(status, |group| {
+                let is_held = group.members.contains(&status.node);
+                is_held.then(|| behind_s(status, group.evaluated.unix_millis()))
+            })
+        },
+    ),
     (
         "state",
         "The node's health: the series of its current state is 1",
@@ -196,6 +223,11 @@ const TIMINGS: [Timing; 4] = [
         |status| status.flushes,
     ),
 ];
+
+fn by_group<T>(status: &ReplicaStatus, measure: impl Fn(&GroupStatus) -> Option<T>) -> Vec<(String, T)> {
+    let measured = |group: &GroupStatus| Some((group.group.number().to_string(), measure(group)?));
+    status.groups.iter().filter_map(measured).collect()
+}
 
 fn in_queues(status: &ReplicaStatus, measure: fn(Queue) -> u64) -> Vec<(String, f64)> {
     let queues = status.queues.named();
@@ -399,13 +431,25 @@ fn text(mut registry: Registry, nodes: &[ReplicaStatus], requests: &Requests) ->
         }
         registry.register(*name, help.trim_end_matches('.'), family);
     }
-    let refusals = Family::<Labels, Counter>::default();
+    let [refusals, evaluated] = <[Family<Labels, Counter>; 2]>::default();
     for status in nodes {
+        for (group, count) in by_group(status, |group| {
+            group.members.contains(&status.node).then_some(group.records)
+        }) {
+            evaluated
+                .get_or_create(&labels_with(status, "group", group))
+                .inc_by(count);
+        }
         for (cause, count) in status.refusals.by_cause() {
             let labels = labels_with(status, "cause", cause.to_owned());
             refusals.get_or_create(&labels).inc_by(count);
         }
     }
+    registry.register(
+        "group_evaluated",
+        "Records evaluated in each group that the node stores",
+        evaluated,
+    );
     registry.register("refusals", "Requests that the node refused, by cause", refusals);
     for (name, help, measure) in MEASURES {
         let family = Gauges::default();

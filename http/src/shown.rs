@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use plimsoll::driver::GroupStatus;
 use plimsoll::executor::{Known, Status};
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::net::Validity;
@@ -161,7 +162,7 @@ impl Standing {
         let lacking = lacking.map(|(thunk, nodes)| json!({ "thunk": thunk.to_string(), "nodes": numbers(nodes) }));
         let tables = status.tables.largest(TABLES_SHOWN).into_iter();
         let tables = tables.map(|(table, bytes)| json!({ "table": table, "bytes": bytes }));
-        let json = json!({
+        let mut json = json!({
             "node": status.node.number(),
             "state": word(&status.standing),
             "reason": (words != "sound").then_some(&words),
@@ -187,6 +188,20 @@ impl Standing {
             "lacking": lacking.collect::<Vec<_>>(),
             "tables": tables.collect::<Vec<_>>(),
         });
+        let of_group = |group: &GroupStatus| {
+            let is_held = group.members.contains(&status.node);
+            json!({
+                "group": group.group.number(),
+                "available": group.is_available,
+                "epoch": group.epoch.number(),
+                "members": numbers(&group.members),
+                "evaluated_total": is_held.then_some(group.records),
+                "evaluated_behind_ms": is_held.then(|| behind(group.evaluated.unix_millis())),
+            })
+        };
+        if !status.groups.is_empty() {
+            json["groups"] = status.groups.iter().map(of_group).collect();
+        }
         Self {
             words,
             is_sound: status.standing.is_sound() && status.refused.is_empty(),
@@ -245,7 +260,11 @@ pub fn rest<'a>(status: &ReplicaStatus, answered: &'a [ReplicaStatus]) -> Option
 pub(crate) fn discount_idling(status: &mut ReplicaStatus, health: &Health) {
     let now = Hlc::from_unix_millis(status.now.unix_millis());
     let bounds = [&mut status.watermark, &mut status.evaluated].into_iter();
-    for bound in bounds.chain(status.coordinators_reached.values_mut()) {
+    let of_groups = status
+        .groups
+        .iter_mut()
+        .flat_map(|group| [&mut group.watermark, &mut group.evaluated]);
+    for bound in bounds.chain(of_groups).chain(status.coordinators_reached.values_mut()) {
         *bound = bound
             .plus(Duration::from_millis(health.idle_lag_ms))
             .min(now)

@@ -215,3 +215,20 @@ tests:
       - expr: count_over_time(ALERTS{alertname="PlimsollBackupGap",alertstate="firing"}[30m])
         eval_time: 30m
         exp_samples: []
+  - name: GroupUnavailable fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_group_available{node="n1",group="1"}', values: 1x30 }
+      - { series: 'plimsoll_group_available{node="n1",group="2"}', values: 0x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollGroupUnavailable",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: GroupUnavailable ignores a fail-over
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_group_available{node="n1",group="2"}', values: 1 0 1x28 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollGroupUnavailable",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []

@@ -302,6 +302,17 @@ fn report(asked: &BTreeSet<u32>, found: &Found) -> Answer {
         ]);
         nodes.push(json);
     }
+    let groups = found.answered.iter().flat_map(|status| &status.groups);
+    let unavailable = BTreeMap::from_iter(
+        groups
+            .filter(|group| !group.is_available)
+            .map(|group| (group.group.number(), listed(&group.members))),
+    );
+    for (group, members) in unavailable {
+        unsound.push(format!(
+            "group {group} is unavailable: it needs a majority of {members}"
+        ));
+    }
     let answer = Answer::new(columns(&lines), json!({ "nodes": nodes }));
     match unsound.is_empty() {
         true => answer,

@@ -19,8 +19,12 @@
  *   disk?: { free_bytes: number | null, low: boolean },
  *   memory_bytes: number | null, memory_budget_bytes?: number,
  *   evaluated_total: number, refused_total: number, latencies: Record<Timing, number[]>,
- *   tables: { table: string | null, bytes: number }[], slowest: Trace[],
+ *   tables: { table: string | null, bytes: number }[], slowest: Trace[], groups?: Group[],
  * }} Member
+ * @typedef {{
+ *   group: number, available: boolean, epoch: number, members: number[],
+ *   evaluated_total: number | null, evaluated_behind_ms: number | null,
+ * }} Group
  * @typedef {{
  *   name: string, key_type: string, building: number | null, failed: boolean,
  *   indexes: { name: string, is_ready: boolean }[],
@@ -119,6 +123,22 @@ const answers = (node) => node.state !== "no answer";
 /** @type {(nodes: number[]) => string} */
 const names = (nodes) => nodes.map((node) => `n${node}`).join(", ");
 
+/**
+ * Each group with its latest members, and the worst that any node says of it.
+ * @param {Cluster} cluster
+ */
+function groupsOf(cluster) {
+  const all = cluster.nodes.filter(answers).flatMap((node) => node.groups ?? []);
+  return [...new Set(all.map(({ group }) => group))].map((group) => {
+    const views = all.filter((view) => view.group === group);
+    const { members } = views.reduce((one, other) => (other.epoch > one.epoch ? other : one));
+    // A replica that has not started yet is behind by all the time since 1970.
+    const lags = views.flatMap((view) => view.evaluated_behind_ms ?? []).filter((ms) => ms < (cluster.now_ms ?? 0) / 2);
+    const lag = lags.length ? Math.max(0, ...lags) : null;
+    return { group, members, lag, available: views.every((view) => view.available) };
+  });
+}
+
 // Problems
 
 /**
@@ -162,6 +182,10 @@ function* problems(cluster) {
       ? `It was just heard by ${names(heard)}. If that lasts, the link is at fault. ${checkLink}`
       : "Start it again, or check its network. If its disk is lost, run `plimsoll member replace`.";
     yield ["bad", `n${node.node} does not answer (${node.reason}).  ${advice}`];
+  }
+  for (const { group, members } of groupsOf(cluster).filter(({ available }) => !available)) {
+    const advice = "If their disks are lost, run `plimsoll rebuild`.";
+    yield ["bad", `Group ${group} is unavailable: it needs a majority of ${names(members)}. ${advice}`];
   }
   if (cluster.restoring) {
     yield ["bad", "A restore has not finished. If `plimsoll restore` has stopped, run it again."];
@@ -228,6 +252,16 @@ function memberRow(node) {
     cell(bytes(node.disk?.free_bytes), node.disk?.low ? "bad" : isDiskShort(node) ? "warn" : ""),
     cell(`${bytes(node.memory_bytes)} / ${bytes(node.memory_budget_bytes)}`),
   );
+}
+
+/** @param {Cluster} cluster */
+function drawGroups(cluster) {
+  const rows = groupsOf(cluster).map(({ group, members, lag, available }) => {
+    const state = available ? cell("available", "good") : cell("unavailable", "bad");
+    const behind = lag === null ? cell("–") : cell(duration(lag), lag > LAG_MS_MAX ? "bad" : "");
+    return make("tr", "", make("th", "", `${group}`), state, cell(names(members)), behind);
+  });
+  fill("groups", rows);
 }
 
 /** @param {Cluster} cluster */
@@ -497,6 +531,7 @@ async function poll(earlier) {
   byId("when").textContent = `as seen by ${names(cluster.asked)} at ${new Date().toLocaleTimeString()}`;
   drawProblems([...problems(cluster)]);
   fill("nodes", cluster.nodes.map(memberRow));
+  drawGroups(cluster);
   drawLinks(cluster);
   drawBackup(cluster);
   drawTables(cluster);

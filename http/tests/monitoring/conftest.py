@@ -52,8 +52,8 @@ def idle(tmp_path_factory):
 
 
 @pytest.fixture
-def cluster(tmp_path, shims):
-    with Harmable(tmp_path, shims) as cluster:
+def cluster(tmp_path, shims, request):
+    with Harmable(tmp_path, shims, **getattr(request, "param", {})) as cluster:
         yield cluster
 
 

@@ -64,6 +64,15 @@ def test_a_dead_node_is_red_with_what_to_do(page, cluster):
     expect(page.locator("#links .bad")).to_have_text(["down", "down"])
 
 
+@pytest.mark.parametrize("cluster", [{"size": 6, "groups": 2}], indirect=True)
+def test_a_group_without_a_majority_is_red_with_its_members(page, cluster):
+    expect(page.locator("#groups .good")).to_have_count(2)
+    for process in cluster.processes[4:]:
+        process.kill()
+    problem(page, "Group 2 is unavailable.*n4, n5, n6.*plimsoll rebuild")
+    expect(page.locator("#groups .good")).to_have_count(1)
+
+
 def test_a_dead_link_between_two_other_nodes_is_red_until_it_is_back(page, cluster):
     cluster.harm(1, "cut", cluster.ports[2])
     problem(page, "n3 does not hear n2.*UDP")

@@ -48,6 +48,13 @@ def test_a_dead_node_and_then_a_lost_majority(cluster, prometheus):
     prometheus.fires("NodeNotReady", "CommitsWait")
 
 
+@pytest.mark.parametrize("cluster", [{"size": 6, "groups": 2}], indirect=True)
+def test_a_group_without_a_majority(cluster, prometheus):
+    for process in cluster.processes[4:]:
+        process.kill()
+    prometheus.fires("GroupUnavailable")
+
+
 def test_a_member_that_was_removed_is_not_missed(cluster, prometheus):
     cluster.processes[2].kill()
     prometheus.fires("NodeSilent")

@@ -8,6 +8,7 @@ mod arbitrary;
 mod cluster;
 mod loopback;
 mod records;
+mod shape;
 
 mod attribute;
 mod cadence;

@@ -63,7 +63,7 @@ fn book(tx: &mut Evaluation<'_>, count: i64) -> Result<i64, Abort> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_has_a_type_and_nothing_that_was_written_before_it_takes_effect() {
-    let database = Plimsoll::builder().thunk::<Book>().open().await.unwrap();
+    let database = crate::shape::builder().thunk::<Book>().open().await.unwrap();
     assert_eq!(database.submit(&book(2)).await.unwrap().output, 1);
     let refused = database.submit(&book(2)).await.unwrap_err();
     assert_eq!(refused.reason(), Some(NoSeat::TooFew { left: 1 }));
@@ -95,7 +95,7 @@ fn a_function_is_a_thunk_with_its_name_its_version_and_its_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_is_submitted_like_any_other() {
-    let builder = Plimsoll::builder().thunk::<MoveMoney>().thunk::<CopyFirst>();
+    let builder = crate::shape::builder().thunk::<MoveMoney>().thunk::<CopyFirst>();
     let database = builder.thunk::<Forgets>().open().await.unwrap();
     database
         .submit(&Put {
@@ -142,7 +142,7 @@ async fn what_is_tried_first_works() {
     assert_eq!(POSTS.prefix((&user,)), POSTS.prefix(("ann",)));
     let footprint = Footprint::new().write("a").read(user.clone()).read(vec![1, 2]);
     assert_eq!(footprint.reads.len(), 2);
-    let database = Plimsoll::builder().open().await.unwrap();
+    let database = crate::shape::builder().open().await.unwrap();
     database
         .submit(&POSTS.putting((&user, 1), &"hello".to_owned()).unwrap())
         .await

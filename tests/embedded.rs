@@ -51,7 +51,7 @@ impl Thunk for Transfer {
 }
 
 async fn open(replicas: u32) -> Plimsoll {
-    Plimsoll::builder()
+    crate::shape::builder()
         .replicas(replicas)
         .thunk::<Transfer>()
         .open()
@@ -80,7 +80,10 @@ fn outside<T>(future: impl Future<Output = T>) -> T {
 #[test]
 fn calls_outside_of_a_tokio_runtime_say_where_to_make_them() {
     const ADVICE: &str = "needs a tokio runtime";
-    let opened = outside(Plimsoll::builder().open()).map(drop).unwrap_err().to_string();
+    let opened = outside(crate::shape::builder().open())
+        .map(drop)
+        .unwrap_err()
+        .to_string();
     assert!(opened.contains(ADVICE), "{opened}");
     let runtime = tokio::runtime::Runtime::new().expect("threads");
     let database = runtime.block_on(open(1));
@@ -256,11 +259,15 @@ async fn after_a_shutdown_other_handles_are_told_so() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_opened_or_submitted_says_why() {
-    let none = Plimsoll::builder().replicas(0).open().await;
+    let none = crate::shape::builder().replicas(0).open().await;
     assert!(matches!(none, Err(OpenError::Replicas { count: 0, .. })));
-    let twice = Plimsoll::builder().thunk::<Transfer>().thunk::<Transfer>().open().await;
+    let twice = crate::shape::builder()
+        .thunk::<Transfer>()
+        .thunk::<Transfer>()
+        .open()
+        .await;
     assert!(matches!(twice, Err(OpenError::Registry(_))));
-    let database = Plimsoll::builder().open().await.expect("one replica in memory");
+    let database = crate::shape::builder().open().await.expect("one replica in memory");
     let transfer = Transfer {
         from: 1,
         to: 2,
@@ -300,7 +307,7 @@ impl Drop for Scratch {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_committed_is_there_when_the_folder_is_opened_again() {
     let scratch = Scratch::new("reopened");
-    let open = || Plimsoll::builder().replicas(3).folder(&scratch.0).open();
+    let open = || crate::shape::builder().replicas(3).folder(&scratch.0).open();
     let increment = Increment {
         key: "n".into(),
         amount: 1,
@@ -330,7 +337,7 @@ async fn what_was_committed_is_there_when_the_folder_is_opened_again() {
             }
         }
     }
-    let two = Plimsoll::builder().replicas(1).folder(&scratch.0).open().await;
+    let two = crate::shape::builder().replicas(1).folder(&scratch.0).open().await;
     assert!(matches!(two, Err(OpenError::OtherReplicas { found: 3, asked: 1, .. })));
     let database = open().await.expect("it is there");
     let second = open().await.expect_err("it is open");
@@ -344,7 +351,7 @@ async fn what_was_committed_is_there_when_the_folder_is_opened_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_one_of_whose_replicas_has_lost_its_folder_does_not_open_and_names_it() {
     let scratch = Scratch::new("emptied");
-    let open = || Plimsoll::builder().replicas(3).folder(&scratch.0).open();
+    let open = || crate::shape::builder().replicas(3).folder(&scratch.0).open();
     let database = open().await.expect("a folder of its own");
     database.submit(&put("a", "1")).await.expect("nothing is in the way");
     database.shutdown().await;
@@ -366,7 +373,7 @@ async fn a_database_one_of_whose_replicas_has_lost_its_folder_does_not_open_and_
 #[tokio::test(flavor = "multi_thread")]
 async fn more_is_written_than_memory_would_hold_back_and_all_of_it_is_there_afterwards() {
     let scratch = Scratch::new("flushed");
-    let open = || Plimsoll::builder().replicas(3).folder(&scratch.0).open();
+    let open = || crate::shape::builder().replicas(3).folder(&scratch.0).open();
     let value = "x".repeat(100_000);
     let name = |number: u32| format!("key/{number:04}");
     let database = open().await.expect("a folder of its own");
@@ -439,14 +446,16 @@ async fn finds_out(builder: Builder) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thunk_is_not_deterministic_and_a_debug_build_finds_out_unless_it_is_told_not_to() {
-    assert_eq!(finds_out(Plimsoll::builder()).await, cfg!(debug_assertions));
-    assert!(!finds_out(Plimsoll::builder().evaluate_once()).await);
-    assert!(finds_out(Plimsoll::builder().evaluate_once().evaluate_twice()).await);
-    let replaced = Plimsoll::builder().evaluate_twice().registry(Registry::with_builtins());
+    assert_eq!(finds_out(crate::shape::builder()).await, cfg!(debug_assertions));
+    assert!(!finds_out(crate::shape::builder().evaluate_once()).await);
+    assert!(finds_out(crate::shape::builder().evaluate_once().evaluate_twice()).await);
+    let replaced = crate::shape::builder()
+        .evaluate_twice()
+        .registry(Registry::with_builtins());
     assert!(finds_out(replaced).await, "a registry given later is asked twice too");
     let mut registry = Registry::with_builtins();
     registry.evaluate_twice();
-    let of_itself = Plimsoll::builder().evaluate_once().registry(registry);
+    let of_itself = crate::shape::builder().evaluate_once().registry(registry);
     assert!(
         finds_out(of_itself).await,
         "a registry that says so by itself is believed"

@@ -53,7 +53,7 @@ fn look(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
 }
 
 async fn queue() -> Plimsoll {
-    let builder = Plimsoll::builder().replicas(3).thunk::<Push>().thunk::<Pop>();
+    let builder = crate::shape::builder().replicas(3).thunk::<Push>().thunk::<Pop>();
     builder.thunk::<Note>().thunk::<Look>().open().await.unwrap()
 }
 
@@ -160,7 +160,12 @@ async fn contention_on_the_same_keys_costs_no_further_run() {
         COUNTERS.add(tx, 1, 1)?;
         Ok(COUNTERS.get(tx, 1)?.unwrap_or_default().0)
     }
-    let database = Plimsoll::builder().replicas(3).thunk::<Count>().open().await.unwrap();
+    let database = crate::shape::builder()
+        .replicas(3)
+        .thunk::<Count>()
+        .open()
+        .await
+        .unwrap();
     let mut counts = JoinSet::new();
     for _ in 0..32 {
         let database = database.clone();

@@ -96,11 +96,11 @@ async fn write_until_collected(databases: &[&Plimsoll], snapshot: &Snapshot) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scan_of_a_leased_snapshot_outlasts_snapshots_without_a_lease_also_over_groups() {
     let folder = tempfile::tempdir().expect("a folder");
-    let plain = Plimsoll::builder().replicas(3).folder(folder.path().join("plain"));
+    let plain = crate::shape::builder().replicas(3).folder(folder.path().join("plain"));
     let plain = plain.open().await.expect("a folder of its own");
-    let grouped = Plimsoll::builder().groups(2).open().await.expect("threads");
-    let unleased = Plimsoll::builder().open().await.expect("threads");
-    let followed = Plimsoll::builder().open().await.expect("threads");
+    let grouped = crate::shape::builder().groups(2).open().await.expect("threads");
+    let unleased = crate::shape::builder().open().await.expect("threads");
+    let followed = crate::shape::builder().open().await.expect("threads");
     followed.submit(&put_all(1)).await.expect("nothing is in the way");
     let (mut entries, mut watch) = followed.follow(everything().range).await.expect("alive");
     let mut scans = Vec::new();

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use plimsoll::client;
 use plimsoll::driver::{Caller, ClientShare, Done, Policy, Report, Work, Worker};
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Key, KeyRange};
@@ -14,7 +15,6 @@ use plimsoll::protocol::{Batch, Evaluated, SyncMark};
 use plimsoll::replica::MemoryState;
 use plimsoll::thunk::{Append, Evaluation, Increment, Put, Registry, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
-use plimsoll::{Plimsoll, client};
 use proptest::prelude::*;
 use records::{
     Gather, Newer, Stamped, at_ms, batch, batches, cuts, end_of, evaluate_all, executor, full_registry, id_made_at_ms,
@@ -259,9 +259,12 @@ impl Thunk for Held {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_takes_long_holds_up_only_who_reads_what_it_writes() {
-    for replicas in [1, 3] {
+    for (replicas, groups) in [(1, 1), (3, 1), (1, 2), (3, 3)] {
         IS_OPEN.store(false, Ordering::Release);
-        let builder = Plimsoll::builder().replicas(replicas).thunk::<Held>();
+        let builder = crate::shape::builder()
+            .replicas(replicas)
+            .groups(groups)
+            .thunk::<Held>();
         let database = builder.deadline(Duration::from_secs(60)).open().await.unwrap();
         let increment = |key: &str| Increment {
             key: key.into(),

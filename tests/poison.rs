@@ -96,7 +96,7 @@ fn has_groups(folder: &Path) -> bool {
 
 async fn open(folder: &Path) -> Plimsoll {
     let groups = if has_groups(folder) { 4 } else { 1 };
-    let builder = Plimsoll::builder()
+    let builder = crate::shape::builder()
         .replicas(3)
         .groups(groups)
         .folder(folder)
@@ -118,7 +118,12 @@ async fn process() {
         return;
     };
     if task == "lack" {
-        let opened = Plimsoll::builder().replicas(3).groups(4).folder(folder).open().await;
+        let opened = crate::shape::builder()
+            .replicas(3)
+            .groups(4)
+            .folder(folder)
+            .open()
+            .await;
         return opened.err().into_iter().for_each(|error| println!("{error}"));
     }
     let database = open(Path::new(&folder)).await;

@@ -59,7 +59,7 @@ impl Thunk for Slow {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn while_a_thunk_runs_for_long_snapshots_are_read_and_dry_runs_made() {
-    let database = Plimsoll::builder()
+    let database = crate::shape::builder()
         .replicas(3)
         .thunk::<Slow>()
         .evaluation_threads(2)
@@ -119,14 +119,14 @@ async fn while_a_thunk_runs_for_long_snapshots_are_read_and_dry_runs_made() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_of_a_process_show_their_callers_in_every_snapshot_what_they_have_written() {
     for replicas in [1, 3] {
-        let database = Plimsoll::builder().replicas(replicas).open().await;
+        let database = crate::shape::builder().replicas(replicas).open().await;
         read_each_write(database.expect("threads and memory")).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_of_a_transaction_that_was_just_answered_is_its_outcome() {
-    let database = Plimsoll::builder()
+    let database = crate::shape::builder()
         .replicas(3)
         .open()
         .await
@@ -160,7 +160,7 @@ async fn read_each_write(database: Plimsoll) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_that_is_not_evaluated_yet_is_waited_for() {
-    let database = Plimsoll::builder()
+    let database = crate::shape::builder()
         .replicas(3)
         .open()
         .await
@@ -181,7 +181,7 @@ async fn a_snapshot_that_is_not_evaluated_yet_is_waited_for() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_has_stopped_is_not_read() {
-    let database = Plimsoll::builder()
+    let database = crate::shape::builder()
         .replicas(3)
         .open()
         .await
@@ -213,7 +213,7 @@ async fn a_replica_that_has_stopped_is_not_read() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_of_much_goes_on_from_page_to_page_while_others_write() {
     const ENTRIES: usize = 2_000;
-    let database = Plimsoll::builder()
+    let database = crate::shape::builder()
         .replicas(3)
         .open()
         .await
@@ -273,7 +273,7 @@ impl Thunk for Endless {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_that_does_not_end_keeps_nobody_from_writing_and_reading() {
-    let builder = Plimsoll::builder().thunk::<Endless>();
+    let builder = crate::shape::builder().thunk::<Endless>();
     let database = builder.open().await.expect("a thread and memory");
     let trying = database.dry_run(&Endless);
     assert!(timeout(Duration::from_millis(200), trying).await.is_err());
@@ -292,7 +292,7 @@ async fn a_dry_run_that_does_not_end_keeps_nobody_from_writing_and_reading() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_query_of_too_many_keys_is_refused_at_once_with_the_limit() {
-    let database = Plimsoll::builder().open().await.expect("a thread and memory");
+    let database = crate::shape::builder().open().await.expect("a thread and memory");
     let keys = Query::keys(vec![Key::from("a"); QUERY_PARTS_MAX + 1]);
     let refused = database.read(ReadMode::Strict, keys).await.expect_err("it is too much");
     assert!(matches!(
@@ -342,7 +342,7 @@ impl Thunk for Move {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_of_two_tables_come_one_after_the_other_as_they_were_at_one_moment() {
-    let builder = Plimsoll::builder().replicas(3).thunk::<Move>();
+    let builder = crate::shape::builder().replicas(3).thunk::<Move>();
     let database = builder.open().await.expect("threads and memory");
     let all: Vec<_> = (0..ROWS).collect();
     for part in all.chunks(1_000) {
@@ -446,7 +446,14 @@ fn runs_with(folder: &Path, content: &[u8]) -> Vec<PathBuf> {
         let bytes = fs::read(path).unwrap_or_default();
         path.extension().is_some_and(|name| name == "run") && bytes.windows(content.len()).any(|part| part == content)
     };
-    files.filter(holds).collect()
+    let all = files.flat_map(|path| {
+        if path.is_dir() {
+            runs_with(&path, content)
+        } else {
+            vec![path]
+        }
+    });
+    all.filter(holds).collect()
 }
 
 /// Flips the bytes of this in a file.

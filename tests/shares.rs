@@ -39,7 +39,7 @@ async fn a_client_with_much_to_write_gets_no_error_and_neither_do_others() {
         let handle = (1..=3).fold(Plimsoll::remote(credentials), |handle, node| {
             handle.node(node, cluster.address(node))
         });
-        clients.push(handle.open().await.unwrap());
+        clients.push(handle.deadline(crate::loopback::PATIENCE).open().await.unwrap());
     }
     let [large, small] = [clients[0].clone(), clients[1].clone()];
     let is_done = Arc::new(AtomicBool::new(false));

@@ -193,7 +193,7 @@ async fn balance(database: &Plimsoll) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_versions_of_one_thunk_are_evaluated_side_by_side_and_old_records_after_the_upgrade() {
     let folder = Folder::new("versions");
-    let database = Plimsoll::builder()
+    let database = crate::shape::builder()
         .replicas(3)
         .folder(&folder.0)
         .thunk::<Deposit>()
@@ -209,7 +209,7 @@ async fn two_versions_of_one_thunk_are_evaluated_side_by_side_and_old_records_af
 
     drop(database);
     let database = reopened(|| {
-        Plimsoll::builder()
+        crate::shape::builder()
             .replicas(3)
             .folder(&folder.0)
             .thunk::<Deposit>()
@@ -240,7 +240,7 @@ async fn reopened(builder: impl Fn() -> plimsoll::runtime::Builder) -> Plimsoll 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thunk_is_registered_while_the_database_runs() {
-    let database = Plimsoll::builder()
+    let database = crate::shape::builder()
         .replicas(3)
         .open()
         .await

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn open(replicas: u32) -> Plimsoll {
-    let builder = Plimsoll::builder().replicas(replicas);
+    let builder = crate::shape::builder().replicas(replicas);
     builder.open().await.expect("threads and memory")
 }
 
@@ -283,7 +283,7 @@ async fn flush(database: &Plimsoll) {
 async fn a_watch_from_before_a_restart_of_all_replicas_misses_nothing_or_is_told_to_scan() {
     let folder = std::env::temp_dir().join(format!("plimsoll-rewatch-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&folder);
-    let open = || Plimsoll::builder().replicas(3).folder(&folder).open();
+    let open = || crate::shape::builder().replicas(3).folder(&folder).open();
     // Of the versions that were flushed, a restart leaves the newest of each key.
     for is_flushed in [false, true] {
         let database = open().await.expect("a folder of its own");
@@ -319,7 +319,7 @@ async fn a_watch_from_before_a_restart_of_all_replicas_misses_nothing_or_is_told
 async fn a_watch_goes_on_after_the_folder_was_closed_and_opened_again() {
     let folder = std::env::temp_dir().join(format!("plimsoll-watch-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&folder);
-    let open = || Plimsoll::builder().replicas(3).folder(&folder).open();
+    let open = || crate::shape::builder().replicas(3).folder(&folder).open();
     let database = open().await.expect("a folder of its own");
     let range = KeyRange::prefix("k/".into());
     let (_, start) = scan(&database, &range).await;

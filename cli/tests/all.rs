@@ -1,6 +1,8 @@
 //! The tests of the command line, in one program so that they are linked once.
 //! `cargo test -p plimsoll-cli --test all backup::` runs those of `backup.rs`.
 
+#[path = "../../tests/shape/mod.rs"]
+mod shape;
 mod support;
 
 mod arguments;

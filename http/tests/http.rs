@@ -6,6 +6,8 @@ mod batch;
 mod grouped;
 mod overview;
 mod semantics;
+#[path = "../../tests/shape/mod.rs"]
+mod shape;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -83,7 +85,7 @@ impl Service {
     async fn new(access: Access) -> Self {
         match grouped::open().await {
             Some(database) => Self::of(database, access).await,
-            None => Self::of(Plimsoll::builder().thunk::<Greet>().open().await.unwrap(), access).await,
+            None => Self::of(crate::shape::builder().thunk::<Greet>().open().await.unwrap(), access).await,
         }
     }
 
@@ -448,7 +450,7 @@ async fn a_token_with_a_name_is_counted_and_keeps_to_its_limits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn operators_see_how_large_each_table_is_on_disk() {
     let folder = tempfile::tempdir().unwrap();
-    let database = Plimsoll::builder().folder(folder.path()).open().await.unwrap();
+    let database = crate::shape::builder().folder(folder.path()).open().await.unwrap();
     let service = Service::of(database, Access::Open).await;
     // A flush comes within some seconds of writes.
     let row = "/v1/kv/6f72646572730001?hex=true";
@@ -457,7 +459,7 @@ async fn operators_see_how_large_each_table_is_on_disk() {
             assert_eq!(service.asked("PUT", row, "", &[7; 10_000]).await.status, 200);
             let status = service.get("/status").await.json();
             match status["nodes"][0]["tables"].as_array() {
-                Some(tables) if !tables.is_empty() => break tables.clone(),
+                Some(tables) if tables.iter().any(|one| !one["table"].is_null()) => break tables.clone(),
                 _ => sleep(Duration::from_millis(100)).await,
             }
         }

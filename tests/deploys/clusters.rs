@@ -73,7 +73,14 @@ async fn adding_a_node_that_lacks_a_thunk_names_the_thunk() {
     let cluster = Cluster::new("joiner-lacks-code", 4);
     let nodes = three(&cluster, NodeBuilder::thunk::<Pay>).await;
     pay_thousand(&nodes[0]).await;
-    let join = async || nodes[0].change_members(1, Change::Join(NodeId::new(4))).await;
+    let join = async || {
+        let node = NodeId::new(4);
+        let change = match crate::shape::groups() {
+            1 => Change::Join(node),
+            _ => Change::JoinZone { joins: node, zone: 1 },
+        };
+        nodes[0].change_members(1, change).await
+    };
     let lacking = node(&cluster, 4).open().await.unwrap();
     soon(async || {
         join()

@@ -43,7 +43,10 @@ pub(super) fn second(tx: &mut Evaluation<'_>, amount: u64) -> Result<u64, Abort>
 }
 
 pub(super) fn embedded(folder: &Path, replicas: u32) -> Builder {
-    Plimsoll::builder().replicas(replicas).folder(folder).deadline(PATIENCE)
+    crate::shape::builder()
+        .replicas(replicas)
+        .folder(folder)
+        .deadline(PATIENCE)
 }
 
 /// Pays 100 ten times, and returns the last payment.

@@ -22,6 +22,10 @@ async fn short_lives_add_no_files_and_do_not_move_time() {
         let mut files = files(folder.path());
         // Each flush leaves a run with its outcomes, until their ids expire.
         files.retain(|path, bytes| !(path.extension().is_some_and(|kind| kind == "run") && *bytes < 1024));
-        assert!(files.len() < 20 && files.values().sum::<u64>() < 64 << 20, "{files:#?}");
+        let files_max = 20 * crate::shape::groups() as usize;
+        assert!(
+            files.len() < files_max && files.values().sum::<u64>() < 64 << 20,
+            "{files:#?}"
+        );
     }
 }

@@ -27,7 +27,7 @@ fn merge(tx: &mut Evaluation<'_>, more: HashMap<String, HashSet<u32>>) -> Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hash_maps_and_sets_are_the_same_in_rows_arguments_and_outputs() {
-    let db = Plimsoll::builder()
+    let db = crate::shape::builder()
         .replicas(3)
         .thunk::<Merge>()
         .evaluate_twice()

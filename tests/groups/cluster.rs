@@ -44,7 +44,7 @@ impl<const BUILD: i64> Thunk for Mark<BUILD> {
 }
 
 /// So many groups, each on nodes of its own. One further node has an address.
-fn cluster(name: &str, groups: u32, replicas: u32) -> Cluster {
+pub(super) fn cluster(name: &str, groups: u32, replicas: u32) -> Cluster {
     let divided = Plimsoll::cluster()
         .groups(groups)
         .replicas(replicas)

@@ -13,6 +13,7 @@ mod evaluation;
 mod map;
 mod moves;
 mod open;
+mod safeguards;
 
 use plimsoll::groups::Rule;
 use plimsoll::prelude::*;

@@ -31,7 +31,7 @@ impl Drop for Cluster {
 impl Cluster {
     /// Of a test with this name, so many nodes.
     pub(crate) fn new(name: &str, nodes: usize) -> Self {
-        Self::begun(name, nodes, 3, Plimsoll::cluster())
+        Self::begun(name, nodes, 3, crate::shape::cluster(3))
     }
 
     /// The same with so many first members, and with these groups.

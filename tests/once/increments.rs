@@ -10,7 +10,7 @@ const IDS: usize = 100;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_increments_are_submitted_twice_at_once_at_three_replicas_and_come_to_a_hundred() {
-    let database = Plimsoll::builder().replicas(3).open().await.unwrap();
+    let database = crate::shape::builder().replicas(3).open().await.unwrap();
     let submit = |id| {
         let database = database.clone();
         tokio::spawn(async move { add_one(&database, id).await.unwrap() })

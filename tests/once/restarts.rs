@@ -27,7 +27,7 @@ impl Scratch {
     }
 
     async fn open(&self) -> Plimsoll {
-        let builder = Plimsoll::builder().replicas(3).folder(&self.0);
+        let builder = crate::shape::builder().replicas(3).folder(&self.0);
         builder.open().await.unwrap()
     }
 }

@@ -35,7 +35,7 @@ fn abort(error: SubmitError) -> Abort {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_after_the_window_is_refused_as_expired_and_one_before_is_told_of_the_first_end() {
-    let database = Plimsoll::builder().replicas(3).open().await.unwrap();
+    let database = crate::shape::builder().replicas(3).open().await.unwrap();
     // One that is about to leave the window, if it comes in at all on a slow machine.
     let (told, tries) = 'first: {
         for tries in 1.. {
@@ -85,7 +85,7 @@ async fn a_retry_after_the_window_is_refused_as_expired_and_one_before_is_told_o
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_id_of_long_ago_is_refused_though_it_was_never_seen() {
-    let database = Plimsoll::builder().replicas(3).open().await.unwrap();
+    let database = crate::shape::builder().replicas(3).open().await.unwrap();
     let id = made_at(now_ms() - 2 * WINDOW_MS);
     for _ in 0..3 {
         let error = add_one(&database, id).await.unwrap_err();
@@ -97,7 +97,7 @@ async fn an_id_of_long_ago_is_refused_though_it_was_never_seen() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_id_of_the_far_future_is_refused_and_one_of_a_clock_that_is_a_little_ahead_has_one_effect() {
-    let database = Plimsoll::builder().replicas(3).open().await.unwrap();
+    let database = crate::shape::builder().replicas(3).open().await.unwrap();
     let limit_ms = ID_AHEAD_MAX.as_millis() as u64;
     let far = made_at(now_ms() + 10 * limit_ms);
     for _ in 0..3 {

@@ -21,7 +21,7 @@ async fn all_at_once<T: Thunk>(database: &Plimsoll, thunks: &[T]) -> Vec<Committ
 }
 
 async fn three_replicas() -> Plimsoll {
-    let builder = Plimsoll::builder().replicas(3).registry(registry());
+    let builder = crate::shape::builder().replicas(3).registry(registry());
     builder.deadline(PATIENCE).open().await.unwrap()
 }
 
@@ -110,7 +110,12 @@ async fn five_thousand_rows_are_read_and_written_in_one_transaction() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ids_keep_their_outcomes_when_the_log_is_replayed() {
     let folder = tempfile::tempdir().unwrap();
-    let open = || Plimsoll::builder().registry(registry()).folder(folder.path()).open();
+    let open = || {
+        crate::shape::builder()
+            .registry(registry())
+            .folder(folder.path())
+            .open()
+    };
     let database = open().await.unwrap();
     let before = all_at_once(&database, &Vec::from_iter((0..16).map(insert))).await;
     database.shutdown().await;

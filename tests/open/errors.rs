@@ -93,7 +93,7 @@ fn drain(tx: &mut Evaluation<'_>, rows: u64, is_backward: bool) -> Result<u64, A
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scan_costs_what_it_reads_after_any_number_of_writes_and_deletions() {
-    let builder = Plimsoll::builder().thunks::<(Append, AppendDeclared, Drain)>();
+    let builder = crate::shape::builder().thunks::<(Append, AppendDeclared, Drain)>();
     let database = builder.deadline(crate::loopback::PATIENCE).open().await.unwrap();
     let cost = async |rows| database.dry_run(&append(rows)).await.unwrap().cost;
     let (of_400, of_800) = (cost(400).await, cost(800).await);
@@ -213,7 +213,7 @@ fn take_unreadable(_tx: &mut Evaluation<'_>, what: Unreadable) -> Result<u8, Abo
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_argument_whose_deserialize_panics_is_an_error_of_the_call() {
-    let database = Plimsoll::builder().thunk::<TakeUnreadable>().open().await.unwrap();
+    let database = crate::shape::builder().thunk::<TakeUnreadable>().open().await.unwrap();
     let thunk = take_unreadable(Unreadable(1));
     let mut json = serde_json::Deserializer::from_str(r#"{"what": 1}"#);
     let mut json = <dyn erased_serde::Deserializer>::erase(&mut json);

@@ -68,7 +68,7 @@ impl Method {
     pub(super) const ALL: [Self; 3] = [Self::Open, Self::Groups, Self::Unwrapped];
 
     pub(super) async fn open(self) -> Plimsoll {
-        let builder = Plimsoll::builder().deadline(crate::loopback::PATIENCE);
+        let builder = crate::shape::builder().deadline(crate::loopback::PATIENCE);
         let builder = match self {
             Self::Open => builder.registry(registry()),
             Self::Groups => builder.registry(registry()).groups(2),

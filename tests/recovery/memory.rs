@@ -11,9 +11,20 @@ use crate::loopback::PATIENCE;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writers_of_more_than_the_budget_wait_for_flushes_and_the_records_stay_within_their_share() {
+    write_beyond_the_budget(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_share_one_budget_for_their_records() {
+    write_beyond_the_budget(3).await;
+}
+
+async fn write_beyond_the_budget(groups: u32) {
     let folder = tempfile::tempdir().unwrap();
-    let builder = Plimsoll::builder().folder(folder.path().join("db")).deadline(PATIENCE);
-    let database = builder.memory(MEMORY_BYTES_MIN).open().await.unwrap();
+    let builder = crate::shape::builder()
+        .folder(folder.path().join("db"))
+        .deadline(PATIENCE);
+    let database = builder.groups(groups).memory(MEMORY_BYTES_MIN).open().await.unwrap();
     let write = async |writer: usize| {
         for _ in 0..3 {
             let put = Put {
@@ -36,7 +47,7 @@ async fn writers_of_more_than_the_budget_wait_for_flushes_and_the_records_stay_w
 
 #[tokio::test]
 async fn a_budget_that_is_too_small_for_its_replicas_is_refused() {
-    let refused = Plimsoll::builder()
+    let refused = crate::shape::builder()
         .replicas(3)
         .memory(256 << 20)
         .open()

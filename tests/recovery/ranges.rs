@@ -17,7 +17,7 @@ fn deleting(prefix: &str) -> DeleteRange {
 async fn a_range_beyond_the_cost_of_a_transaction_is_deleted_at_once_and_for_good() {
     let folder = tempfile::tempdir().unwrap();
     let open = async || {
-        Plimsoll::builder()
+        crate::shape::builder()
             .replicas(3)
             .folder(folder.path().join("db"))
             .deadline(PATIENCE)
@@ -79,7 +79,7 @@ async fn a_range_beyond_the_cost_of_a_transaction_is_deleted_at_once_and_for_goo
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_deletes_only_within_its_scope_and_groups_refuse() {
-    let database = Plimsoll::builder().open().await.unwrap();
+    let database = crate::shape::builder().open().await.unwrap();
     fill(&database, "orders/", 5, 1).await;
     fill(&database, "people/", 5, 1).await;
     let mut shop: Client = "shop".parse().unwrap();
@@ -91,7 +91,7 @@ async fn a_client_deletes_only_within_its_scope_and_groups_refuse() {
     shop.submit(&deleting("orders/")).await.unwrap();
     assert_eq!(count(&database, "").await, 5);
 
-    let grouped = Plimsoll::builder().groups(2).open().await.unwrap();
+    let grouped = crate::shape::builder().groups(2).open().await.unwrap();
     let keys = (0..20).flat_map(|number| [format!("orders/{number}"), format!("people/{number}")]);
     let entries = keys.map(|key| (key.as_str().into(), "x".into())).collect();
     grouped.submit(&plimsoll::thunk::Put { entries }).await.unwrap();

@@ -134,7 +134,7 @@ fn a_journal_larger_than_the_budget_is_replayed_in_slices_without_its_thunk() {
 async fn callers_that_leave_their_outputs_stop_nobody_and_get_them_later() {
     for groups in [1, 3] {
         let folder = tempfile::tempdir().unwrap();
-        let builder = Plimsoll::builder()
+        let builder = crate::shape::builder()
             .folder(folder.path().join("db"))
             .groups(groups)
             .thunk::<Amplify>();

@@ -3,8 +3,6 @@
 use std::fs;
 use std::path::Path;
 
-use plimsoll::Plimsoll;
-
 use super::{count, fill};
 
 fn browse(folder: &Path) {
@@ -19,12 +17,12 @@ async fn a_browsed_directory_is_empty_and_a_browsed_database_opens() {
     let root = tempfile::tempdir().unwrap();
     let folder = root.path().join("db");
     browse(&folder);
-    let database = Plimsoll::builder().folder(&folder).open().await.unwrap();
+    let database = crate::shape::builder().folder(&folder).open().await.unwrap();
     fill(&database, "row/", 50, 20).await;
     database.shutdown().await;
     browse(&folder.join("replica-1"));
     fs::write(folder.join("replica-1.zip"), "a copy").unwrap();
-    let database = Plimsoll::builder().folder(&folder).open().await.unwrap();
+    let database = crate::shape::builder().folder(&folder).open().await.unwrap();
     assert_eq!(count(&database, "row/").await, 50);
     database.shutdown().await;
 }

@@ -45,7 +45,7 @@ async fn client(database: Plimsoll, number: u64, staging: Staging) -> u32 {
 }
 
 async fn turn_the_ring(mut staging: Staging) -> u32 {
-    let builder = Plimsoll::builder().replicas(3).thunk::<PutNumbers>();
+    let builder = crate::shape::builder().replicas(3).thunk::<PutNumbers>();
     let database = builder
         .deadline(std::time::Duration::from_secs(120))
         .open()

@@ -78,7 +78,7 @@ async fn one_that_had_reserved_is_started_again_in_any_way_and_takes_effect_once
 async fn many_are_started_twice_at_once_from_two_handles_and_each_takes_effect_once() {
     const EACH: u64 = 40;
     // Reservations that hold for no time help nobody: how long that takes is not what is shown.
-    let builder = Plimsoll::builder().replicas(3).thunk::<PutNumbers>();
+    let builder = crate::shape::builder().replicas(3).thunk::<PutNumbers>();
     let database = builder.deadline(Duration::from_secs(60)).open().await.unwrap();
     let start = |id, staging: Staging| {
         let other = database.clone();

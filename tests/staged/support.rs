@@ -7,7 +7,7 @@ use plimsoll::transaction::{Abort, Footprint};
 use serde::{Deserialize, Serialize};
 
 pub(crate) async fn database() -> Plimsoll {
-    let builder = Plimsoll::builder().replicas(3).thunk::<PutNumbers>();
+    let builder = crate::shape::builder().replicas(3).thunk::<PutNumbers>();
     builder.open().await.unwrap()
 }
 

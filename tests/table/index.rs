@@ -90,7 +90,7 @@ fn user(email: Option<&str>, cities: impl IntoIterator<Item = u8>) -> User {
 }
 
 async fn open() -> Plimsoll {
-    let builder = Plimsoll::builder().thunks::<(Save, Remove, Begin, Index, SaveFor, Seen, Sweep)>();
+    let builder = crate::shape::builder().thunks::<(Save, Remove, Begin, Index, SaveFor, Seen, Sweep)>();
     builder.open().await.unwrap()
 }
 
@@ -178,7 +178,7 @@ async fn rows_that_are_older_than_an_index_get_their_entries() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_groups_a_row_that_has_ended_is_not_seen() {
-    let builder = Plimsoll::builder().groups(2).thunks::<(SaveFor, Seen)>();
+    let builder = crate::shape::builder().groups(2).thunks::<(SaveFor, Seen)>();
     let database = builder.open().await.unwrap();
     for (id, lasts_ms) in [(1, -60_000), (2, 600_000), (3, -1), (4, -60_000), (5, 600_000)] {
         database.submit(&save_for(id, lasts_ms)).await.unwrap();

@@ -49,7 +49,7 @@ use also_with_groups;
 
 /// A builder whose calls outlast a loaded machine.
 fn builder() -> plimsoll::runtime::Builder {
-    Plimsoll::builder()
+    crate::shape::builder()
         .groups(GROUPS.get())
         .deadline(Duration::from_secs(60))
 }

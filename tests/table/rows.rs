@@ -103,7 +103,7 @@ impl Thunk for Clamp {
 }
 
 pub(crate) async fn open() -> Plimsoll {
-    let builder = Plimsoll::builder().replicas(1).thunk::<Sell>().thunk::<Reach>();
+    let builder = crate::shape::builder().replicas(1).thunk::<Sell>().thunk::<Reach>();
     builder.thunk::<Clamp>().open().await.expect("threads and memory")
 }
 

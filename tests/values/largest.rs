@@ -1,13 +1,12 @@
 //! The largest value there can be goes the whole way.
 
-use plimsoll::Plimsoll;
 use plimsoll::key::{Key, Value};
 use plimsoll::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use plimsoll::thunk::{Get, Put};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_value_is_put_under_the_longest_key_and_got() {
-    let database = Plimsoll::builder().replicas(1).open().await;
+    let database = crate::shape::builder().replicas(1).open().await;
     let database = database.expect("threads and memory");
     let (key, value) = (Key::new([b'k'; KEY_BYTES_MAX]), Value::new(vec![7; VALUE_BYTES_MAX]));
     let entries = vec![(key.clone(), value.clone())];

@@ -1,6 +1,5 @@
 //! The deepest evaluation that there can be, on the stack of a replica.
 
-use plimsoll::Plimsoll;
 use plimsoll::limits::{CALLS_NESTED_MAX, VALUE_NESTING_MAX};
 use plimsoll::thunk::{Evaluation, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
@@ -43,7 +42,7 @@ impl Thunk for Dig {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_most_calls_within_each_other_at_the_deepest_value_fit_on_the_stack_of_a_replica() {
-    let database = Plimsoll::builder().replicas(1).thunk::<Dig>().open().await;
+    let database = crate::shape::builder().replicas(1).thunk::<Dig>().open().await;
     let database = database.expect("threads and memory");
     // The arguments are a struct around the tree, and the output an option.
     let tree = chain(VALUE_NESTING_MAX - 1);

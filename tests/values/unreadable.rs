@@ -1,6 +1,5 @@
 //! Types that write what they cannot read: refused when they are written, wherever that is.
 
-use plimsoll::Plimsoll;
 use plimsoll::codec::{EncodeError, decode_value, encode_value};
 use plimsoll::key::Key;
 use plimsoll::runtime::SubmitError;
@@ -191,7 +190,10 @@ impl Thunk for Answer {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_thunk_writes_or_gives_and_nobody_could_read_aborts_it() {
-    let builder = Plimsoll::builder().replicas(1).thunk::<PutSparse>().thunk::<Answer>();
+    let builder = crate::shape::builder()
+        .replicas(1)
+        .thunk::<PutSparse>()
+        .thunk::<Answer>();
     let database = builder.open().await.expect("threads and memory");
     for in_table in [true, false] {
         let refused = database.submit(&PutSparse { in_table, note: None }).await;

@@ -165,7 +165,9 @@ impl Cluster {
     pub(crate) async fn start_with(&mut self, node: u32, members: &[u32], settings: &str, says: &str) {
         if !std::mem::replace(&mut self.has_begun, true) {
             let folder = |member: &u32| (*member, self.folder.path().join(format!("data-{member}")));
-            Plimsoll::begin(members.iter().map(folder)).unwrap();
+            crate::shape::cluster(members.len())
+                .begin(members.iter().map(folder))
+                .unwrap();
         }
         let peers = members.iter().filter(|peer| **peer != node);
         let peers: Vec<String> = peers

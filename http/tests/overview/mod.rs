@@ -52,7 +52,7 @@ fn fill(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
 async fn it_has_every_member_table_and_job_but_none_of_their_data() {
     let folder = tempfile::tempdir().unwrap();
     let builder = || {
-        Plimsoll::builder()
+        crate::shape::builder()
             .replicas(3)
             .folder(folder.path())
             .thunks::<(Fill, Remind)>()

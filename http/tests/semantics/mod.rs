@@ -212,7 +212,7 @@ async fn only_pages_of_listed_origins_and_of_the_node_itself_write() {
     let tokens = Access::Tokens(format!("writer {token}").parse().unwrap());
     for access in [Access::Open, Access::Machine, tokens] {
         let is_machine = matches!(access, Access::Machine);
-        let database = Plimsoll::builder().open().await.unwrap();
+        let database = crate::shape::builder().open().await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let api = Api::new(database.clone()).allow_origins([listed.parse().unwrap()]);
@@ -389,7 +389,7 @@ fn place(tx: &mut Evaluation<'_>, number: i32) -> Result<(), Abort> {
 }
 
 async fn with_orders() -> Service {
-    let builder = Plimsoll::builder().thunk::<Place>().table(Order::TABLE);
+    let builder = crate::shape::builder().thunk::<Place>().table(Order::TABLE);
     let database = builder.open().await.unwrap();
     for number in [-7, 3] {
         database.submit(&place(number)).await.unwrap();

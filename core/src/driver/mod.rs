@@ -64,6 +64,7 @@ mod reader;
 #[cfg(test)]
 mod reader_tests;
 mod refusals;
+mod released;
 mod replica;
 mod shape;
 mod share;

@@ -207,12 +207,7 @@ impl Pipeline {
         lane.speculations.abandon_all();
     }
 
-    /// Adds a batch of the root group that the driver hands out.
-    pub fn push(&self, batch: Arc<Batch>) {
-        self.hand_out(GroupId::ROOT, batch, &[]);
-    }
-
-    /// The same for any group, so that helpers see it while the worker is held up.
+    /// Adds a batch that the driver hands out, so that helpers see it while the worker is held up.
     pub(super) fn hand_out(&self, group: GroupId, batch: Arc<Batch>, void: &[Timestamp]) {
         let mut line = self.line();
         line.lane(group).push(batch, void);

@@ -124,7 +124,7 @@ pub enum Effect<C> {
 /// Drives one process.
 #[derive(Debug)]
 pub struct Driver<C> {
-    host: Host,
+    pub(super) host: Host,
     /// The node of the root group.
     node: Node,
     /// What the host is told after the present input, and its effects until they are routed.
@@ -240,11 +240,6 @@ impl<C: Caller> Driver<C> {
     /// The protocol core, for inspection.
     pub fn node(&self) -> &Node {
         &self.node
-    }
-
-    /// The groups beside the root group, for inspection; none in a cluster without groups.
-    pub fn host(&self) -> Option<&Host> {
-        self.host.is_divided.then_some(&self.host)
     }
 
     /// The nodes of all groups, from that of the root group on, for inspection.

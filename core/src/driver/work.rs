@@ -11,7 +11,7 @@ use crate::key::Value;
 use crate::limits::COSTLY_FROM;
 use crate::protocol::host::{News, Task};
 use crate::protocol::message::ReadId;
-use crate::protocol::{Divergence, Input, SyncMark};
+use crate::protocol::{Divergence, SyncMark};
 use crate::query::Query;
 use crate::store::Space;
 use crate::store::versions::{Flush, Flushed};
@@ -188,18 +188,6 @@ pub enum Report {
     Agenda(Agenda),
     /// A dry run has its result, or has missed something.
     Trial(RequestId, Box<Trial>),
-}
-
-impl Report {
-    /// The form in which shells know the news of the root group. Its flushes are in [`Pressure`].
-    pub(super) fn of_root(news: News, prices: &mut Prices) -> Option<Self> {
-        match news {
-            News::Node(Input::Evaluated(evaluated)) => Some(Self::Evaluated(evaluated, std::mem::take(prices))),
-            News::Node(Input::ChunkTaken(taken)) => Some(Self::ChunkTaken(taken)),
-            News::Node(Input::Restored { bound }) => Some(Self::Restored(bound)),
-            _ => None,
-        }
-    }
 }
 
 /// How short of memory and of disk space the versions of a replica are.

@@ -277,15 +277,7 @@ impl<S: ReplicaState> Worker<S> {
         all
     }
 
-    /// Simulates that the first record of a batch takes long: the worker is at this record until it
-    /// gets the batch. Returns `false` if the record is not to be evaluated, or if a helper
-    /// evaluates or has evaluated it. For simulators.
-    #[cfg(feature = "planted")]
-    pub fn hold(&self, batch: &Arc<crate::handoff::Batch>) -> bool {
-        self.hold_in(GroupId::ROOT, batch)
-    }
-
-    /// The same in any group.
+    /// [`Worker::hold`] in any group.
     #[cfg(feature = "planted")]
     pub(crate) fn hold_in(&self, group: GroupId, batch: &crate::handoff::Batch) -> bool {
         let pipeline = self.shared.pipeline();

@@ -67,8 +67,8 @@ fn acknowledgements_and_promises_are_not_hurried_to_a_node_that_does_not_wait() 
         frames += sent(&cluster) - before;
         cluster.run_until_ms(at_ms + 21);
     }
-    // For each a promise and an acknowledgement to the first node, and now and then a quiet tick.
-    assert!(frames <= 32, "{frames} frames for ten transactions");
+    // For each one frame to the first node, and now and then a quiet tick.
+    assert!(frames <= 16, "{frames} frames for ten transactions");
 }
 
 #[test]

@@ -62,6 +62,8 @@ async fn jobs_that_contend_over_groups_all_run_after_a_restart_without_a_write()
     until("the jobs run", async || waiting().await.unwrap().is_empty()).await;
     let failed = database.rows(ReadMode::Strict, FAILURES, Scan::forward(FAILURES.all(), 1));
     assert_eq!((balances(&database).await.len(), failed.await.unwrap()), (61, vec![]));
+    let records = database.replicas().await[0].counters.submitted;
+    assert!(records < 60 * 10, "{records} records");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -170,7 +170,9 @@ def place_of(test):
 def passes(test, programs, number):
     """Whether this one test passes with this fault in force. What it says is kept."""
     is_script = test.endswith(".sh")
-    command = ["bash", test] if is_script else [programs[place_of(test)], test.split("::")[1], "--nocapture"]
+    name = test.split("::")[-1]
+    # The names of other tests may begin with this one.
+    command = ["bash", test] if is_script else [programs[place_of(test)], name, f"--skip={name}_", "--nocapture"]
 
     def bound():
         resource.setrlimit(resource.RLIMIT_AS, (FAULT_MEMORY_BYTES, FAULT_MEMORY_BYTES))

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use plimsoll::client;
 use plimsoll::driver::{Budget, Done, Policy, Report, Work, Worker};
+use plimsoll::groups::{GroupId, GroupMap, Layout, Rule};
 use plimsoll::id::NodeId;
 use plimsoll::limits::MEMORY_BYTES_MIN;
 use plimsoll::prelude::*;
+use plimsoll::protocol::host::Task;
 use plimsoll::protocol::{Batch, SyncMark};
 use plimsoll::replica::{DiskState, Notes, ReplicaState, StateOptions};
 use plimsoll::store::disk::SimulatedDisk;
@@ -106,6 +108,35 @@ fn in_slices(worker: Worker<DiskState>, batch: Arc<Batch>) -> Vec<Settlement> {
         }
     }
     settled
+}
+
+#[test]
+fn a_replica_flushes_what_it_has_applied_while_a_record_waits_for_a_dead_group() {
+    let rules = [("", 1), ("other", 2)].map(|(prefix, group)| Rule::in_group(KeyRange::prefix(prefix.into()), group));
+    let members = |group: GroupId| vec![NodeId::new(group.number().max(1))];
+    let layout = Arc::new(Layout::new(GroupMap::new(2, rules).unwrap(), members).unwrap());
+    let state = DiskState::open(Arc::new(SimulatedDisk::new(2)), registry(), StateOptions::default()).unwrap();
+    let worker = worker(&SimulatedDisk::new(1), registry()).with_groups(&layout, [(GroupId::FIRST, state)].into());
+    let (mut worker, mut batch) = (
+        worker.unwrap(),
+        Arc::unwrap_or_clone(batch(&amplify(LARGE, 0), RECORDS)),
+    );
+    let (waiting, record) = &mut batch.records[30];
+    Arc::make_mut(record).transaction.footprint.reads.push("other".into());
+    let (below, void) = (waiting.hlc.prev(), Vec::new());
+    let (tasks, behind) = (vec![(GroupId::FIRST, Task::Evaluate { batch, void })], SyncMark(0));
+    let mut queue = VecDeque::from([Work::Groups { tasks, behind }, Work::Relieve]);
+    while let Some(work) = queue.pop_front() {
+        let mut done = Vec::<Done<()>>::new();
+        worker.step(work, &mut done).unwrap();
+        worker.follow_up(&mut done);
+        for done in done {
+            if let Done::Report(Report::Flush { flush, .. }) = done {
+                queue.push_back(Work::EndFlush(flush.write()));
+            }
+        }
+    }
+    assert_eq!(worker.states().last().unwrap().1.flushed(), below);
 }
 
 #[test]

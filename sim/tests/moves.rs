@@ -45,3 +45,13 @@ fn a_replica_that_is_deleted_early_is_caught() {
         "{violations:?}"
     );
 }
+
+/// The worker answers what it misses only after the replica has been given up.
+#[test]
+fn a_group_that_returns_to_a_slow_node_asks_for_its_contributions_again() {
+    let scenario = plimsoll_sim::bundled::load("groups-swarm", &[]).unwrap();
+    let report = plimsoll_sim::run::run("moves", &scenario, 278, &mut |_| {})
+        .unwrap()
+        .report;
+    assert!(report.violations.is_empty(), "{:?}", report.violations);
+}

@@ -202,7 +202,6 @@ impl Step<'_> {
     }
 
     pub(super) fn on_news(&mut self, group: GroupId, news: News) {
-        self.host.exchange.on_news(group, &news);
         let node = &self.host.groups[&group].node;
         match news {
             News::Deleted => self.host.group_mut(group).holding = Holding::No,

@@ -228,6 +228,7 @@ impl Host {
         observe: &mut dyn FnMut(Seen<'_>),
     ) {
         if let HostInput::News(news) = &mut input {
+            news.iter().for_each(|(group, one)| self.exchange.on_news(*group, one));
             // The worker goes on with a replica until it is told to delete it.
             news.retain(|(group, news)| self.groups[group].holds() || *news == News::Deleted);
         }

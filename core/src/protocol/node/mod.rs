@@ -377,7 +377,7 @@ impl GroupState {
             // A relay may return this node's own row. The node never learns that from others.
             return;
         }
-        self.epochs.note_learner(&row, now.monotonic);
+        self.epochs.moves.note_learner(&row, now.monotonic);
         if !self.membership().is_member(row.node) && !self.membership().is_coordinator(row.node) {
             self.counters.not_for_us += 1;
             let reconfiguration = &mut self.epochs.reconfiguration;

@@ -12,7 +12,7 @@ use super::super::placement::Placement;
 use super::super::reconfiguration::NEARLY;
 use super::super::{LogEntry, Recovered};
 use super::succession::Aim;
-use super::{Agreement, Epochs, GroupState, Node, Process};
+use super::{Agreement, GroupState, Node, Process};
 use crate::id::{Epoch, NodeId};
 use crate::lattice::Row;
 use crate::limits::CONTRIBUTIONS_KEPT_FOR;
@@ -200,15 +200,15 @@ impl GroupState {
     }
 }
 
-impl Epochs {
+impl Moves {
     /// The member that has just left, and may still have what the others lack.
     pub(super) fn leaver(&self) -> Option<NodeId> {
-        self.moves.plan.as_ref()?.leaver
+        self.plan.as_ref()?.leaver
     }
 
     /// Notes how far a node has come, if it is a learner.
     pub(super) fn note_learner(&mut self, row: &Row, now: Monotonic) {
-        let Moves { plan, learners, .. } = &mut self.moves;
+        let Self { plan, learners, .. } = self;
         let mut replacements = plan.iter().flat_map(|plan| &plan.replacements);
         if replacements.any(|(joins, _)| *joins == row.node) {
             let learner = Learner {

@@ -207,7 +207,8 @@ impl GroupState {
 
     /// The other nodes that hold the data, ascending.
     pub(super) fn other_members(&self) -> Vec<NodeId> {
-        let members = self.membership().members.iter().copied().chain(self.epochs.leaver());
+        let leaver = self.epochs.moves.leaver();
+        let members = self.membership().members.iter().copied().chain(leaver);
         let mut others: Vec<_> = members.filter(|member| *member != self.config.id).collect();
         others.sort_unstable();
         others

@@ -170,9 +170,7 @@ def place_of(test):
 def passes(test, programs, number):
     """Whether this one test passes with this fault in force. What it says is kept."""
     is_script = test.endswith(".sh")
-    name = test.split("::")[-1]
-    # The names of other tests may begin with this one.
-    command = ["bash", test] if is_script else [programs[place_of(test)], name, f"--skip={name}_", "--nocapture"]
+    command = ["bash", test] if is_script else [programs[place_of(test)], test.split("::")[1], "--nocapture"]
 
     def bound():
         resource.setrlimit(resource.RLIMIT_AS, (FAULT_MEMORY_BYTES, FAULT_MEMORY_BYTES))
@@ -195,7 +193,8 @@ def passes(test, programs, number):
         # Nodes that it has started may outlive it.
         with contextlib.suppress(ProcessLookupError):
             os.killpg(running.pid, signal.SIGKILL)
-    is_run = is_script or "test result: ok. 1 passed" in said.read_text(errors="replace")
+    # The name may select its twin with groups too.
+    is_run = is_script or bool(re.search(r"test result: ok\. [1-9]", said.read_text(errors="replace")))
     return running.wait() == 0 and is_run
 
 

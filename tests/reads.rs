@@ -500,9 +500,15 @@ async fn what_a_node_with_damaged_versions_cannot_read_is_read_from_another_one(
     runs.iter().for_each(|run| damage(run, &marker));
     nodes.insert(0, cluster.open(1).await);
 
-    // Its own handle asks nobody else.
+    // Its own handle asks no other node, but a front may ask another member of the group.
     let failed = nodes[0].read(ReadMode::Snapshot, Query::keys(["050".into()])).await;
-    assert_eq!(failed, Err(ReadError::Snapshot(SnapshotError::Failed)));
+    match failed {
+        Ok(rows) if crate::shape::groups() > 1 => assert_eq!(
+            rows.answer.keys[0].as_ref().map(|found| &found.value),
+            Some(&value(50).as_str().into())
+        ),
+        failed => assert_eq!(failed, Err(ReadError::Snapshot(SnapshotError::Failed))),
+    }
     nodes.remove(0).shutdown().await;
     nodes.insert(0, cluster.open(1).await);
 

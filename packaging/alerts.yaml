@@ -57,3 +57,7 @@ groups:
       - alert: PlimsollBackupGap
         expr: increase(plimsoll_backup_gaps_total[1h]) > 0
         annotations: { summary: "The backup has missed changes, so some moments cannot be restored" }
+      - alert: PlimsollJobsStuck
+        expr: plimsoll_jobs_failed > 0 or plimsoll_jobs_late_seconds > 60
+        for: 10m
+        annotations: { summary: "Scheduled transactions have failed or are late: `plimsoll jobs` lists them" }

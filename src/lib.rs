@@ -118,6 +118,29 @@ pub mod machinery {
 #[doc(hidden)]
 pub mod macros {
     pub use serde::{self, Deserialize, Serialize};
+
+    use crate::transaction::Abort;
+
+    /// The error of a thunk. Its own method comes before that of the trait, wherever it applies.
+    #[derive(Debug)]
+    pub struct Failed<E>(pub E);
+
+    impl<E: Into<Abort>> Failed<E> {
+        pub fn into_abort(self) -> Abort {
+            self.0.into()
+        }
+    }
+
+    pub trait Declines {
+        fn into_abort(self) -> Abort;
+    }
+
+    impl<E: Serialize + serde::de::DeserializeOwned + std::error::Error> Declines for Failed<E> {
+        fn into_abort(self) -> Abort {
+            let wrapped = self.0.source().and_then(|source| source.downcast_ref());
+            wrapped.cloned().unwrap_or_else(|| Abort::because(&self.0))
+        }
+    }
 }
 
 /// Compiles and runs the example of the README together with those of the code.

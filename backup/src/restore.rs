@@ -8,9 +8,11 @@ use futures_util::{Stream, TryStreamExt};
 use plimsoll::codec::DecodeError;
 use plimsoll::executor::KeyChange;
 use plimsoll::key::{Key, KeyRange, Value};
+
 use plimsoll::runtime::{Plimsoll, SubmitError};
 use plimsoll::thunk::{Delete, Put, Restoring, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::internal::{Administer, OwnTable, is_protected, lacks_administer};
 use tokio::time::sleep;
 
 use crate::archive::Archive;
@@ -90,7 +92,13 @@ impl Archive {
         refuse_earlier_ids(database).await?;
         // What this database's catalog says of its empty tables does not hold for the backup's.
         let own = database.scan(KeyRange::prefix(OWN.into()), usize::MAX).await?;
-        write_surely(database.clone(), own.into_iter().map(|(key, _)| (key, None)).collect()).await?;
+        for some in own.chunks(KEYS) {
+            write_surely(
+                database.clone(),
+                some.iter().map(|(key, _)| (key.clone(), None)).collect(),
+            )
+            .await?;
+        }
         let mut rows = Rows::new(database);
         let mut base = Reader::new(self, &plan.bases);
         while let Some((key, value)) = base.next().await? {
@@ -105,8 +113,20 @@ impl Archive {
             }
         }
         rows.end().await?;
+        declare_tables(database).await;
         mark(None).await?;
         Ok(Restored { at, rows: rows.count })
+    }
+}
+
+/// The catalog is that of the backup now, which may lack indexes of this program. If a table is
+/// refused, `table_ready` says why, and the rows are there for the program that wrote them.
+async fn declare_tables(database: &Plimsoll) {
+    for table in database.registry().tables() {
+        let [(thunk, arguments), _] = OwnTable { table, build: 0 }.declarations(None);
+        if let Err(error) = database.submit_encoded(database.next_id(), thunk, arguments).await {
+            tracing::warn!(table = table.name(), %error, "cannot enter a table into the restored catalog");
+        }
     }
 }
 
@@ -287,6 +307,14 @@ impl<'a> Rows<'a> {
 
 /// Writes rows, and submits the transactions until they are known to have taken effect.
 async fn write_surely(database: Plimsoll, rows: Vec<(Key, Option<Value>)>) -> Result<(), BackupError> {
+    let (protected, mut rows): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(key, _)| is_protected(key));
+    if !protected.is_empty() {
+        match submit_surely(&database, &Administer::Load(protected.clone())).await {
+            // Below level 4 these are keys like any others.
+            Err(BackupError::Write(error)) if lacks_thunk(&error) => rows.extend(protected),
+            loaded => loaded?,
+        }
+    }
     let (mut entries, mut keys) = (Vec::new(), Vec::new());
     for (key, value) in rows {
         match value {
@@ -303,12 +331,16 @@ async fn write_surely(database: Plimsoll, rows: Vec<(Key, Option<Value>)>) -> Re
     Ok(())
 }
 
+fn lacks_thunk(error: &SubmitError) -> bool {
+    matches!(error, SubmitError::Refused(refusal) if lacks_administer(refusal))
+}
+
 async fn submit_surely(database: &Plimsoll, thunk: &impl Thunk) -> Result<(), BackupError> {
     let id = database.next_id();
     for attempt in 1.. {
         match database.submit_raw(id, thunk).await {
             Ok(_) => return Ok(()),
-            Err(error) if attempt < ATTEMPTS && error.is_worth_retrying() => sleep(PAUSE).await,
+            Err(error) if attempt < ATTEMPTS && error.is_worth_retrying() && !lacks_thunk(&error) => sleep(PAUSE).await,
             Err(error) => return Err(BackupError::Write(error)),
         }
     }

@@ -1,10 +1,10 @@
-//! The stock program shows the typed rows of a directory that another program has written.
+//! The stock program shows and changes the rows and jobs that another program has written.
 
 use plimsoll::prelude::*;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::support::{plimsoll, refused, succeeded};
+use crate::support::{Cluster, plimsoll, refused, succeeded};
 
 #[derive(Serialize, Deserialize, Row)]
 #[row(table = "orders", key = (customer, number))]
@@ -72,5 +72,80 @@ async fn tables_rows_and_keys_are_shown_with_their_types() {
     assert_eq!(
         plimsoll::codec::encode_value(&1_000_u32).unwrap().as_bytes(),
         b"\xfb\xe8\x03\x18H"
+    );
+}
+
+#[thunk]
+fn remind(tx: &mut Evaluation<'_>, whom: &str) -> Result<(), Abort> {
+    tx.schedule(tx.now().hlc, &place())?;
+    tx.schedule(
+        tx.now().hlc.plus(std::time::Duration::from_secs(3_600)),
+        &Remind { whom: whom.into() },
+    )?;
+    tx.call(&place())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[allow(clippy::disallowed_methods, reason = "it waits for a real node")]
+async fn imported_jobs_are_listed_retried_and_cancelled_and_a_row_goes_with_its_entries() {
+    let mut cluster = Cluster::new(1);
+    let (folder, file) = (cluster.folder().join("shop"), cluster.folder().join("all.jsonl"));
+    let database = Plimsoll::builder()
+        .folder(&folder)
+        .thunk::<Remind>()
+        .table(Order::TABLE)
+        .open()
+        .await
+        .unwrap();
+    database.submit(&remind("ann\u{9b}")).await.unwrap();
+    database.shutdown().await;
+    std::fs::write(
+        &file,
+        succeeded(&plimsoll(&["export", "--folder", folder.to_str().unwrap()])),
+    )
+    .unwrap();
+    cluster.start(1, &[1]).await;
+    let run = async |arguments: &[&str]| cluster.asked(&[1], arguments).await;
+    for _ in 0..2 {
+        run(&["import", file.to_str().unwrap()]).await;
+    }
+    run(&["delete", "--from", "p"]).await;
+    assert!(refused(&cluster.ask(&[1], &["put", "~plimsoll.x", "1"]).await, 1).contains("belongs to Plimsoll"));
+    for _ in 0..600 {
+        if cluster.log(1).contains("a scheduled transaction failed") && !run(&["jobs", "--failed"]).await.is_empty() {
+            break;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+
+    let listed = run(&["jobs"]).await;
+    let jobs: Vec<Vec<_>> = listed.lines().map(|line| line.split('\t').collect()).collect();
+    let shown: Vec<_> = jobs.iter().map(|job| [job[1], job[3], job[4]]).collect();
+    assert_eq!(
+        shown,
+        [
+            ["retrying", "place v1", "{}"],
+            ["waiting", "remind v1", r#"{"whom":"ann "}"#]
+        ]
+    );
+    assert_eq!(run(&["jobs", "retry", jobs[0][0]]).await, "1 retried\n");
+    assert_eq!(
+        cluster.ask(&[1], &["jobs", "retry", jobs[1][0]]).await.status.code(),
+        Some(3)
+    );
+    assert_eq!(run(&["jobs", "cancel", jobs[0][0], jobs[1][0]]).await, "2 cancelled\n");
+    assert_eq!(
+        run(&["jobs"]).await + &run(&["scan", "--prefix", "~plimsoll.needed"]).await,
+        ""
+    );
+
+    assert!(
+        run(&["delete", r#"["ann",-7]"#, "--table", "orders"])
+            .await
+            .starts_with("removed")
+    );
+    assert_eq!(
+        run(&["tables", "--check", "orders"]).await,
+        "0 rows, 0 index entries, 0 faults\n"
     );
 }

@@ -4,15 +4,23 @@
 //! one may change in any release, which is why those crates depend on the core's exact version.
 
 use crate::executor::{Computed, Participant, SerialExecutor};
-use crate::protocol::Recovered;
+use crate::key::{Key, Value};
+use crate::protocol::{Recovered, Refusal};
 use crate::replica::Identity;
 use crate::store::disk::Disk;
 use crate::store::{StoreError, Versions};
-use crate::thunk::{Effects, Level, Registry, View};
+use crate::table::Definition;
+use crate::table::catalog::TableState;
+use crate::table::declaration::Declare;
+use crate::thunk::{Effects, Level, Registry, Thunk, View};
 use crate::time::Timestamp;
-use crate::transaction::Transaction;
+use crate::transaction::{ThunkId, Transaction};
 
+pub use crate::codec::value::annex::{annex_at, is_expired_row, plain_at};
 pub use crate::store::disk::stray::{is_empty_directory, is_stray_file};
+pub use crate::thunk::administer::Administer;
+pub use crate::thunk::marks::is_protected;
+pub use crate::thunk::stamp::stamp;
 
 /// The level with this number.
 pub const fn level(number: u32) -> Level {
@@ -64,4 +72,59 @@ pub fn is_cut_off(log: &Recovered, at: Timestamp) -> bool {
             .is_some_and(|last| !last.membership().is_coordinator(at.node))
     };
     end.map_or_else(is_unseated, |end| at.hlc > end.cut_of(at.node))
+}
+
+/// Whether a refusal says that the cluster is below level 4, or that the node runs an earlier
+/// release.
+pub fn lacks_administer(refusal: &Refusal) -> bool {
+    matches!(refusal, Refusal::Lacking { .. } | Refusal::NotAdmitted { .. })
+        && refusal.to_string().contains(Administer::NAME)
+}
+
+/// A table as one build of a program has it.
+#[derive(Clone, Copy, Debug)]
+pub struct OwnTable<'a> {
+    /// The table.
+    pub table: &'a Definition,
+    /// Tells builds of the program apart.
+    pub build: u64,
+}
+
+impl OwnTable<'_> {
+    /// The call that enters the table into the catalog, and the one for a cluster that lacks its
+    /// thunk. If this build has `checked` all rows itself, that says whether they are to be
+    /// rewritten.
+    pub fn declarations(self, checked: Option<bool>) -> [(ThunkId, Value); 2] {
+        let build = self.table.build_of(self.build);
+        let arguments = crate::codec::encode_value(&Declare { build, checked }).unwrap_or_default();
+        [
+            (self.table.thunk(), arguments),
+            (self.table.former_thunk(), Value::default()),
+        ]
+    }
+
+    /// Whether the first of those calls has taken effect.
+    pub fn is_adopted_in(self, state: &TableState) -> bool {
+        self.table.is_adopted_in(state)
+    }
+
+    /// Whether the second one would change anything.
+    pub fn needs_former(self, state: &TableState) -> bool {
+        self.table.needs_former(state)
+    }
+
+    /// Whether this build may have changed the type of the rows in a way that the catalog cannot
+    /// see.
+    pub fn needs_check(self, state: &TableState) -> bool {
+        self.table.needs_check(state, self.build)
+    }
+
+    /// Returns whether a stored row needs an alias or a conversion.
+    ///
+    /// # Errors
+    ///
+    /// The type would misread the row.
+    pub fn check_row(self, key: &Key, value: &Value) -> Result<bool, String> {
+        self.table.check_row((key, value), false, 1)
+    }
 }

@@ -7,11 +7,11 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use plimsoll::codec::without_annex;
 use plimsoll::key::{Key, Value};
 use plimsoll::protocol::{Query, Scan};
 use plimsoll::runtime::Rows;
 use plimsoll::thunk::{Delete, Gave, Operation, Operator, Put};
+use plimsoll_core::internal::plain_at;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -113,7 +113,7 @@ pub(crate) async fn get(
             let number = Operator::number(&found.value).map_err(|error| Problem::bad(format!("{key}: {error}")))?;
             number.to_string().into_bytes()
         }
-        (None, false) => without_annex(found.value.as_bytes()).to_vec(),
+        (None, false) => plain_at(&key, &found.value).to_vec(),
     };
     door.flight.check(bytes.len())?;
     let json = table.map(|_| [(CONTENT_TYPE, "application/json")]);
@@ -229,7 +229,7 @@ pub(crate) async fn scan(
     {
         let mut entry = match &mut typed {
             Some(typed) => typed.row(&key, Some(&versioned.value)),
-            None => json!({ "key": key, "value": form.json(&versioned.value) }),
+            None => json!({ "key": key, "value": form.json(&key, &versioned.value) }),
         };
         entry["timestamp"] = json!(versioned.timestamp.to_string());
         page.extend((count > 0).then_some(b','));

@@ -57,7 +57,7 @@ fn respond<O>(door: &Door, run: DryRun<O>, show: impl FnOnce(&O) -> Result<Json,
         if bytes >= PAGE_BYTES {
             break;
         }
-        let write = json!({ "key": key, "value": value.as_ref().map(|value| Form::default().json(value)) });
+        let write = json!({ "key": key, "value": value.as_ref().map(|value| Form::default().json(key, value)) });
         bytes += write.to_string().len();
         writes.push(write);
     }

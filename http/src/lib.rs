@@ -29,6 +29,7 @@ mod data;
 mod dry_run;
 mod flight;
 mod health;
+mod jobs;
 mod limits;
 mod metrics;
 mod openapi;

@@ -255,6 +255,7 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>) -> impl IntoResponse 
     register_health(&mut registry, &health);
     register_memory(&mut registry, &door.database.processes_of(answered.clone()).await);
     register_code(&mut registry, &door.database.code_of(answered).await);
+    crate::jobs::register(&mut registry, &door.database).await;
     let text = text(registry, &nodes, &door.requests);
     (
         [(

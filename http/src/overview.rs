@@ -13,7 +13,7 @@ use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 use plimsoll::protocol::{ReadMode, Scan};
 use plimsoll::runtime::{Distant, Latencies, NodeReport, ReadError, ReplicaStatus, Snapshot};
-use plimsoll::schedule::{FAILURES, Summary};
+use plimsoll::schedule::FAILURES;
 use plimsoll::table::catalog::{self, TABLES, TableState};
 use serde_json::{Value as Json, json};
 use tokio::sync::Mutex;
@@ -153,20 +153,7 @@ fn table(name: &str, state: &TableState, has_failed: bool) -> Json {
 }
 
 async fn schedule(snapshot: &Snapshot) -> Result<Json, ReadError> {
-    let mut summary = Summary::default();
-    for (range, limit) in Summary::ranges() {
-        let mut entries = snapshot.scan(Scan::forward(range, limit));
-        while let Some((key, found)) = entries.next().await? {
-            summary.add(&key, &found.value);
-        }
-    }
-    let mut failed = BTreeMap::<String, usize>::new();
-    let mut failures = snapshot.rows(FAILURES, Scan::forward(FAILURES.all(), FAILURES_MAX));
-    while let Some((_, failure)) = failures.next().await? {
-        *failed
-            .entry(format!("{} v{}", failure.job.name, failure.job.version))
-            .or_default() += 1;
-    }
+    let (summary, failed) = crate::jobs::read(snapshot, FAILURES_MAX).await?;
     let waiting = summary
         .waiting
         .iter()

@@ -6,12 +6,12 @@ use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use plimsoll::Plimsoll;
-use plimsoll::codec::without_annex;
 use plimsoll::id::{NoTransactionId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::protocol::ReadMode;
 use plimsoll::table::range_of;
 use plimsoll::thunk::Operator;
+use plimsoll_core::internal::plain_at;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
@@ -104,12 +104,9 @@ impl Form {
     }
 
     /// A value in JSON.
-    pub(crate) fn json(self, value: &Value) -> Json {
+    pub(crate) fn json(self, key: &Key, value: &Value) -> Json {
         let number = Operator::number(value).ok().filter(|_| self.number);
-        number.map_or_else(
-            || json!(Value::new(without_annex(value.as_bytes()))),
-            |number| json!(number),
-        )
+        number.map_or_else(|| json!(Value::new(plain_at(key, value))), |number| json!(number))
     }
 }
 

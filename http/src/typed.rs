@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use plimsoll::Plimsoll;
-use plimsoll::codec::{Annexed, Datum, decode_value};
+use plimsoll::codec::{Datum, decode_value};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::protocol::{Query, ReadMode, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::table::catalog::TABLES;
 use plimsoll::table::{KeyType, name_in, range_of};
+use plimsoll_core::internal::annex_at;
 use serde_json::{Value as Json, json};
 
 /// Shows rows. It learns the key type of each table from the catalog and from the rows that it sees,
@@ -32,10 +33,7 @@ impl Typed {
     /// The `table`, `key` and `value` of a row, and when it `expires` if it does. What is not known of
     /// it comes as bytes, in `raw_key` or `raw_value`. A deletion has neither form of the value.
     pub fn row(&mut self, key: &Key, value: Option<&Value>) -> Json {
-        let (table, annexed) = (
-            name_in(key.as_bytes()),
-            value.and_then(|value| Annexed::of(value.as_bytes())),
-        );
+        let (table, annexed) = (name_in(key.as_bytes()), value.and_then(|value| annex_at(key, value)));
         if let Some((table, annexed)) = table.zip(annexed)
             && self.0.get(table).is_none_or(|known| known != annexed.key_type)
         {

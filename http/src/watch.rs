@@ -116,7 +116,7 @@ async fn next(
                     row["timestamp"] = json!(change.timestamp.to_string());
                     return row;
                 }
-                let value = change.value.as_ref().map(|value| form.json(value));
+                let value = change.value.as_ref().map(|value| form.json(&change.key, value));
                 json!({ "timestamp": change.timestamp.to_string(), "key": change.key, "value": value })
             };
             let changes: Json = changes.iter().map(change).collect();

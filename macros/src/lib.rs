@@ -19,7 +19,7 @@ pub fn thunk(attribute: TokenStream, item: TokenStream) -> TokenStream {
     expanded.unwrap_or_else(|error| error.into_compile_error()).into()
 }
 
-/// Makes a key of a struct. See `plimsoll::table::TableKey`.
+/// Makes a key of a struct or an enum. See `plimsoll::table::TableKey`.
 #[proc_macro_derive(TableKey)]
 pub fn table_key(item: TokenStream) -> TokenStream {
     let expanded = key::expand(item.into());

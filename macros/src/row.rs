@@ -4,9 +4,9 @@ use proc_macro2::TokenStream;
 use quote::quote;
 use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
-use syn::{Data, DeriveInput, Error, Ident, LitStr, Token, Type, parenthesized, token};
+use syn::{Data, DeriveInput, Error, Ident, LitInt, LitStr, Token, Type, parenthesized, token};
 
-use crate::indexes::Indexes;
+use crate::indexes::{Index, Indexes, type_of};
 
 /// The arguments of `#[row(..)]`.
 struct Place {
@@ -15,16 +15,19 @@ struct Place {
     key: Vec<Ident>,
     /// Whether the fields are in parentheses: then the key is a tuple.
     is_tuple: bool,
-    /// The earlier types of the row, the oldest first.
-    older: Vec<Type>,
+    /// The calls that name the version and the earlier types of the row, in their order.
+    older: Vec<TokenStream>,
+    indexes: Vec<Index>,
 }
 
 impl Parse for Place {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
-        let (mut table, mut key, mut older) = (None, None, Vec::new());
+        let (mut table, mut key, mut older, mut indexes) = (None, None, Vec::new(), Vec::new());
         while !input.is_empty() {
             let word: Ident = input.parse()?;
-            input.parse::<Token![=]>()?;
+            if word != "index" && word != "unique" {
+                input.parse::<Token![=]>()?;
+            }
             match word.to_string().as_str() {
                 "table" => table = Some(input.parse()?),
                 "key" if input.peek(token::Paren) => {
@@ -34,10 +37,20 @@ impl Parse for Place {
                     key = Some((fields.into_iter().collect(), true));
                 }
                 "key" => key = Some((vec![input.parse()?], false)),
-                "evolved_from" => older.push(input.parse()?),
+                "index" | "unique" => indexes.push(Index::of_kind(word, input)?),
+                "version" => older.push(input.parse().map(|version: LitInt| quote!(.version(#version)))?),
+                "evolved_from" => older.push(input.parse().map(|old: Type| quote!(.evolved_from::<#old>()))?),
+                "evolved_from_version" => {
+                    let inside;
+                    parenthesized!(inside in input);
+                    let (old, _, version): (Type, Token![,], LitInt) =
+                        (inside.parse()?, inside.parse()?, inside.parse()?);
+                    older.push(quote!(.evolved_from_version::<#old>(#version)));
+                }
                 other => {
                     let message = format!(
-                        "unknown row option `{other}`; expected `table = \"..\"`, `key = ..` or `evolved_from = ..`"
+                        "unknown row option `{other}`; expected `table = \"..\"`, `key = ..`, `index(..)`, \
+                         `unique(..)`, `evolved_from = ..`, `version = N` or `evolved_from_version = (Old, N)`"
                     );
                     return Err(Error::new(word.span(), message));
                 }
@@ -53,6 +66,7 @@ impl Parse for Place {
             key,
             is_tuple,
             older,
+            indexes,
         })
     }
 }
@@ -71,6 +85,7 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
         key,
         is_tuple,
         older,
+        indexes,
     } = attribute.parse_args()?;
     let Data::Struct(data) = &input.data else {
         return Err(Error::new(
@@ -78,12 +93,10 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
             "a row must be a struct with its key as a field",
         ));
     };
-    let type_of = |key: &Ident| -> syn::Result<&Type> {
-        let field = data.fields.iter().find(|field| field.ident.as_ref() == Some(key));
-        let field = field.ok_or_else(|| Error::new(key.span(), format!("{name} has no field `{key}`")))?;
-        Ok(&field.ty)
-    };
-    let types = key.iter().map(type_of).collect::<syn::Result<Vec<_>>>()?;
+    let types = key
+        .iter()
+        .map(|key| type_of(&input, data, key))
+        .collect::<syn::Result<Vec<_>>>()?;
     let (kind, value) = match is_tuple {
         true => (
             quote!((#(#types,)*)),
@@ -98,7 +111,7 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
         tables,
         rules,
         declared,
-    } = Indexes::of(&input, data, &table, &kind)?;
+    } = Indexes::of(&input, data, (&table, &kind), indexes)?;
     let with_rule =
         (!rules.is_empty()).then(|| quote!(.with_own_rule(|row: &Self, entries| { #(#rules)* }, &[#(#declared),*])));
     let tables = (!tables.is_empty()).then(|| quote!(impl #name { #(#tables)* }));
@@ -109,7 +122,7 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
             type Key = #kind;
 
             const TABLE: ::plimsoll::table::Table<Self::Key, Self> = ::plimsoll::table::Table::new(#table)
-                #(.evolved_from::<#older>())*
+                #(#older)*
                 #with_rule;
 
             fn key(&self) -> <Self::Key as ::plimsoll::table::TableKey>::Borrowed<'_> {

@@ -79,7 +79,7 @@ fn what_is_no_transaction() {
 #[test]
 fn what_is_no_key() {
     for (input, place, told) in [
-        ("enum Way { In, Out }", "Way", "a key must be a struct"),
+        ("enum Way { In(u8), Out }", "(u8)", "cannot have fields"),
         ("struct Of<T>(T);", "<T>", "cannot have generic parameters"),
         ("struct Nothing;", "Nothing", "at least one field"),
         ("struct Nothing {}", "Nothing", "at least one field"),

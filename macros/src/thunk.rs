@@ -67,13 +67,19 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
             }
 
             #[allow(clippy::clone_on_copy)]
-            fn evaluate(&self, evaluation: &mut ::plimsoll::thunk::Evaluation<'_>) #returned {
+            fn evaluate(&self, evaluation: &mut ::plimsoll::thunk::Evaluation<'_>)
+                -> ::core::result::Result<Self::Output, ::plimsoll::transaction::Abort>
+            {
                 #(#others)*
                 fn #function(#evaluation, #(#taken),*) #returned {
                     #(#named)*
                     #(#statements)*
                 }
-                #function(evaluation, #(#handed),*)
+                #function(evaluation, #(#handed),*).map_err(|error| {
+                    #[allow(unused_imports)]
+                    use ::plimsoll::macros::Declines as _;
+                    ::plimsoll::macros::Failed(error).into_abort()
+                })
             }
         }
 
@@ -105,7 +111,12 @@ fn check(signature: &Signature) -> syn::Result<()> {
 
 /// The type within the `Result` that a function returns.
 fn output_of(signature: &Signature) -> syn::Result<&Type> {
-    let wrong = |span: Span| Error::new(span, "a thunk must return `Result<T, Abort>`");
+    let wrong = |span: Span| {
+        Error::new(
+            span,
+            "a thunk must return `Result<T, Abort>`, or a `Result` with an error of your own",
+        )
+    };
     let ReturnType::Type(_, returned) = &signature.output else {
         return Err(wrong(signature.ident.span()));
     };

@@ -232,3 +232,27 @@ tests:
       - expr: count_over_time(ALERTS{alertname="PlimsollGroupUnavailable",alertstate="firing"}[30m])
         eval_time: 30m
         exp_samples: []
+  - name: JobsStuck fires
+    interval: 1m
+    input_series:
+      - { series: plimsoll_jobs_failed, values: 1x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollJobsStuck",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: JobsStuck fires for late jobs
+    interval: 1m
+    input_series:
+      - { series: plimsoll_jobs_late_seconds, values: 0+60x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollJobsStuck",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: JobsStuck ignores a job that waits for a deploy
+    interval: 1m
+    input_series:
+      - { series: plimsoll_jobs_failed, values: 0 1 1 0x27 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollJobsStuck",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []

@@ -158,6 +158,8 @@ def noticed(number, simulator, tests, jobs):
 def place_of(test):
     """Where a named test is: the file that its program begins with."""
     file = test.split("::")[0]
+    if (ROOT / file).with_name("Cargo.toml").is_file():
+        return file
     crate, inside = re.fullmatch(r"(?:([\w/]+?)/)??((?:src|tests)/.+)", file).groups()
     root = pathlib.Path(crate or "")
     # A file that is no program of its own belongs to the one that has all tests of its package.

@@ -225,9 +225,10 @@ fn types_that_ask_what_comes_next_are_stored_in_one_order() {
 fn a_row_is_its_plain_encoding_and_an_annex() {
     let plain = encode_value(&read::<First>(&first()).unwrap()).unwrap();
     assert_eq!(without_annex(first().as_bytes()), plain.as_bytes());
-    let annex = b"\0\x01Q\x13\x14\x0acents\x01\x14\x06fee\x03\x14\x0aroles\x0f\x0e\x0aGuest\x0d\x0e\x31\x0d\
-        \x0e\x0cBanned\x09\x0e\x0aStaff\x13\x14\x0alevel\x01\x16\x16\x16\x41\xffrow:v1\xff";
-    let run = b"\0\x01Q\x0f\x01\x15\x02\0\0\0\x16\x0b\xffrow:v1\xff";
+    let annex =
+        b"\x02\x01Q\x03\x09\x04\x06\x13\x14\x0acents\x01\x14\x06fee\x03\x14\x0aroles\x0f\x0e\x0aGuest\x0d\x0e\x31\x0d\
+        \x0e\x0cBanned\x09\x0e\x0aStaff\x13\x14\x0alevel\x01\x16\x16\x16\x45\xffrow:v1\xff";
+    let run = b"\x02\x01Q\x03\x09\x04\x03\x0f\x01\x15\x02\0\0\0\x16\x0f\xffrow:v1\xff";
     assert!(stored(&vec![7_u8; 3]).as_bytes().ends_with(run));
     assert_eq!(
         Value::new(&first().as_bytes()[plain.as_bytes().len()..]),

@@ -4,8 +4,10 @@
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 #![allow(clippy::disallowed_methods, reason = "these tests wait for real time")]
 
+mod carrying;
 mod catalog;
 mod cluster;
+mod derived;
 mod evolution;
 mod expiry;
 mod golden;

@@ -153,8 +153,14 @@ async fn compare<S: Schema>(database: &Plimsoll, model: &Facts) {
         expected
     );
     let by_group = database.rows_by(mode, S::TABLE, everything(BY_GROUP.all())).await;
-    assert_eq!(by_group.is_ok(), S::GROUP.is_some() && state.building.is_none());
-    if state.building.is_none() {
+    // An index is complete before the build rewrites rows.
+    let is_built = state.building.is_none()
+        || state
+            .indexes
+            .iter()
+            .any(|index| index.name == BY_GROUP.name() && index.is_ready);
+    assert_eq!(by_group.is_ok(), S::GROUP.is_some() && is_built);
+    if is_built {
         let entries = database.rows(mode, BY_GROUP, everything(BY_GROUP.all())).await.unwrap();
         let mut wanted: Vec<_> = expected
             .iter()

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS, JobId};
-use plimsoll::thunk::DeleteRange;
+use plimsoll::thunk::DeleteRanges;
 use plimsoll::time::Hlc;
+use plimsoll_core::internal::Administer;
 
 use super::{HOUR, STRICT, all, builder, now, until};
 
@@ -131,12 +132,15 @@ async fn jobs_run_once_through_stopped_replicas_and_crashes() {
 async fn a_job_that_aborts_or_panics_has_no_effect_and_is_listed_until_it_is_cancelled() {
     let database = open().await;
     let (_, jobs) = database.submit(&plan([13, 14, 1], SOON, false)).await.unwrap().output;
-    until_none_waits(&database).await;
+    until("only the one that panics waits", async || {
+        all(&database, FAILURES).await.len() == 2 && all(&database, JOBS).await.len() == 1
+    })
+    .await;
     assert_eq!(all(&database, RUNS).await.len(), 1);
     for (job, told) in jobs.iter().zip(["unlucky", "a bug in a job"]) {
         let failure = database.row(STRICT, FAILURES, *job).await.unwrap().unwrap();
         assert!(
-            failure.error.contains(told) && failure.job.name == "run" && !failure.will_retry,
+            failure.error.contains(told) && failure.job.name == "run" && failure.will_retry == (*job == jobs[1]),
             "{failure:?}"
         );
         database.submit(&cancel(*job)).await.unwrap();
@@ -194,14 +198,15 @@ async fn a_job_waits_for_its_thunk_and_for_the_end_of_a_restore() {
 
     let mark = Key::from(plimsoll::thunk::Restoring::UNFINISHED);
     let entries = vec![(mark.clone(), "begun".into())];
-    database.submit(&plimsoll::thunk::Put { entries }).await.unwrap();
+    database.submit(&plimsoll::thunk::Put { entries }).await.unwrap_err();
+    database
+        .submit(&Administer::Load(vec![(mark.clone(), Some("begun".into()))]))
+        .await
+        .unwrap();
     database.submit(&plan([2], Duration::ZERO, false)).await.unwrap();
     tokio::time::sleep(4 * SOON).await;
     let ended = now(&database).await;
-    database
-        .submit(&plimsoll::thunk::Delete { keys: vec![mark] })
-        .await
-        .unwrap();
+    database.submit(&Administer::Load(vec![(mark, None)])).await.unwrap();
     until_none_waits(&database).await;
     assert!(database.row(STRICT, RUNS, 2).await.unwrap().unwrap()[0] > ended);
     database.shutdown().await;
@@ -211,7 +216,12 @@ async fn a_job_waits_for_its_thunk_and_for_the_end_of_a_restore() {
 async fn a_job_that_a_raw_write_has_removed_holds_up_no_other() {
     let database = open().await;
     database.submit(&plan([1], 10 * SOON, false)).await.unwrap();
-    database.submit(&DeleteRange { range: JOBS.all() }).await.unwrap();
+    database
+        .submit(&DeleteRanges {
+            ranges: vec![JOBS.all()],
+        })
+        .await
+        .unwrap();
     database.submit(&plan([2], 10 * SOON, false)).await.unwrap();
     until_none_waits(&database).await;
     let due = KeyRange::prefix("~plimsoll.due".into());

@@ -4,9 +4,9 @@
 //! In JSON they are strings if they are UTF-8, and `{"hex": "..."}` otherwise. With `--hex` they
 //! always have the second form.
 
-use plimsoll::codec::without_annex;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::Operator;
+use plimsoll_core::internal::plain_at;
 use serde_json::json;
 
 /// How bytes are written and read.
@@ -86,19 +86,15 @@ impl Found {
     }
 
     /// A value on one line.
-    pub(crate) fn line(self, value: &Value) -> String {
-        self.as_number(value).map_or_else(
-            || self.form.line(without_annex(value.as_bytes())),
-            |number| number.to_string(),
-        )
+    pub(crate) fn line(self, key: &Key, value: &Value) -> String {
+        self.as_number(value)
+            .map_or_else(|| self.form.line(plain_at(key, value)), |number| number.to_string())
     }
 
     /// A value in JSON.
-    pub(crate) fn json(self, value: &Value) -> serde_json::Value {
-        self.as_number(value).map_or_else(
-            || self.form.json(without_annex(value.as_bytes())),
-            |number| json!(number),
-        )
+    pub(crate) fn json(self, key: &Key, value: &Value) -> serde_json::Value {
+        self.as_number(value)
+            .map_or_else(|| self.form.json(plain_at(key, value)), |number| json!(number))
     }
 }
 
@@ -120,13 +116,17 @@ mod tests {
     #[test]
     fn json_holds_strings_bytes_and_numbers() {
         let text = Found::default();
-        assert_eq!(text.json(&Value::from("a\n")), json!("a\n"));
-        assert_eq!(text.json(&Value::new(vec![255])), json!({ "hex": "ff" }));
+        assert_eq!(text.json(&"k".into(), &Value::from("a\n")), json!("a\n"));
+        assert_eq!(text.json(&"k".into(), &Value::new(vec![255])), json!({ "hex": "ff" }));
         let form = Form { hex: true };
         let hex = Found { form, number: false };
-        assert_eq!(hex.json(&Value::from("a")), json!({ "hex": "61" }));
+        assert_eq!(hex.json(&"k".into(), &Value::from("a")), json!({ "hex": "61" }));
         let number = Found { number: true, ..text };
-        assert_eq!(number.json(&Operator::of_number(-3)), json!(-3));
-        assert_eq!(number.line(&Value::from("text")), "text", "four bytes are no number");
+        assert_eq!(number.json(&"k".into(), &Operator::of_number(-3)), json!(-3));
+        assert_eq!(
+            number.line(&"k".into(), &Value::from("text")),
+            "text",
+            "four bytes are no number"
+        );
     }
 }

@@ -7,8 +7,11 @@ use std::thread;
 use clap::Args;
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, Value};
+
+use plimsoll::runtime::SubmitError;
 use plimsoll::text::{Lines, content};
-use plimsoll::thunk::Put;
+use plimsoll::thunk::{Put, Restoring};
+use plimsoll_core::internal::{Administer, is_protected, lacks_administer};
 use serde_json::json;
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinSet;
@@ -23,7 +26,7 @@ const ABOUT: &str = "\
 The input has the format of `plimsoll export`. Up to 100 lines are written per transaction, and
 several transactions run concurrently, so a key that appears twice may get either value. At a bad
 line the import stops, after writing all rows above it. If the import is interrupted, run it again;
-existing values are overwritten.";
+existing values are overwritten. The catalog and the jobs of an export are written last, and no job runs meanwhile.";
 
 /// How much one transaction writes.
 const ROWS_MAX: usize = 100;
@@ -55,12 +58,14 @@ impl Ask for ImportArguments {
         let Input { name, source } = Input::open(&self.file)?;
         let mut batches = batches(source);
         let (mut under_way, mut written, mut failed) = (JoinSet::new(), 0, 0);
-        let (mut is_reading, mut problem) = (true, None);
+        let (mut is_reading, mut problem, mut protected) = (true, None, Vec::new());
         // After a problem the transactions under way are still awaited, so that the count is right.
         while is_reading || !under_way.is_empty() {
             tokio::select! {
                 batch = batches.recv(), if is_reading && under_way.len() < TRANSACTIONS => match batch {
-                    Some(Ok(entries)) => {
+                    Some(Ok(mut entries)) => {
+                        let own: Batch = entries.extract_if(.., |(key, _)| is_protected(key)).collect();
+                        protected.extend((!own.is_empty()).then_some(own));
                         let (database, put) = (database.clone(), Put { entries });
                         under_way.spawn(async move {
                             let result = database.submit_raw(database.next_id(), &put).await;
@@ -81,6 +86,9 @@ impl Ask for ImportArguments {
                 },
             }
         }
+        if !protected.is_empty() && problem.is_none() {
+            problem = load(database, protected, &mut written).await.err();
+        }
         match (problem, failed) {
             (None, _) => Ok(Answer::new(
                 format!("{written} rows written\n"),
@@ -92,6 +100,48 @@ impl Ask for ImportArguments {
             ))),
         }
     }
+}
+
+/// Writes the catalog and the schedule, which must not see a part of the rows. No job runs before all
+/// are there, because one may cancel another.
+async fn load(database: &Plimsoll, batches: Vec<Batch>, written: &mut usize) -> Result<(), String> {
+    let (marker, own) = (Key::from(Restoring::UNFINISHED), Value::from("import"));
+    if database
+        .get(marker.clone())
+        .await
+        .map_err(|error| error.to_string())?
+        .is_some_and(|found| found != own)
+    {
+        return Err("a restore is under way; finish it first".to_owned());
+    }
+    let write = async |entries| {
+        database
+            .submit_raw(database.next_id(), &Administer::Load(entries))
+            .await
+            .map(drop)
+    };
+    let unfinished = |error: SubmitError| format!("{error}; jobs may stay paused until the import is run again");
+    let is_guarded = match write(vec![(marker.clone(), Some(own))]).await {
+        // Below level 4 these are keys like any others.
+        Err(SubmitError::Refused(refusal)) if lacks_administer(&refusal) => false,
+        marked => marked.map(|()| true).map_err(unfinished)?,
+    };
+    for entries in batches {
+        let count = entries.len();
+        match is_guarded {
+            true => write(entries.into_iter().map(|(key, value)| (key, Some(value))).collect()).await,
+            false => database
+                .submit_raw(database.next_id(), &Put { entries })
+                .await
+                .map(drop),
+        }
+        .map_err(unfinished)?;
+        *written += count;
+    }
+    if is_guarded {
+        write(vec![(marker, None)]).await.map_err(unfinished)?;
+    }
+    Ok(())
 }
 
 /// The rows of the input, up to its first problem. They come from a thread of their own, because

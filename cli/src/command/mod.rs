@@ -12,6 +12,7 @@ pub(crate) mod export;
 pub(crate) mod group;
 pub(crate) mod import;
 pub(crate) mod init;
+pub(crate) mod jobs;
 pub(crate) mod man;
 pub(crate) mod members;
 pub(crate) mod read;

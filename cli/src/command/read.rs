@@ -2,12 +2,12 @@
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::codec::without_annex;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::protocol::{Query, ReadMode, Scan};
 use plimsoll::runtime::{ReadError, Rows};
 use plimsoll::table::range_of;
 use plimsoll::thunk::Registry;
+use plimsoll_core::internal::plain_at;
 use plimsoll_http::typed::Typed;
 use serde_json::json;
 
@@ -134,12 +134,12 @@ impl GetArguments {
             json["value"] = json!(null);
             return Ok(Answer::new("", json).absent(format!("there is nothing at {key}")));
         };
-        json["value"] = self.found.json(&found.value);
+        json["value"] = self.found.json(&key, &found.value);
         json["timestamp"] = json!(found.timestamp.to_string());
-        let bytes = without_annex(found.value.as_bytes());
+        let bytes = plain_at(&key, &found.value);
         let text = match self.raw {
             true => bytes.to_vec(),
-            false => (self.found.line(&found.value) + "\n").into_bytes(),
+            false => (self.found.line(&key, &found.value) + "\n").into_bytes(),
         };
         Ok(Answer::raw(text, json))
     }
@@ -185,11 +185,15 @@ impl ScanArguments {
         for (key, found) in &entries {
             let mut row = match &mut typed {
                 Some(typed) => typed.row(key, Some(&found.value)),
-                None => json!({ "key": form.json(key.as_bytes()), "value": self.found.json(&found.value) }),
+                None => json!({ "key": form.json(key.as_bytes()), "value": self.found.json(key, &found.value) }),
             };
             text += &match typed {
                 Some(_) => json_line(&row),
-                None => format!("{}\t{}\n", form.line(key.as_bytes()), self.found.line(&found.value)),
+                None => format!(
+                    "{}\t{}\n",
+                    form.line(key.as_bytes()),
+                    self.found.line(key, &found.value)
+                ),
             };
             row["timestamp"] = json!(found.timestamp.to_string());
             rows.push(row);

@@ -110,13 +110,13 @@ impl WatchArguments {
         let KeyChange { timestamp, key, value } = change;
         let Found { form, .. } = self.found;
         if as_json {
-            let value = value.as_ref().map(|value| self.found.json(value));
+            let value = value.as_ref().map(|value| self.found.json(&change.key, value));
             let key = form.json(key.as_bytes());
             return json_line(&json!({ "timestamp": timestamp.to_string(), "key": key, "value": value }));
         }
         let key = form.line(key.as_bytes());
         match value {
-            Some(value) => format!("{timestamp}\tput\t{key}\t{}\n", self.found.line(value)),
+            Some(value) => format!("{timestamp}\tput\t{key}\t{}\n", self.found.line(&change.key, value)),
             None => format!("{timestamp}\tdelete\t{key}\n"),
         }
     }

@@ -9,6 +9,8 @@ use plimsoll::limits::{EVALUATION_COST_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 use plimsoll::runtime::Committed;
 use plimsoll::text;
 use plimsoll::thunk::{Delete, DeleteRange, Gave, Operation, Operations, Operator, Put, Written};
+use plimsoll_core::internal::Administer;
+use plimsoll_http::typed::Typed;
 use serde_json::{Map, Value, json};
 
 use super::read::Span;
@@ -72,7 +74,8 @@ pub(crate) struct PutArguments {
 #[derive(Args)]
 #[command(after_help = EXIT_STATUS)]
 pub(crate) struct DeleteArguments {
-    /// The key. Without it, --prefix, --from or --to name a range of any size.
+    /// The key. Without it, --prefix, --from or --to name a range of any size. With --table, it is the
+    /// key of a row in JSON, and the index entries of the row go too.
     #[arg(required_unless_present_any = ["prefix", "from", "to"], conflicts_with_all = ["prefix", "from", "to"])]
     key: Option<String>,
     #[command(flatten)]
@@ -156,13 +159,21 @@ impl Ask for DeleteArguments {
             let tell = |committed: &Committed<()>| (place(committed), Map::new());
             return Ok(submit(database, self.identity, &DeleteRange { range }, tell).await);
         };
-        let keys = vec![self.form.key(key).map_err(Failure::Usage)?];
+
         let tell = |committed: &Committed<u64>| {
             let was = committed.output > 0;
             let text = if was { "removed" } else { "there was nothing" };
             let json = Map::from_iter([("removed".to_owned(), json!(was))]);
             (format!("{text}, {}", place(committed)), json)
         };
+        if let Some(table) = &self.span.table {
+            let row = Typed::of(database).await.key(database, table, key).await;
+            let row = row
+                .map_err(|error| Failure::Failed(error.to_string()))?
+                .map_err(Failure::Usage)?;
+            return Ok(submit(database, self.identity, &Administer::DeleteRows(vec![row]), tell).await);
+        }
+        let keys = vec![self.form.key(key).map_err(Failure::Usage)?];
         Ok(submit(database, self.identity, &Delete { keys }, tell).await)
     }
 }
@@ -229,10 +240,10 @@ impl TxnArguments {
         for (key, value) in &run.writes {
             let line = self.found.form.line(key.as_bytes());
             text += &match value {
-                Some(value) => format!("would write\t{line}\t{}\n", self.found.line(value)),
+                Some(value) => format!("would write\t{line}\t{}\n", self.found.line(key, value)),
                 None => format!("would delete\t{line}\n"),
             };
-            let value = value.as_ref().map(|value| self.found.json(value));
+            let value = value.as_ref().map(|value| self.found.json(key, value));
             writes.push(json!({ "key": self.found.form.json(key.as_bytes()), "value": value }));
         }
         let cost = run.cost;
@@ -249,8 +260,8 @@ impl TxnArguments {
             let (word, key) = (script::word(operation), operation.key().as_bytes());
             let mut json = json!({ "operation": word, "key": self.found.form.json(key) });
             let mut of_value = |found: Found, value: Option<&plimsoll::key::Value>| {
-                json["value"] = value.map_or(json!(null), |value| found.json(value));
-                value.map_or("nothing".to_owned(), |value| found.line(value))
+                json["value"] = value.map_or(json!(null), |value| found.json(operation.key(), value));
+                value.map_or("nothing".to_owned(), |value| found.line(operation.key(), value))
             };
             let line = match gave {
                 Gave::Met | Gave::Written(Written::Done) => "done".to_owned(),

@@ -11,22 +11,26 @@
 
 mod envelope;
 mod error;
-mod value;
+pub(crate) mod value;
 
 pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
-pub(crate) use value::annex::holds_annex;
 #[doc(hidden)]
 pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};
+pub(crate) use value::annex::{annex_at, holds_annex, is_expired_row, is_same_row, table_in};
+pub(crate) use value::carry::{Difference, carry};
 #[doc(hidden)]
 pub use value::datum::Datum;
-pub(crate) use value::dialect::of_first_format;
 #[doc(hidden)]
 pub use value::dialect::{Dialect, Spoken, marked_as_first_format};
+pub(crate) use value::dialect::{inexactly, is_exact, of_first_format};
+pub(crate) use value::fit::Fit;
 pub(crate) use value::label::{has_other_label, labelled, unlabelled};
-pub(crate) use value::sample::samples;
-pub(crate) use value::{decode_row, encode_row, encode_trusted, encode_value_within};
+pub(crate) use value::named::{Survey, Unknown};
+pub(crate) use value::row::{Encoded, decode_row, encode_like, encode_row};
+pub(crate) use value::sample::{Outline, sample};
 pub use value::{decode_value, encode_value};
+pub(crate) use value::{encode_trusted, encode_value_within};
 
 pub use crate::encoding::{Decode, Encode};
 

@@ -8,17 +8,24 @@
 //! `docs/internals/decisions.md#the-codec` gives the reasons; tests: `tests/codec.rs`,
 //! `tests/values/`.
 
-pub(super) mod annex;
+pub(crate) mod annex;
+pub(super) mod carry;
+mod counted;
 pub(super) mod datum;
 mod description;
+mod details;
 pub(super) mod dialect;
 mod fault;
+pub(super) mod fit;
 pub(super) mod label;
-mod named;
+pub(super) mod named;
 mod order;
+mod parsed;
 mod read;
+pub(super) mod row;
 pub(super) mod sample;
 mod shape;
+mod tree;
 mod write;
 
 use serde::de::DeserializeOwned;
@@ -30,7 +37,7 @@ use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 
 use annex::Annexed;
 use dialect::Dialect;
-use named::NamedReader;
+use named::{NamedReader, Unknown};
 use read::ValueReader;
 use write::ValueWriter;
 
@@ -90,53 +97,6 @@ pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Va
     Ok(Value::new(writer.written.bytes()))
 }
 
-/// Encodes the row of a table: like [`encode_value`], with an annex that describes the value and
-/// names the type of its key. So the value may be of any type that serde can read back.
-pub(crate) fn encode_row<T: Serialize + DeserializeOwned>(value: &T, key_type: &[u8]) -> Result<Value, EncodeError> {
-    let mut writer = ValueWriter::new();
-    writer.description = Some(Default::default());
-    value.serialize(&mut writer).map_err(fault::Fault::into_encode_error)?;
-    let description = writer.description.take().unwrap_or_default();
-    // Merge operators work on the bytes of a bare value. And a value that fits only without an
-    // annex has always been stored.
-    if writer.is_bare || writer.written.len() > VALUE_BYTES_MAX {
-        return encode_value(value);
-    }
-    writer.check_elements().map_err(fault::Fault::into_encode_error)?;
-    if writer.written.len() > 0 {
-        let shape = if description.is_reordered {
-            Default::default()
-        } else {
-            writer.shape
-        };
-        writer.written.push(&shape.to_bytes());
-    }
-    let annexed = Annexed::new(writer.written.bytes(), key_type, &description.bytes);
-    let encoded = annexed.to_value();
-    if encoded.as_bytes().len() > VALUE_BYTES_MAX {
-        return encode_value(value);
-    }
-    match decode_annexed::<T>(annexed) {
-        Ok(_) => Ok(encoded),
-        // The `Deserialize` may be one that reads only by position.
-        Err(error) => encode_value(value).map_err(|_| EncodeError::Unreadable(Box::new(error))),
-    }
-}
-
-/// Decodes a value like [`decode_value`]. Returns also whether it had every field of the type.
-pub(crate) fn decode_row<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<(T, bool), DecodeError> {
-    match Annexed::of(value.as_bytes()) {
-        Some(annexed) => decode_annexed(annexed),
-        None => Ok((decode_plain(value)?, true)),
-    }
-}
-
-fn decode_annexed<'a, T: Deserialize<'a>>(annexed: Annexed<'a>) -> Result<(T, bool), DecodeError> {
-    let mut reader = NamedReader::new(annexed);
-    let decoded = T::deserialize(&mut reader).and_then(|decoded| reader.check_end().map(|()| decoded));
-    Ok((decoded.map_err(fault::Fault::into_decode_error::<T>)?, reader.is_exact))
-}
-
 /// Decodes a user's value that [`encode_value`] encoded, or the row of a table.
 ///
 /// *Cost*: in proportion to the number of bytes, whatever they say. Neither a list nor the room
@@ -153,7 +113,17 @@ fn decode_annexed<'a, T: Deserialize<'a>>(annexed: Annexed<'a>) -> Result<(T, bo
 /// - [`DecodeError::Malformed`], [`DecodeError::TrailingBytes`]: the bytes are no encoding of a
 ///   `T`.
 pub fn decode_value<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
-    decode_row(value).map(|(decoded, _)| decoded)
+    let Some(annexed) = Annexed::of(value.as_bytes()) else {
+        return decode_plain(value);
+    };
+    let unknown = if dialect::is_exact() {
+        Unknown::SkipNone
+    } else {
+        Unknown::Refuse
+    };
+    NamedReader::new(annexed, annexed.details(), unknown)
+        .read()
+        .map(|(decoded, _)| decoded)
 }
 
 fn decode_plain<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {

@@ -6,7 +6,7 @@
 //! counted, and so stops no later than any of them.
 
 use super::serial::Answer;
-use crate::codec::has_expired;
+use crate::codec::is_expired_row;
 use crate::groups::Values;
 use crate::key::{Key, KeyRange};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES, FRAME_BYTES_MAX, QUERY_PARTS_MAX, VALUE_BYTES_MAX};
@@ -106,7 +106,7 @@ impl Pager {
             if self.is_full() {
                 return (found, end(number, 0, None));
             }
-            let value = view.get(key).filter(|found| self.is_shown(found));
+            let value = view.get(key).filter(|found| self.is_shown(key, found));
             if !self.take(value.as_ref().map_or(0, |found| found.value.as_bytes().len())) {
                 return (found, end(number, 0, None));
             }
@@ -147,7 +147,7 @@ impl Pager {
                 rest = rest.beyond(last, scan.direction);
             }
             for entry in step {
-                if !self.is_shown(&entry.1) {
+                if !self.is_shown(&entry.0, &entry.1) {
                     continue;
                 } else if !self.take(Portion::bytes_of(&entry)) {
                     return false;
@@ -158,8 +158,8 @@ impl Pager {
         true
     }
 
-    fn is_shown(&self, found: &Versioned) -> bool {
-        self.live_at.is_none_or(|now| !has_expired(&found.value, now))
+    fn is_shown(&self, key: &Key, found: &Versioned) -> bool {
+        self.live_at.is_none_or(|now| !is_expired_row(key, &found.value, now))
     }
 
     fn is_full(&self) -> bool {

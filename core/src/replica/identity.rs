@@ -7,8 +7,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Decode, Encode, decode_plain, encode_plain};
 use crate::id::{ClusterId, NodeId, StorageId};
-use crate::store::StoreError;
 use crate::store::disk::Disk;
+use crate::store::{FORMAT_AT, StoreError};
 use crate::thunk::Level;
 
 /// The latest format of a data directory.
@@ -20,7 +20,7 @@ const fn format_of(level: Level) -> u32 {
     level.number() - 1
 }
 
-const NAME: &str = "identity";
+const NAME: &str = FORMAT_AT.0;
 const MAGIC: [u8; 8] = *b"plimsoll";
 const BYTES: usize = 8 + 4 + 4 + 16 + 16 + 8;
 
@@ -72,10 +72,10 @@ impl Identity {
         if bytes[..8] != MAGIC || xxh3_64(&bytes[..BYTES - 8]).to_le_bytes() != bytes[BYTES - 8..] {
             return Err(damaged("checksum mismatch"));
         }
-        if word(8) > FORMAT {
+        if word(FORMAT_AT.1) > FORMAT {
             return Err(StoreError::Future {
                 file: format!("{}/{NAME}", disk.path()),
-                found: word(8),
+                found: word(FORMAT_AT.1),
                 known: FORMAT,
             });
         }
@@ -87,7 +87,7 @@ impl Identity {
             node: NodeId::new(word(12)),
             storage: StorageId::new(wide(32)),
         };
-        Ok(Some((identity, word(8))))
+        Ok(Some((identity, word(FORMAT_AT.1))))
     }
 
     /// Creates a storage of this identity, durably. There must be none on `disk` yet.

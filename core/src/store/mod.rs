@@ -18,6 +18,8 @@ mod space;
 mod touch;
 pub mod versions;
 
+pub(crate) use runs::compression::FORMAT_AT;
+
 pub use crate::thunk::Portion;
 pub use error::StoreError;
 pub use memory::{MemoryLog, MemoryVersions};

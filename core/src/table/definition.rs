@@ -1,4 +1,4 @@
-//! A table as a program registers it, and its comparison with the catalog.
+//! A table as a program registers it.
 
 use std::any::Any;
 use std::fmt;
@@ -8,10 +8,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::catalog::{IndexState, MigrationState, TableState};
+use super::audit::Rows;
 use super::entries::Index;
-use super::{Indexing, KeyType, RowError, Table, TableKey};
-use crate::codec::{self, DecodeError};
+use super::schema::Types;
+use super::{Indexing, KeyType, Table, TableKey};
+use crate::codec::{self, Outline};
 use crate::key::{Key, Value};
 use crate::limits::THUNK_NAME_BYTES_MAX;
 use crate::thunk::job::MAINTENANCE_PREFIX;
@@ -31,45 +32,13 @@ pub struct Definition {
     pub(super) declared: &'static [Index],
     pub(super) migrations: Vec<(&'static str, ForRow)>,
     pub(super) rows: Arc<dyn Rows>,
-    key_type: Vec<u8>,
+    pub(super) key_type: Vec<u8>,
+    pub(super) types: Types,
+    /// Whether the rows' type may change without a change of its outline.
+    pub(super) is_opaque: bool,
     pub(super) samples: Vec<Value>,
-}
-
-/// The rows of a table, without their types.
-pub(super) trait Rows: Send + Sync {
-    fn has_rule(&self) -> bool;
-    /// Whether the table reads this value, and whether it has exactly its present type.
-    fn reads(&self, value: &Value) -> Result<bool, DecodeError>;
-    fn check(&self, row: &Key, value: &Value) -> Result<(), RowError>;
-    /// Writes a row again in its present type, with the entries that it should have.
-    fn refresh(&self, evaluation: &mut Evaluation<'_>, row: &Key, value: &Value) -> Result<(), Abort>;
-}
-
-impl<K, V, I> Rows for Table<K, V, I>
-where
-    K: TableKey,
-    V: Serialize + DeserializeOwned,
-    I: Indexing<K, V> + Send + Sync,
-{
-    fn has_rule(&self) -> bool {
-        self.has_rule()
-    }
-
-    fn reads(&self, value: &Value) -> Result<bool, DecodeError> {
-        let present = self.encode_row(&self.convert(value)?);
-        Ok(present.as_ref() == Ok(value))
-    }
-
-    fn check(&self, row: &Key, value: &Value) -> Result<(), RowError> {
-        self.decode_row(row, value).map(drop)
-    }
-
-    fn refresh(&self, evaluation: &mut Evaluation<'_>, row: &Key, value: &Value) -> Result<(), Abort> {
-        let (key, value) = self.decode_row(row, value)?;
-        let encoded = evaluation.encoded(row, self.encode_row(&value))?;
-        self.writer(evaluation)
-            .repair(evaluation, row, encoded, self.entries(key.borrowed(), &value))
-    }
+    /// The same samples as level 3 encodes them.
+    pub(super) former_samples: Vec<Value>,
 }
 
 impl<K, V, I> From<Table<K, V, I>> for Definition
@@ -79,25 +48,50 @@ where
     I: Indexing<K, V> + Send + Sync + 'static,
 {
     fn from(table: Table<K, V, I>) -> Self {
-        let encoded = || {
-            codec::samples::<V>()
-                .iter()
-                .filter_map(|sample| table.encode_row(sample).ok())
-                .collect()
-        };
         // The type's own code may not expect the values that it is given here.
-        let (mut samples, mut bytes): (Vec<Value>, _) = (catch(encoded).unwrap_or_default(), 0);
-        samples.dedup();
-        samples.retain(|sample| {
-            bytes += sample.as_bytes().len();
-            bytes <= SAMPLES_BYTES_MAX
-        });
+        let (values, outline) = catch(codec::sample::<V>).unwrap_or((
+            Vec::new(),
+            Outline {
+                hash: 0,
+                is_opaque: true,
+            },
+        ));
+        let samples = || {
+            let encoded = values
+                .iter()
+                .filter_map(|sample| Some(table.encode_unchecked(sample).ok()?.value));
+            let (mut samples, mut bytes): (Vec<Value>, _) = (catch(|| encoded.collect()).unwrap_or_default(), 0);
+            samples.dedup();
+            samples.retain(|sample| {
+                bytes += sample.as_bytes().len();
+                bytes <= SAMPLES_BYTES_MAX
+            });
+            samples
+        };
+        let fields = |name: fn(&mut Vec<&'static str>)| collected(name).into_iter().map(str::to_owned).collect();
+        let keys = |index: &Index| {
+            (
+                index.name.to_owned(),
+                (collected(index.key_type), fields(index.key_fields)),
+            )
+        };
         Self {
             name: table.name,
             declared: table.declared,
             migrations: Vec::new(),
             key_type: table.key_type(),
-            samples,
+            types: Types {
+                outline: (outline.hash, table.version),
+                conversions: table.older.iter().flatten().map(|older| older.version).collect(),
+                key_fields: fields(table.key_fields),
+                index_keys: table.declared.iter().map(keys).collect(),
+            },
+            is_opaque: outline.is_opaque,
+            samples: samples(),
+            former_samples: {
+                let _inexact = codec::inexactly();
+                samples()
+            },
             rows: Arc::new(table),
         }
     }
@@ -130,6 +124,12 @@ where
     }
 }
 
+fn collected<T>(append: fn(&mut Vec<T>)) -> Vec<T> {
+    let mut all = Vec::new();
+    append(&mut all);
+    all
+}
+
 /// One step of a migration, for one row.
 pub type Migration<K, V> = fn(&mut Evaluation<'_>, K, V) -> Result<(), Abort>;
 
@@ -155,6 +155,30 @@ impl Definition {
     /// definition, since the version is a hash of that.
     #[doc(hidden)]
     pub fn thunk(&self) -> ThunkId {
+        let (
+            Types {
+                outline,
+                conversions,
+                key_fields,
+                index_keys,
+            },
+            mut bytes,
+        ) = (&self.types, Vec::new());
+        codec::encode_plain(
+            &(
+                self.former_thunk().version,
+                outline,
+                conversions,
+                key_fields,
+                index_keys,
+            ),
+            &mut bytes,
+        );
+        self.thunk_of("s", &bytes)
+    }
+
+    /// The thunk that maintains the table at level 3, exactly as 0.2.0 names it.
+    pub(crate) fn former_thunk(&self) -> ThunkId {
         let indexes: Vec<_> = self
             .declared
             .iter()
@@ -163,112 +187,23 @@ impl Definition {
         let migrations: Vec<_> = self.migrations.iter().map(|(name, _)| *name).collect();
         let mut bytes = Vec::new();
         codec::encode_plain(
-            &(self.name, &self.key_type, &self.samples, indexes, migrations),
+            &(self.name, &self.key_type, &self.former_samples, indexes, migrations),
             &mut bytes,
         );
-        let mut name = format!("{MAINTENANCE_PREFIX}{}", self.name);
+        self.thunk_of("", &bytes)
+    }
+
+    fn index_named<'a>(&self, name: &'a str) -> Option<&'a str> {
+        self.types.index_keys.contains_key(name).then_some(name)
+    }
+
+    fn thunk_of(&self, suffix: &str, definition: &[u8]) -> ThunkId {
+        let mut name = format!("{MAINTENANCE_PREFIX}{suffix}.{}", self.name);
         name.truncate(THUNK_NAME_BYTES_MAX);
         ThunkId {
             name: name.into(),
-            version: xxh3_64(&bytes) as u32,
+            version: xxh3_64(definition) as u32,
         }
-    }
-
-    /// Whether the catalog has this very definition.
-    #[doc(hidden)]
-    pub fn is_entered_as(&self, state: &TableState) -> bool {
-        state.definition == self.thunk().version
-    }
-
-    /// Fails if a stored row is not one of this table.
-    pub(super) fn check_row(&self, row: &Key, value: &Value) -> Result<(), String> {
-        self.rows.check(row, value).map_err(|error| error.to_string())
-    }
-
-    /// The state of the table under this definition, with the work that is then to do. `stored` is
-    /// what the catalog has. The error says why the change is unsafe.
-    #[doc(hidden)]
-    pub fn applied_to(&self, stored: Option<TableState>) -> Result<TableState, String> {
-        let (table, own) = (self.name, KeyType(&self.key_type));
-        let is_new = stored.is_none();
-        let mut state = stored.unwrap_or_default();
-        if !is_new && !own.may_be(KeyType(&state.key_description)) {
-            let (stored, own) = (state.key_type, own.to_string());
-            return Err(RowError::KeyType { table, stored, own }.to_string());
-        }
-        let mut is_changed = false;
-        for sample in &state.samples {
-            let read = catch(|| self.rows.reads(sample)).unwrap_or(Ok(false));
-            is_changed |= !read.map_err(|error| {
-                format!(
-                    "the rows of table {table} cannot be read as its new type: {error}; give a new field a default, keep an \
-                     old name as an alias, or convert from the earlier type with `evolved_from`"
-                )
-            })?;
-        }
-        if is_changed && !state.is_described {
-            return Err(format!(
-                "table {table} has rows of an earlier release that are still read by position; run the program with the \
-                 earlier type until the table is built without problems"
-            ));
-        }
-        let wanted = || self.declared.iter().filter(|index| !index.is_retired);
-        let (kept, gone): (Vec<_>, Vec<_>) = state
-            .indexes
-            .drain(..)
-            .partition(|known| wanted().any(|index| known.is(index)));
-        let index_state = |index: &Index| IndexState {
-            name: index.name.to_owned(),
-            version: index.version,
-            is_ready: kept.iter().any(|known| known.is(index) && known.is_ready),
-        };
-        state.indexes = wanted().map(index_state).collect();
-        let unready = state
-            .indexes
-            .iter()
-            .filter(|index| !index.is_ready)
-            .map(|index| index.name.clone());
-        let retired = self
-            .declared
-            .iter()
-            .filter(|index| is_new && index.is_retired)
-            .map(|index| index.name.to_owned());
-        state
-            .to_clean
-            .extend(gone.into_iter().map(|index| index.name).chain(unready).chain(retired));
-        state.to_clean.sort_unstable();
-        state.to_clean.dedup();
-        let definition = self.thunk().version;
-        let goes_on = state.definition == definition && state.building.is_some();
-        if !goes_on && (is_changed || !state.is_described || !state.to_clean.is_empty() || !state.problems.is_empty()) {
-            (state.building, state.next, state.is_cleaning) = (Some(0), None, false);
-            state.problems.clear();
-        }
-        let new_samples: Vec<_> = self
-            .samples
-            .iter()
-            .filter(|sample| !state.samples.contains(sample))
-            .cloned()
-            .collect();
-        state.samples.extend(new_samples);
-        // A migration that the program has dropped before its end never will end.
-        state
-            .migrations
-            .retain(|known| known.is_done || self.migrations.iter().any(|(name, _)| known.name == *name));
-        for (name, _) in &self.migrations {
-            if state.migrations.iter().all(|known| known.name != *name) {
-                let name = (*name).to_owned();
-                state.migrations.push(MigrationState {
-                    name,
-                    rows: 0,
-                    is_done: false,
-                    next: None,
-                });
-            }
-        }
-        (state.key_type, state.key_description, state.definition) =
-            (own.to_string(), self.key_type.clone(), definition);
-        Ok(state)
     }
 }
 
@@ -293,6 +228,11 @@ impl Registry {
             "it has indexes; name them with `declaring`"
         } else if names.windows(2).any(|pair| pair[0] == pair[1]) {
             "the table and each of its indexes need a name of their own"
+        } else if let Some(name) = self
+            .tables()
+            .find_map(|other| other.index_named(table.name).or(table.index_named(other.name)))
+        {
+            &format!("{name} is the name of both a table and an index; rename the index")
         } else {
             return self.add_table(Arc::new(table));
         };

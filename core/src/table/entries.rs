@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{KeyType, Table, TableKey};
-use crate::codec::{Annexed, Dialect, without_annex};
+use crate::codec::{Annexed, Dialect, inexactly, without_annex};
 use crate::key::{Key, Value};
 use crate::thunk::Evaluation;
 use crate::time::Hlc;
@@ -18,12 +18,22 @@ use crate::transaction::Abort;
 const ENDS_EVERY: Duration = Duration::from_secs(8);
 
 /// An index as its table [declares](Table::declaring) it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub struct Index {
     pub(super) name: &'static str,
     pub(super) version: u32,
     pub(super) is_retired: bool,
+    pub(super) key_type: fn(&mut Vec<u8>),
+    pub(super) key_fields: fn(&mut Vec<&'static str>),
 }
+
+impl PartialEq for Index {
+    fn eq(&self, other: &Self) -> bool {
+        (self.name, self.version, self.is_retired) == (other.name, other.version, other.is_retired)
+    }
+}
+
+impl Eq for Index {}
 
 impl Index {
     /// The same index, to be dropped. It is kept up to date until every member has this definition.
@@ -118,10 +128,12 @@ impl IndexEntries {
             return;
         }
         let key = index.key(key);
+        // Entries are built again and never converted, so they need no details.
+        let _inexact = inexactly();
         // A record of the release before fails for a value that has no plain encoding.
         match index.encode_value(value).and_then(|encoded| match Dialect::spoken() {
             Dialect::Current => Ok(encoded),
-            _ => index.encode_row(value),
+            _ => index.encode_row(value).map(|encoded| encoded.value),
         }) {
             Ok(value) => {
                 let index = index.name();

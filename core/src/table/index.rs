@@ -70,6 +70,8 @@ impl<K: TableKey, V> Table<K, V> {
             own_rule: self.own_rule,
             declared: self.declared,
             key_type: self.key_type,
+            key_fields: self.key_fields,
+            version: self.version,
             older: self.older,
             types: PhantomData,
         }
@@ -84,6 +86,8 @@ impl<K, V> Table<K, V> {
             name: self.name,
             version,
             is_retired: false,
+            key_type: self.key_type,
+            key_fields: self.key_fields,
         }
     }
 

@@ -36,7 +36,7 @@ use crate::time::Hlc;
 ///
 /// `#[derive(TableKey)]` makes a key of a struct. The struct is encoded as the tuple of its fields,
 /// and functions take it by reference. Its leading fields are a [prefix](super::Table::prefix),
-/// like those of a tuple.
+/// like those of a tuple. An enum without fields is encoded as the name of its variant.
 ///
 #[cfg_attr(not(doctest), doc = include_str!("examples/key.md"))]
 ///
@@ -139,6 +139,10 @@ pub trait TableKey: Sized + 'static {
     fn describe(out: &mut Vec<u8>) {
         out.push(b'?');
     }
+
+    /// Appends the names of the key's fields in order, by which a change of that order is noticed.
+    #[doc(hidden)]
+    fn name_fields(_: &mut Vec<&'static str>) {}
 }
 
 /// Why bytes are no key of a type.
@@ -188,6 +192,12 @@ pub enum KeyError {
     /// A key type of the program itself refuses the parts that were decoded.
     #[error("{0}")]
     Refused(String),
+    /// The key names a variant that its enum does not have.
+    #[error("the enum has no variant {name:?}")]
+    Variant {
+        /// The stored name.
+        name: String,
+    },
 }
 
 /// Takes the first `N` bytes.
@@ -451,6 +461,10 @@ impl<K: TableKey> TableKey for Option<K> {
         out.push(b'[');
         K::describe(out);
         out.push(b']');
+    }
+
+    fn name_fields(out: &mut Vec<&'static str>) {
+        K::name_fields(out);
     }
 }
 

@@ -1,17 +1,22 @@
 //! The transactions that keep a registered table in order: they enter it into the catalog, build
 //! and drop its indexes, and run its migrations.
 //!
-//! Each does one batch, saves its place in the catalog and schedules the next. Writes maintain an
-//! index from the transaction that enters it on, so a build need pass each row only once. Tests:
+//! A build has three passes. The first checks each row and writes its entries, the second removes
+//! the entries that no row lists, and only if no row had a problem does the third rewrite values.
+//! At level 3, and for rows without an annex, the first pass rewrites them.
+//!
+//! Each transaction does one batch, saves its cursor and schedules the next. Writes maintain an
+//! index from the transaction that enters it on, so a pass need see each row only once. Tests:
 //! `tests/table/catalog.rs`, `tests/table/model.rs`, and under faults `sim/tests/tables.rs`.
 
 use std::time::Duration;
 
 use super::catalog::{self, INDEXES, TABLES, TableState};
 use super::definition::Definition;
+use super::schema::{Entry, Schema};
 use super::writing::owner_of;
 use super::{KeyType, Taken, name_in, range_of};
-use crate::codec::{Annexed, decode_value};
+use crate::codec::{self, Annexed, decode_value, is_same_row};
 use crate::key::{Key, KeyRange, Value};
 use crate::thunk::{Direction, Evaluation, Maintenance};
 use crate::transaction::{Abort, ThunkId};
@@ -25,8 +30,7 @@ const ROWS_AT_ONCE: usize = 4;
 /// Other transactions have the database to themselves for this long between two batches.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// How many rows are tried out before a definition is accepted, and how many problems are named.
-const ROWS_CHECKED: usize = 8;
+/// How many problems are named.
 const PROBLEMS_MAX: usize = 10;
 
 impl Maintenance for Definition {
@@ -34,37 +38,60 @@ impl Maintenance for Definition {
         self.name
     }
 
-    fn thunk(&self) -> ThunkId {
-        self.thunk()
+    fn thunks(&self) -> [ThunkId; 2] {
+        [self.former_thunk(), self.thunk()]
     }
 
     fn guards(&self, key: &Key) -> bool {
         !self.declared.is_empty() && name_in(key.as_bytes()) == Some(self.name)
     }
 
-    /// A program submits it without arguments, and the next batch has `true`.
+    /// A program submits it with a [`Declare`](super::declaration::Declare) or without arguments,
+    /// and the next batch has `true`.
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
-        let (stored, thunk) = (TABLES.get(evaluation, self.name)?, self.thunk());
+        let stored = TABLES.get(evaluation, self.name)?;
+        let has_schema = stored.as_ref().and_then(Schema::of).is_some();
         let is_batch = decode_value::<bool>(arguments).is_ok();
-        let mut state = match stored.clone() {
-            Some(state) if is_batch && self.is_entered_as(&state) => state,
+        let mut entry = match stored.clone() {
+            // The thunk of level 3 leaves a table alone once it has passed to the other one.
+            _ if has_schema && !codec::is_exact() => return Ok(()),
+            Some(state) if is_batch && has_schema == codec::is_exact() && self.is_entered_as(&state) => {
+                Entry::unpack(state)
+            }
             _ if is_batch => return Ok(()),
-            stored => self.declare(evaluation, stored)?,
+            stored => self.declare(evaluation, stored, decode_value(arguments).unwrap_or_default())?,
         };
-        self.save_indexes(evaluation, &state)?;
+        self.save_indexes(evaluation, &entry)?;
         let mut until = evaluation.cost() + BATCH_COST;
-        while state.building.is_some() && evaluation.cost() < until {
-            self.advance(Self::build, evaluation, (&mut state, &mut until))?;
+        // A program that declares several tables may yet be refused one, so no value changes at
+        // once.
+        let is_rewriting = |entry: &Entry| entry.schema.as_ref().is_some_and(|schema| schema.is_rewriting);
+        while entry.state.building.is_some() && evaluation.cost() < until && (is_batch || !is_rewriting(&entry)) {
+            self.advance(Self::build, evaluation, (&mut entry, &mut until))?;
         }
-        self.save_indexes(evaluation, &state)?;
+        self.save_indexes(evaluation, &entry)?;
         // A step that fails must not keep the database from opening, unless it has no row to fail
         // on.
         let may_migrate = is_batch || evaluation.scan(&range_of(self.name), 1, Direction::Forward)?.is_empty();
-        while may_migrate && !state.is_settled() && evaluation.cost() < until {
-            self.advance(Self::migrate, evaluation, (&mut state, &mut until))?;
+        let is_held = entry.schema.as_ref().is_some_and(|schema| schema.is_on_trial) && entry.state.building.is_none();
+        while may_migrate
+            && !is_held
+            && entry.state.building.is_none()
+            && !entry.state.is_settled()
+            && evaluation.cost() < until
+        {
+            self.advance(Self::migrate, evaluation, (&mut entry, &mut until))?;
         }
         let (job, next) = (catalog::job_of(self.name), evaluation.now().hlc.plus(PAUSE));
-        match state.is_settled() {
+        let (state, thunk) = (
+            entry.pack(),
+            if entry.schema.is_some() {
+                self.thunk()
+            } else {
+                self.former_thunk()
+            },
+        );
+        match is_held || state.is_settled() {
             true => drop(evaluation.cancel(job)?),
             false => evaluation.schedule_as(job, next, (thunk, &true))?,
         }
@@ -80,9 +107,9 @@ impl Definition {
     /// run, so a table that is written all the time is built too.
     fn advance(
         &self,
-        step: fn(&Self, &mut Evaluation<'_>, &mut TableState) -> Result<(), Abort>,
+        step: fn(&Self, &mut Evaluation<'_>, &mut Entry) -> Result<(), Abort>,
         evaluation: &mut Evaluation<'_>,
-        (state, until): (&mut TableState, &mut u64),
+        (state, until): (&mut Entry, &mut u64),
     ) -> Result<(), Abort> {
         if !evaluation.has_discovered() {
             return step(self, evaluation, state);
@@ -94,28 +121,14 @@ impl Definition {
         Ok(())
     }
 
-    /// Compares the definition with the catalog, and with the rows at both ends of the table.
-    fn declare(&self, evaluation: &mut Evaluation<'_>, stored: Option<TableState>) -> Result<TableState, Abort> {
-        let is_known = stored.as_ref().is_some_and(|stored| self.is_entered_as(stored));
-        let state = self.applied_to(stored).map_err(Abort::Refused)?;
-        for direction in [Direction::Forward, Direction::Backward]
-            .into_iter()
-            .filter(|_| !is_known)
-        {
-            for (row, value) in evaluation.scan(&range_of(self.name), ROWS_CHECKED / 2, direction)? {
-                self.check_row(&row, &value).map_err(Abort::Refused)?;
-            }
-        }
-        Ok(state)
-    }
-
-    fn save_indexes(&self, evaluation: &mut Evaluation<'_>, state: &TableState) -> Result<(), Abort> {
+    fn save_indexes(&self, evaluation: &mut Evaluation<'_>, entry: &Entry) -> Result<(), Abort> {
+        let state = &entry.state;
         if catalog::indexes_of(evaluation, self.name).unwrap_or_default() == state.indexes
             && catalog::is_registered(evaluation, self.name)
         {
             return Ok(());
         }
-        TABLES.put(evaluation, self.name, state)?;
+        TABLES.put(evaluation, self.name, &entry.pack())?;
         evaluation.unindexed.take();
         match state.indexes.is_empty() {
             true => INDEXES.delete(evaluation, self.name),
@@ -123,30 +136,62 @@ impl Definition {
         }
     }
 
-    /// Takes a build a few rows or entries further: first it writes all rows again, and then it
-    /// removes the entries that no row lists.
-    fn build(&self, evaluation: &mut Evaluation<'_>, state: &mut TableState) -> Result<(), Abort> {
-        let table = match state.to_clean.last() {
-            _ if !state.is_cleaning => self.name,
+    /// Takes a build a few rows or entries further.
+    fn build(&self, evaluation: &mut Evaluation<'_>, entry: &mut Entry) -> Result<(), Abort> {
+        let table = match entry.state.to_clean.last() {
+            _ if !entry.state.is_cleaning => self.name,
             Some(index) => index,
             None => {
-                self.end_build(state);
+                self.end_pass(entry);
                 return Ok(());
             }
         };
-        let found = next_of(evaluation, table, &mut state.next)?;
+        let found = next_of(evaluation, table, &mut entry.state.next)?;
         for (key, value) in &found {
-            if state.is_cleaning {
-                self.clean(evaluation, key, value, state)?;
-            } else if let Err(abort) = self.rows.refresh(evaluation, key, value) {
-                self.note_problem(evaluation, key, abort, state)?;
+            if entry.state.is_cleaning {
+                self.clean(evaluation, key, value, &entry.state)?;
+            } else if let Err(abort) = self.pass(evaluation, (key, value), entry) {
+                self.note_problem(evaluation, key, abort, &mut entry.state)?;
             }
         }
+        let state = &mut entry.state;
         state.building = state.building.map(|passed| passed + found.len() as u64);
         if state.next.is_none() && std::mem::replace(&mut state.is_cleaning, true) {
             state.to_clean.pop();
         }
         Ok(())
+    }
+
+    /// Checks a row and writes its entries, or rewrites it in the last pass.
+    fn pass(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        row @ (key, value): (&Key, &Value),
+        Entry { state, schema }: &mut Entry,
+    ) -> Result<(), Abort> {
+        let Some(schema) = schema else {
+            return self.rows.repair(evaluation, row, None);
+        };
+        let audited = match self.audit(row, schema.is_on_trial, 1) {
+            Ok(audited) => audited,
+            Err(problem) => {
+                note(state, format!("{} {}", self.key_type().show(key), problem.text));
+                return Ok(());
+            }
+        };
+        let is_described = Annexed::of(value.as_bytes()).is_some();
+        let is_outdated = !is_same_row(value, &audited.rewritten) && (audited.is_one_way || !schema.is_rolled_back());
+        schema.is_outdated |= is_outdated && is_described;
+        schema.is_one_way |= audited.is_one_way;
+        if schema.is_rewriting && schema.is_one_way {
+            schema.end_history();
+        }
+        let rewrites = is_outdated && schema.is_rewriting || !is_described;
+        self.rows.repair(
+            evaluation,
+            row,
+            Some(if rewrites { audited.rewritten } else { value.clone() }),
+        )
     }
 
     fn clean(
@@ -192,23 +237,34 @@ impl Definition {
             }
             None => return Err(abort),
         };
-        if state.problems.len() < PROBLEMS_MAX {
-            state.problems.push(problem);
-        }
+        note(state, problem);
         Ok(())
     }
 
     /// A row with a problem has got none of its entries, so no new index is complete then.
-    fn end_build(&self, state: &mut TableState) {
-        state.building = None;
-        if state.problems.is_empty() {
-            state.indexes.iter_mut().for_each(|index| index.is_ready = true);
-            (state.is_described, state.samples) = (true, self.samples.clone());
+    fn end_pass(&self, Entry { state, schema }: &mut Entry) {
+        let passed = state.building.take();
+        if !state.problems.is_empty() {
+            return;
         }
+        state.indexes.iter_mut().for_each(|index| index.is_ready = true);
+        state.is_described = true;
+        if let Some(schema) = schema {
+            schema.is_on_trial = false;
+            schema.is_rewriting = std::mem::take(&mut schema.is_outdated) && !schema.is_rewriting;
+            if schema.is_rewriting {
+                (state.building, state.is_cleaning) = (passed, false);
+                return;
+            }
+            if std::mem::take(&mut schema.is_one_way) {
+                schema.end_history();
+            }
+        }
+        state.samples = self.samples().to_vec();
     }
 
     /// Takes the first unfinished migration a few rows further.
-    fn migrate(&self, evaluation: &mut Evaluation<'_>, state: &mut TableState) -> Result<(), Abort> {
+    fn migrate(&self, evaluation: &mut Evaluation<'_>, Entry { state, .. }: &mut Entry) -> Result<(), Abort> {
         let Some(migration) = state.migrations.iter_mut().find(|migration| !migration.is_done) else {
             return Ok(());
         };
@@ -217,12 +273,18 @@ impl Definition {
         for (row, _) in next_of(evaluation, self.name, &mut migration.next)? {
             // The step may have changed this row when it had the one before.
             if let Some(value) = evaluation.get(&row)? {
-                step(evaluation, &row, &value)?;
+                evaluation.with_privilege(false, |evaluation| step(evaluation, &row, &value))?;
                 migration.rows += 1;
             }
         }
         migration.is_done = migration.next.is_none();
         Ok(())
+    }
+}
+
+fn note(state: &mut TableState, problem: String) {
+    if state.problems.len() < PROBLEMS_MAX {
+        state.problems.push(problem);
     }
 }
 

@@ -64,9 +64,12 @@
 //! }
 //! ```
 
+mod audit;
 pub mod catalog;
+pub(crate) mod declaration;
 mod definition;
 mod entries;
+mod evolution;
 pub mod index;
 pub mod key;
 mod key_type;
@@ -76,6 +79,7 @@ mod named;
 pub mod number;
 mod remembered;
 pub mod rows;
+mod schema;
 pub mod tuple;
 mod writing;
 
@@ -100,15 +104,13 @@ use std::ops::{Bound, RangeBounds};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::evolution::{OLDER_TYPES_MAX, Older};
 use crate::codec::{self, Annexed, DecodeError, Dialect, EncodeError};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::{KEY_BYTES_MAX, TABLE_NAME_BYTES_MAX};
 
 /// The byte between a table's name and the keys of its rows.
 const NAME_END: u8 = 0;
-
-/// How many earlier types of its values a table can read.
-const OLDER_TYPES_MAX: usize = 8;
 
 /// A table: rows of type `V` under keys of type `K`, in the order of the keys.
 ///
@@ -122,14 +124,13 @@ pub struct Table<K, V, I = ()> {
     /// The tables in which the rule keeps entries, if they are declared.
     declared: &'static [Index],
     key_type: fn(&mut Vec<u8>),
+    key_fields: fn(&mut Vec<&'static str>),
+    version: u32,
     /// Read values that were written before the type of the values changed, the latest type first.
     older: [Option<Older<V>>; OLDER_TYPES_MAX],
     /// The table takes keys and returns values, and holds neither.
     types: PhantomData<fn(K) -> V>,
 }
-
-/// Reads a value of an older type, and says whether it had every field of that type.
-type Older<V> = fn(&Value) -> Result<(V, bool), DecodeError>;
 
 /// Why a stored row does not belong to a table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -230,13 +231,7 @@ pub fn is_row(key: &Key) -> bool {
 /// The name of the table to which a row with this key belongs. None if it is no key of a table.
 #[doc(hidden)]
 pub fn name_in(key: &[u8]) -> Option<&str> {
-    let end = key
-        .iter()
-        .take(TABLE_NAME_BYTES_MAX + 1)
-        .position(|byte| *byte == NAME_END)?;
-    let name = &key[..end];
-    let is_name = !name.is_empty() && name.iter().all(u8::is_ascii_graphic);
-    str::from_utf8(name).ok().filter(|_| is_name)
+    codec::table_in(key)
 }
 
 impl<K, V> Table<K, V> {
@@ -276,6 +271,8 @@ impl<K, V> Table<K, V> {
             own_rule: None,
             declared: &[],
             key_type: K::describe,
+            key_fields: K::name_fields,
+            version: 1,
             older: [None; OLDER_TYPES_MAX],
             types: PhantomData,
         }
@@ -283,64 +280,6 @@ impl<K, V> Table<K, V> {
 }
 
 impl<K, V, I> Table<K, V, I> {
-    /// The same table, where some rows were written when its values were of an older type. Those
-    /// rows are read as the older type and converted. New writes use the new type.
-    ///
-    /// ```
-    /// # use plimsoll_core as plimsoll;
-    /// use plimsoll::table::Table;
-    /// use serde::{Deserialize, Serialize};
-    ///
-    /// #[derive(Serialize, Deserialize)]
-    /// struct FirstUser {
-    ///     name: String,
-    /// }
-    ///
-    /// #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    /// struct User {
-    ///     name: String,
-    ///     city: Option<String>,
-    /// }
-    ///
-    /// impl From<FirstUser> for User {
-    ///     fn from(FirstUser { name }: FirstUser) -> Self {
-    ///         Self { name, city: None }
-    ///     }
-    /// }
-    ///
-    /// const BEFORE: Table<u64, FirstUser> = Table::new("users");
-    /// const USERS: Table<u64, User> = Table::new("users").evolved_from::<FirstUser>();
-    ///
-    /// let stored = BEFORE.encode_value(&FirstUser { name: "Ann".into() }).unwrap();
-    /// let ann = USERS.decode_value(&USERS.key(1), &stored).unwrap();
-    /// assert_eq!(ann, User { name: "Ann".into(), city: None });
-    /// ```
-    ///
-    /// Call it once for each earlier type, the oldest first. A row is read as the latest type
-    /// that has exactly its fields, or else as the latest one that can read it.
-    ///
-    /// # Panics
-    ///
-    /// The table has eight earlier types already. For a constant this is an error of compilation.
-    #[must_use]
-    pub const fn evolved_from<Old: DeserializeOwned + Into<V>>(self) -> Self
-    where
-        I: Copy,
-    {
-        let mut older = self.older;
-        assert!(
-            older[OLDER_TYPES_MAX - 1].is_none(),
-            "a table has at most eight earlier types"
-        );
-        let mut place = OLDER_TYPES_MAX - 1;
-        while place > 0 {
-            older[place] = older[place - 1];
-            place -= 1;
-        }
-        older[0] = Some(|value| codec::decode_row::<Old>(value).map(|(old, is_exact)| (old.into(), is_exact)));
-        Self { older, ..self }
-    }
-
     /// The name of the table.
     pub const fn name(&self) -> &'static str {
         self.name
@@ -472,17 +411,9 @@ impl<K, V: Serialize + DeserializeOwned, I> Table<K, V, I> {
     /// be read back; see [`encode_value`](codec::encode_value).
     pub fn encode_value(&self, value: &V) -> Result<Value, EncodeError> {
         match Dialect::spoken() {
-            Dialect::Current => self.encode_row(value),
+            Dialect::Current => self.encode_row(value).map(|encoded| encoded.value),
             _ => codec::encode_value(value),
         }
-    }
-
-    /// The value with its annex, in any dialect.
-    fn encode_row(&self, value: &V) -> Result<Value, EncodeError> {
-        with_buffer(|key_type| {
-            (self.key_type)(key_type);
-            codec::encode_row(value, key_type)
-        })
     }
 }
 
@@ -493,8 +424,12 @@ impl<K, V: DeserializeOwned, I> Table<K, V, I> {
     ///
     /// The bytes are not of the table's value type.
     pub fn decode_value(&self, key: &Key, value: &Value) -> Result<V, RowError> {
+        self.reading(key, value).map(|reading| reading.value)
+    }
+
+    pub(crate) fn reading(&self, key: &Key, value: &Value) -> Result<evolution::Reading<V>, RowError> {
         self.check_key_type(value)?;
-        self.convert(value).map_err(|error| {
+        self.read(value).map_err(|error| {
             let (table, key) = (self.name, key.clone());
             let error = match Annexed::of(value.as_bytes()) {
                 Some(annexed) => DecodeError::Row {
@@ -505,25 +440,6 @@ impl<K, V: DeserializeOwned, I> Table<K, V, I> {
             };
             RowError::Value { table, key, error }
         })
-    }
-
-    /// Reads a value as the table's type, or as an earlier one. A type that has exactly the stored
-    /// fields comes first, so that a conversion is not passed over for a field's default.
-    fn convert(&self, value: &Value) -> Result<V, DecodeError> {
-        let mut found = codec::decode_row(value);
-        // The release before kept only the latest of the earlier types.
-        let knows_all = || Dialect::spoken() == Dialect::Current || Annexed::of(value.as_bytes()).is_some();
-        for (place, older) in self.older.iter().map_while(|older| *older).enumerate() {
-            if matches!(found, Ok((_, true))) || place > 0 && !knows_all() {
-                break;
-            }
-            if let Ok((converted, is_exact)) = older(value)
-                && (is_exact || found.is_err())
-            {
-                found = Ok((converted, is_exact));
-            }
-        }
-        found.map(|(value, _)| value)
     }
 }
 

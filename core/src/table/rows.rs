@@ -63,7 +63,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
             self.write_as_before(evaluation, &row, before, self.entries(key, value))?;
             return evaluation.put_as(&row, value);
         }
-        let encoded = evaluation.encoded(&row, self.encode_row(value))?;
+        let encoded = evaluation.encoded(&row, self.encode_over(value, before.as_ref()))?;
         let writer = self.writer(evaluation);
         let entries = match &writer.rule {
             Some(remembered) if !self.has_rule() => remembered(&row, &encoded)?,

@@ -60,6 +60,10 @@ macro_rules! tuple {
             fn describe(out: &mut Vec<u8>) {
                 $($K::describe(out);)+
             }
+
+            fn name_fields(out: &mut Vec<&'static str>) {
+                $($K::name_fields(out);)+
+            }
         }
     };
 }

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::cost::Metered;
 use super::invocation::{Invocation, Rules};
 use super::job::JobId;
-use super::marks::Mark;
+use super::marks::{self, Mark};
 use super::unwind::catch;
 use super::view::Portion;
 use super::writes::Writes;
@@ -48,6 +48,8 @@ pub struct Evaluation<'a> {
     uses_id: Cell<bool>,
     /// How many jobs were scheduled so far.
     jobs: u32,
+    /// Whether Plimsoll's own code runs, which may write protected keys.
+    is_privileged: bool,
     /// What the tables remember during this evaluation.
     pub(crate) tables: Option<Box<dyn Any>>,
     /// The last table that was found to have no indexes in the catalog.
@@ -108,6 +110,7 @@ impl<'a> Evaluation<'a> {
             rng: None,
             uses_id: Cell::new(false),
             jobs: 0,
+            is_privileged: false,
             tables: None,
             unindexed: Cell::new(""),
             last_read: [None, None],
@@ -163,7 +166,7 @@ impl<'a> Evaluation<'a> {
             Some(written) => {
                 let bytes = written.as_ref().map_or(0, |value| value.as_bytes().len());
                 self.charge(ACCESS_COST + bytes)?;
-                Ok(written.filter(|value| !self.hides(value)))
+                Ok(written.filter(|value| !self.hides(key, value)))
             }
             None => {
                 let found = self.stored(key)?.map(|versioned| versioned.value);
@@ -432,7 +435,7 @@ impl<'a> Evaluation<'a> {
     /// that it may write.
     pub(crate) fn peek(&self, key: &Key) -> Option<Value> {
         match self.writes.get(key) {
-            Some(written) => written.clone().filter(|value| !self.hides(value)),
+            Some(written) => written.clone().filter(|value| !self.hides(key, value)),
             None => match self.last_read.iter().flatten().find(|(read, _)| read == key) {
                 Some((_, found)) => found.clone(),
                 None => self.view.view.get(key).map(|found| found.value),
@@ -459,8 +462,8 @@ impl<'a> Evaluation<'a> {
         result
     }
 
-    fn hides(&self, value: &Value) -> bool {
-        codec::has_expired(value, self.now.hlc) && self.view.view.with_expired().is_some()
+    fn hides(&self, key: &Key, value: &Value) -> bool {
+        codec::is_expired_row(key, value, self.now.hlc) && self.view.view.with_expired().is_some()
     }
 
     /// Fails unless this is an open transaction, or the dry run of one.
@@ -568,7 +571,18 @@ impl<'a> Evaluation<'a> {
 
     fn write(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         self.check(Touch::Writes(key))?;
+        if marks::is_protected(key) && self.rules == Rules::Stamped && !self.is_privileged {
+            return Err(self.fail(Abort::Refused(marks::protection(&self.thunk, key))));
+        }
         self.write_unchecked(key, value)
+    }
+
+    /// Does something with or without the right to write protected keys.
+    pub(crate) fn with_privilege<T>(&mut self, is_privileged: bool, work: impl FnOnce(&mut Self) -> T) -> T {
+        let before = std::mem::replace(&mut self.is_privileged, is_privileged);
+        let result = work(self);
+        self.is_privileged = before;
+        result
     }
 
     /// Writes a key that goes with one that the thunk may write, and lies in the same group.

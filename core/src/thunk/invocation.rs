@@ -16,6 +16,9 @@ pub(super) enum Rules {
     /// Those of a [wrapped](super::Wrapped) thunk: a scan pays for what it reads, and a reason
     /// names its type.
     Wrapped,
+    /// Those of a wrapper that its coordinator has stamped: rows are exact, and the keys of the
+    /// catalog and the schedule are protected.
+    Stamped,
 }
 
 /// One evaluation of a thunk, whatever record it came in.

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::expiry;
 use super::view::{Portion, View};
-use crate::codec::decode_value;
+use crate::codec::{decode_value, table_in};
 use crate::encoding::{Decode, Encode};
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
@@ -23,7 +23,7 @@ use crate::transaction::ThunkId;
 /// What the keys of all four tables begin with, and those of the catalog.
 pub(crate) const OWN_PREFIX: &str = "~plimsoll.";
 /// What the names of the thunks that maintain tables begin with.
-pub(crate) const MAINTENANCE_PREFIX: &str = "plimsoll.table.";
+pub(crate) const MAINTENANCE_PREFIX: &str = "plimsoll.table";
 /// Each [`Job`] by its id.
 pub(crate) const JOBS: &str = "~plimsoll.jobs";
 /// The last [`Failure`] of each job.
@@ -64,6 +64,11 @@ pub(crate) fn placed_by(key: &Key) -> Option<Key> {
     is_of_job.then(|| key_in(JOBS, &[&[bytes[bytes.len() - 1] % SHARDS]]))
 }
 
+/// Whether a key follows from the jobs.
+pub(super) fn is_derived(key: &Key) -> bool {
+    matches!(table_in(key.as_bytes()), Some(DUE | NEEDED))
+}
+
 /// Identifies a scheduled transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -88,6 +93,11 @@ impl JobId {
 
     pub(crate) fn job_key(self) -> Key {
         key_in(JOBS, &[&self.0.to_be_bytes()])
+    }
+
+    pub(super) fn of_job_key(key: &Key) -> Option<Self> {
+        let id = key.as_bytes().strip_prefix(key_in(JOBS, &[]).as_bytes())?;
+        Some(Self(u128::from_be_bytes(id.try_into().ok()?)))
     }
 
     pub(crate) fn failure_key(self) -> Key {
@@ -121,7 +131,7 @@ pub struct Job {
     pub due: Hlc,
     /// The time between two runs, if it recurs.
     pub period: Option<Duration>,
-    /// How often this run was put off because a member lacked the thunk, or its keys changed.
+    /// How often this run was put off after an attempt that has failed.
     pub postponed: u32,
 }
 
@@ -168,7 +178,7 @@ pub struct Failure {
     pub at: Hlc,
     /// Why it failed.
     pub error: String,
-    /// Whether this run is tried again, because it only lacked its thunk or its keys.
+    /// Whether this run is tried again, as it is unless its own thunk has refused.
     pub will_retry: bool,
     /// How often it has failed.
     pub count: u64,

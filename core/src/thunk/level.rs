@@ -45,6 +45,9 @@ impl Level {
     /// Clusters with groups.
     pub(crate) const GROUPS: Self = Self(3);
 
+    /// Stamped records: exact rows, jobs with named arguments, and protected keys.
+    pub(crate) const SCHEMAS: Self = Self(4);
+
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

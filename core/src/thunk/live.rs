@@ -1,7 +1,7 @@
 //! A snapshot without the values that have expired.
 
 use super::view::{Portion, View};
-use crate::codec::has_expired;
+use crate::codec::is_expired_row;
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::time::Hlc;
@@ -17,26 +17,26 @@ pub(super) struct Live<'a> {
 }
 
 impl Live<'_> {
-    fn is_live(&self, found: &Versioned) -> bool {
-        !has_expired(&found.value, self.now)
+    fn is_live(&self, key: &Key, found: &Versioned) -> bool {
+        !is_expired_row(key, &found.value, self.now)
     }
 }
 
 impl View for Live<'_> {
     fn get(&self, key: &Key) -> Option<Versioned> {
-        self.stored.get(key).filter(|found| self.is_live(found))
+        self.stored.get(key).filter(|found| self.is_live(key, found))
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
         let mut page = self.stored.scan(range, portion, direction);
-        if page.iter().all(|(_, found)| self.is_live(found)) {
+        if page.iter().all(|(key, found)| self.is_live(key, found)) {
             return page;
         }
         let (mut live, mut asked) = (Vec::new(), portion);
         loop {
             let last = page.last().filter(|_| asked.is_filled_by(&page));
             let rest = last.map(|(last, _)| range.beyond(last, direction));
-            live.extend(page.into_iter().filter(|(_, found)| self.is_live(found)));
+            live.extend(page.into_iter().filter(|(key, found)| self.is_live(key, found)));
             match rest {
                 Some(rest) if !portion.is_filled_by(&live) && !self.is_abandoned() => {
                     asked.entries = PAST_EXPIRED;

@@ -4,8 +4,10 @@
 //! A skipped record loses its thunk and keeps its footprint. So whatever decides which groups take
 //! part in a record is written into the footprint, as reads of keys that never have a value.
 
+use super::job::OWN_PREFIX;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX};
+use crate::transaction::ThunkId;
 
 const PREFIX: [u8; 3] = [SYSTEM_PREFIX[0], SYSTEM_PREFIX[1], b'@'];
 const COPY: u8 = b'c';
@@ -74,6 +76,27 @@ pub(crate) fn group_of(key: &Key) -> Option<GroupId> {
 pub(crate) fn is_copied(key: &Key) -> bool {
     let key = key.as_bytes();
     COPIED_TABLES.iter().any(|table| key.starts_with(table)) || key == RESTORING.as_bytes()
+}
+
+/// Whether only Plimsoll's own thunks may write this key, which everybody may read.
+#[inline]
+pub fn is_protected(key: &Key) -> bool {
+    key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || key.as_bytes() == RESTORING.as_bytes()
+}
+
+/// All those keys, ascending.
+pub(super) fn protected() -> [KeyRange; 2] {
+    [
+        KeyRange::new(RESTORING.into(), Key::from(RESTORING).next()),
+        KeyRange::prefix(OWN_PREFIX.into()),
+    ]
+}
+
+/// Why a thunk may not write such a key.
+pub(super) fn protection(thunk: &ThunkId, key: &Key) -> String {
+    format!(
+        "thunk {thunk} writes the key {key}, which belongs to Plimsoll's catalog, schedule or restore; use another key"
+    )
 }
 
 /// The key of a group's copy of `key`.

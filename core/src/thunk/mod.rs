@@ -15,6 +15,7 @@
 //! serving. [`Registry::evaluate_twice`] finds such thunks earlier. Embedded databases use it in
 //! debug builds.
 
+pub(crate) mod administer;
 #[cfg(feature = "arrow")]
 pub mod arrow;
 mod builtin;
@@ -38,6 +39,7 @@ mod resolve;
 mod schedule;
 mod shown;
 mod skipped;
+pub(crate) mod stamp;
 mod twice;
 mod unwind;
 mod view;
@@ -79,6 +81,7 @@ pub use reservation::{Reservation, Reservations, Reserve};
 pub use resolve::{Resolution, Resolve};
 pub(crate) use schedule::RunFailed;
 pub use skipped::Skipped;
+pub(crate) use stamp::needs_stamp;
 pub(crate) use unwind::catch;
 pub use view::{Portion, View};
 #[doc(hidden)]

@@ -246,6 +246,8 @@ impl Registry {
     }
 
     pub(crate) fn without_levels_above(mut self, level: Level) -> Self {
+        self.thunks
+            .retain(|thunk, _| level >= Level::SCHEMAS || !super::needs_stamp(thunk));
         for higher in level.above() {
             self.thunks.shift_remove(&higher.thunk());
         }
@@ -390,7 +392,7 @@ impl Registry {
                 id: wrapped.retry.map_or(transaction.id, |retry| retry.id),
                 thunk: &wrapped.thunk,
                 arguments: &wrapped.arguments,
-                ..Invocation::of(transaction, now, Rules::Wrapped)
+                ..Invocation::of(transaction, now, Wrapped::rules(arguments))
             },
             None if Skipped::is(thunk) || Guarded::is(thunk) || Wrapped::is(thunk) => {
                 return Ok((self.evaluate(transaction, now, view)?, Footprint::new()));
@@ -471,6 +473,7 @@ fn evaluate_once(
     view: &dyn View,
 ) -> (Effects, Footprint) {
     let _dialect = (invocation.rules == Rules::Bare).then(|| Dialect::AnyNan.enter());
+    let _inexact = (invocation.rules != Rules::Stamped).then(codec::inexactly);
     let mut evaluation = Evaluation::of(invocation, access, Metered::new(view, invocation.cost));
     let evaluate = || {
         if let Some(run) = invocation.run {

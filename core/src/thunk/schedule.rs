@@ -17,7 +17,7 @@ use crate::limits::JOB_ARGUMENTS_BYTES_MAX;
 use crate::time::Hlc;
 use crate::transaction::{Abort, ThunkId};
 
-/// A job whose thunk is missing is put off by the first time, and then by twice as long each time,
+/// A job that could not be run is put off by the first time, and then by twice as long each time,
 /// up to the second.
 const POSTPONED_BY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
@@ -85,7 +85,7 @@ impl Evaluation<'_> {
     pub fn cancel(&mut self, id: JobId) -> Result<bool, Abort> {
         self.check_open("cancels a job")?;
         if self.get(&id.failure_key())?.is_some() {
-            self.delete(&id.failure_key())?;
+            self.write_own(&id.failure_key(), None)?;
         }
         let job = self.job(id)?;
         if let Some(job) = &job {
@@ -103,7 +103,7 @@ impl Evaluation<'_> {
             return Err(Abort::Stale { at, keys });
         };
         if job.postponed > 0 {
-            self.delete(&run.id.failure_key())?;
+            self.write_own(&run.id.failure_key(), None)?;
         }
         self.replace_job(run.id, &job, job.after(self.now().hlc))
     }
@@ -120,20 +120,66 @@ impl Evaluation<'_> {
         Ok(self.job(run.id)?.filter(|job| job.due == run.due && job.due <= now))
     }
 
+    fn failure(&mut self, id: JobId) -> Result<Option<Failure>, Abort> {
+        Ok(self
+            .get(&id.failure_key())?
+            .and_then(|stored| codec::decode_value(&stored).ok()))
+    }
+
+    /// Makes a job that has failed due now, and returns whether it did. One that has failed for
+    /// good stays as it is, unless this `revives` it.
+    pub(super) fn retry(&mut self, id: JobId, revives: bool) -> Result<bool, Abort> {
+        let Some(mut failure) = self.failure(id)?.filter(|failure| failure.will_retry || revives) else {
+            return Ok(false);
+        };
+        let Some(job) = self.job(id)?.or(revives.then(|| failure.job.clone())) else {
+            return Ok(false);
+        };
+        // The run of a job that was put off removes its failure.
+        self.set_job(
+            id,
+            Some(Job {
+                due: self.now().hlc,
+                postponed: 1,
+                ..job
+            }),
+        )?;
+        failure.will_retry = true;
+        self.put_own(&id.failure_key(), &failure).map(|()| true)
+    }
+
+    pub(super) fn set_job(&mut self, id: JobId, job: Option<Job>) -> Result<(), Abort> {
+        if let Some(before) = self.job(id)? {
+            self.remove_job(id, &before)?;
+        }
+        job.map_or(Ok(()), |job| self.put_job(id, &job))
+    }
+
+    pub(super) fn write_own(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
+        self.with_privilege(true, |this| match value {
+            Some(value) => this.put(key, value),
+            None => this.delete(key),
+        })
+    }
+
+    fn put_own<T: Serialize + DeserializeOwned>(&mut self, key: &Key, value: &T) -> Result<(), Abort> {
+        self.with_privilege(true, |this| this.put_as(key, value))
+    }
+
     fn replace_job(&mut self, id: JobId, job: &Job, next: Option<Job>) -> Result<(), Abort> {
         self.remove_job(id, job)?;
         next.map_or(Ok(()), |next| self.put_job(id, &next))
     }
 
     fn put_job(&mut self, id: JobId, job: &Job) -> Result<(), Abort> {
-        self.put_as(&id.job_key(), job)?;
+        self.put_own(&id.job_key(), job)?;
         // The time may differ from that in a dry run.
         self.write_unchecked(&Run { due: job.due, id }.key(), Some(Value::default()))?;
         self.count_needed(job.needed_key(id), 1)
     }
 
     fn remove_job(&mut self, id: JobId, job: &Job) -> Result<(), Abort> {
-        self.delete(&id.job_key())?;
+        self.write_own(&id.job_key(), None)?;
         self.write_unchecked(&Run { due: job.due, id }.key(), None)?;
         self.count_needed(job.needed_key(id), -1)
     }
@@ -143,8 +189,8 @@ impl Evaluation<'_> {
             .get(&key)?
             .and_then(|count| codec::decode_value::<u64>(&count).ok());
         match count.unwrap_or(0).saturating_add_signed(change) {
-            0 => self.delete(&key),
-            count => self.put_as(&key, &count),
+            0 => self.write_own(&key, None),
+            count => self.put_own(&key, &count),
         }
     }
 }
@@ -156,7 +202,7 @@ fn job_of<T: Serialize + DeserializeOwned>(
     period: Option<Duration>,
 ) -> Result<Job, Abort> {
     let what = || format!("the arguments of the scheduled thunk {id}");
-    let arguments = codec::encode_value_within(thunk, JOB_ARGUMENTS_BYTES_MAX).map_err(|error| match error {
+    let arguments = encode_arguments(thunk).map_err(|error| match error {
         EncodeError::Oversized { bytes, limit } => Abort::TooLarge {
             what: what(),
             bytes: bytes as u64,
@@ -174,6 +220,19 @@ fn job_of<T: Serialize + DeserializeOwned>(
     })
 }
 
+/// Encodes arguments like a row, because a later build may be the one that reads them.
+fn encode_arguments<T: Serialize + DeserializeOwned>(thunk: &T) -> Result<Value, EncodeError> {
+    let limit = JOB_ARGUMENTS_BYTES_MAX;
+    if !codec::is_exact() {
+        return codec::encode_value_within(thunk, limit);
+    }
+    let named = codec::encode_row(thunk, &[], 1)?.value;
+    match codec::without_annex(named.as_bytes()).len() {
+        bytes if bytes > limit => Err(EncodeError::Oversized { bytes, limit }),
+        _ => Ok(named),
+    }
+}
+
 /// Records that a run has failed, and takes it off the schedule.
 ///
 /// An aborted transaction writes nothing, so this is a transaction of its own. The error is among
@@ -182,8 +241,8 @@ fn job_of<T: Serialize + DeserializeOwned>(
 pub(crate) struct RunFailed {
     pub(crate) run: Run,
     pub(crate) error: String,
-    /// Whether the run is tried again, because a member lacks its thunk or its keys were not found.
-    pub(crate) lacks_code: bool,
+    /// Whether the run is tried again.
+    pub(crate) will_retry: bool,
 }
 
 impl Thunk for RunFailed {
@@ -195,9 +254,9 @@ impl Thunk for RunFailed {
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         let (id, now) = (self.run.id, evaluation.now().hlc);
         let Some(job) = evaluation.job(id)?.filter(|job| job.due == self.run.due) else {
-            return evaluation.delete(&self.run.key());
+            return evaluation.write_own(&self.run.key(), None);
         };
-        let next = match self.lacks_code {
+        let next = match self.will_retry {
             true => Some(Job {
                 due: now.plus(POSTPONED_BY.1.min(POSTPONED_BY.0 * (1 << job.postponed.min(16)))),
                 postponed: job.postponed.saturating_add(1),
@@ -206,15 +265,14 @@ impl Thunk for RunFailed {
             false => job.after(now),
         };
         evaluation.replace_job(id, &job, next)?;
-        let before = evaluation.get(&id.failure_key())?;
-        let before = before.and_then(|before| codec::decode_value::<Failure>(&before).ok());
+        let before = evaluation.failure(id)?;
         let failure = Failure {
             job,
             at: now,
             error: self.error.clone(),
-            will_retry: self.lacks_code,
+            will_retry: self.will_retry,
             count: before.map_or(1, |before| before.count.saturating_add(1)),
         };
-        evaluation.put_as(&id.failure_key(), &failure)
+        evaluation.put_own(&id.failure_key(), &failure)
     }
 }

@@ -9,8 +9,9 @@ mod plain;
 
 use serde::{Deserialize, Serialize};
 
-use self::plain::Plain;
+use self::plain::{Plain, STAMP};
 use super::cost::Metered;
+use super::invocation::Rules;
 use super::job::Run;
 use super::{Evaluation, Guards, Thunk};
 use crate::codec::{self, DecodeError};
@@ -32,11 +33,9 @@ pub struct Wrapped {
     pub(crate) retry: Option<Retry>,
 }
 
-/// The encoding of a wrapper that is not [plain](Plain). Its first byte is 0.
+/// The encoding of a wrapper that is not [plain](Plain). Its first byte is 0, or the stamp.
 #[derive(Encode, Decode)]
-enum General {
-    Wrapped(Wrapped),
-}
+struct General(u8, Wrapped);
 
 /// What a wrapped thunk may touch.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -180,7 +179,30 @@ impl Wrapped {
     pub(super) fn decode(arguments: &Value) -> Result<Self, DecodeError> {
         match Plain::parse(arguments).and_then(Plain::to_wrapped) {
             Some(wrapped) => Ok(wrapped),
-            None => codec::decode_plain(arguments.as_bytes()).map(|General::Wrapped(wrapped)| wrapped),
+            None => match codec::decode_plain(arguments.as_bytes())? {
+                General(0 | STAMP, wrapped) => Ok(wrapped),
+                General(kind, _) => Err(DecodeError::Malformed {
+                    expected: "wrapper",
+                    reason: format!("unknown kind {kind}"),
+                }),
+            },
+        }
+    }
+
+    /// The rules of a record with these arguments.
+    pub(super) fn rules(arguments: &Value) -> Rules {
+        match arguments.as_bytes().first() {
+            Some(kind) if kind & STAMP != 0 => Rules::Stamped,
+            _ => Rules::Wrapped,
+        }
+    }
+
+    /// Sets or removes the stamp, whatever the client has sent.
+    pub(super) fn stamp(arguments: &mut Value, is_stamped: bool) {
+        if is_stamped != (Self::rules(arguments) == Rules::Stamped)
+            && let [kind, rest @ ..] = arguments.as_bytes()
+        {
+            *arguments = Value::new([&[kind ^ STAMP], rest].concat());
         }
     }
 
@@ -188,7 +210,7 @@ impl Wrapped {
     pub fn encode(self) -> Value {
         Plain::of(&self).and_then(Plain::encode).unwrap_or_else(|| {
             let mut bytes = Vec::new();
-            codec::encode_plain(&General::Wrapped(self), &mut bytes);
+            codec::encode_plain(&General(0, self), &mut bytes);
             Value::new(bytes)
         })
     }

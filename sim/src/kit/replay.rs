@@ -15,13 +15,13 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::client::admit;
-use plimsoll::codec::has_expired;
 use plimsoll::groups::{GroupId, Layout, Route};
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::{Effects, Registry, View as _, unwrapped};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
+use plimsoll_core::internal::{is_expired_row, stamp};
 use plimsoll_workload::check::ReplicaTrace;
 
 use super::invariant::Invariants;
@@ -214,6 +214,7 @@ impl Replay<'_> {
             Some(Submitted::Thunk { thunk, arguments }) => {
                 let admitted = admit(self.registry, id, thunk.clone(), arguments.clone());
                 let evaluated = admitted.map_err(|error| error.to_string()).and_then(|mut transaction| {
+                    stamp(&mut transaction, plimsoll::thunk::Level::CURRENT);
                     if let Some(layout) = self.layout {
                         layout.mark(&mut transaction);
                     }
@@ -353,7 +354,7 @@ fn compare(sight: &Sight, entries: &Entries, unexplained: &mut Vec<String>) {
     let live = |entries: &Entries, key: &Key| {
         entries
             .get(key)
-            .filter(|found| !has_expired(&found.value, sight.at))
+            .filter(|found| !is_expired_row(key, &found.value, sight.at))
             .cloned()
     };
     let differs = |key: &&&Key| live(&sight.entries, key) != live(entries, key);

@@ -10,6 +10,7 @@ use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::thunk::{Direction, Portion, View};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Versioned;
+use plimsoll_core::internal::is_expired_row;
 use serde::de::DeserializeOwned;
 
 /// Every key with its value.
@@ -38,7 +39,7 @@ impl<'a> State<'a> {
         self.entries
             .get(key)
             .map(|versioned| &versioned.value)
-            .filter(|value| !codec::has_expired(value, self.at))
+            .filter(|value| !is_expired_row(key, value, self.at))
     }
 
     /// Returns the value at `key` that a thunk wrote with
@@ -57,7 +58,7 @@ impl<'a> State<'a> {
         let at = self.at;
         within(self.entries, range)
             .map(|(key, versioned)| (key, &versioned.value))
-            .filter(move |(_, value)| !codec::has_expired(value, at))
+            .filter(move |(key, value)| !is_expired_row(key, value, at))
     }
 
     /// Returns the entries whose keys begin with `prefix`, ascending, as thunks wrote them with

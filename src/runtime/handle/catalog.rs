@@ -1,8 +1,10 @@
 //! Whole tables: entering them into the catalog, waiting for their builds, checking and removing
 //! them.
 
+use std::sync::PoisonError;
 use std::time::Duration;
 
+use plimsoll_core::internal::{Administer, OwnTable};
 use tokio::time::sleep;
 
 use super::Compiled;
@@ -10,20 +12,24 @@ use super::database::{Plimsoll, committed};
 use super::error::{ReadError, SubmitError};
 use crate::client::NotSubmitted;
 use crate::codec::Annexed;
-use crate::key::{Direction, Key, KeyRange, Value};
-use crate::protocol::{Query, ReadMode, Scan};
+use crate::key::{Direction, Key, KeyRange};
+use crate::protocol::{Query, ReadMode, Refusal, Scan};
 use crate::schedule::FAILURES;
 use crate::table::catalog::{self, TABLES, TableState};
 use crate::table::{Definition, KeyType, name_in, range_of};
-use crate::thunk::{DeleteRanges, RESERVED_PREFIX, Refuse, Thunk};
+use crate::thunk::{DeleteRanges, RESERVED_PREFIX, Refuse, Restoring, Thunk};
 use crate::transaction::{Abort, ThunkId};
 
 /// How often the catalog is read while a build is awaited.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const LOOKS_PER_DECLARATION: u64 = 25;
 
 /// How many rows or entries a check reads from one snapshot, and how many faults it names.
 const CHECKED_AT_ONCE: usize = 500;
 const FAULTS_NAMED: usize = 20;
+const PROBLEMS_NAMED: usize = 3;
+/// So many of the largest rows stay within the cost of a transaction.
+const REMOVED_AT_ONCE: usize = 8;
 
 /// Why something could not be done with a whole table.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -79,6 +85,8 @@ impl Plimsoll {
         Box::pin(async move {
             let registry = self.registry();
             let own = registry.tables().find(|own| own.name() == table);
+            let mut looks = 0;
+            let mut may_check = self.shared.build.get().is_some();
             loop {
                 let snapshot = self.snapshot(ReadMode::Strict).await?;
                 let failed = |problems| TableError::Failed {
@@ -92,14 +100,43 @@ impl Plimsoll {
                         if let Some(failure) = failure.filter(|failure| !failure.will_retry) {
                             return Err(failed(vec![failure.error]));
                         } else if state.building.is_none() && !state.problems.is_empty() {
-                            return Err(failed(state.problems));
+                            // The catalog lacks the causes, because builds may word them
+                            // differently.
+                            let found = match own {
+                                Some(own) => self.check_rows(own).await?.err(),
+                                None => None,
+                            };
+                            return Err(failed(found.unwrap_or(state.problems)));
                         } else if state.is_settled() {
-                            return Ok(state);
+                            let is_unchecked = |own: &&Definition| may_check && self.own(own).needs_check(&state);
+                            let Some(own) = own.filter(is_unchecked) else {
+                                return Ok(state);
+                            };
+                            // Members of a cluster may differ in an opaque type, so only this
+                            // process looks.
+                            let is_outdated = self.check_rows(own).await?.map_err(failed)?;
+                            may_check = false;
+                            let rewrites = is_outdated && self.shared.network.is_none();
+                            match self.declare(own, Some(rewrites)).await {
+                                Err(error) if rewrites => return Err(error.into()),
+                                // Without that note the next call only checks again.
+                                _ => {}
+                            }
                         }
                     }
-                    (stored, own) => own
-                        .map_or(Ok(()), |own| own.applied_to(stored).map(drop))
-                        .map_err(|why| failed(vec![why]))?,
+                    (stored, Some(own)) => {
+                        own.applied_to(stored).map_err(|why| failed(vec![why]))?;
+                        looks += 1;
+                        // Only a declaration shows whether the stored rows stand in its way.
+                        if may_check
+                            && looks % LOOKS_PER_DECLARATION == 0
+                            && self.get(Restoring::UNFINISHED).await?.is_none()
+                            && let Ok(Err(why)) = self.declare(own, None).await
+                        {
+                            return Err(failed(vec![why]));
+                        }
+                    }
+                    (Some(_), None) => {}
                 }
                 sleep(LOOK_AGAIN).await;
             }
@@ -107,13 +144,13 @@ impl Plimsoll {
     }
 
     /// Removes all rows of a registered table with their index entries, in one transaction of any
-    /// size.
+    /// size. If another table keeps entries in one of its indexes, they go in several transactions.
     ///
     /// # Errors
     ///
     /// See [`TableError`].
     pub async fn clear_table(&self, table: &str) -> Result<(), TableError> {
-        let ranges = self.table_state(table).await?.ranges(table);
+        let ranges = self.ranges_to_clear(table).await?;
         Ok(self.submit(&DeleteRanges { ranges }).await.map(drop)?)
     }
 
@@ -124,7 +161,12 @@ impl Plimsoll {
     ///
     /// See [`TableError`].
     pub async fn drop_table(&self, table: &str) -> Result<(), TableError> {
-        let mut ranges = self.table_state(table).await?.ranges(table);
+        let mut ranges = self.ranges_to_clear(table).await?;
+        self.shared
+            .dropped
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(table.to_owned());
         ranges.extend(catalog::keys_of(table).map(|key| KeyRange::new(key.clone(), key.next())));
         Ok(self.submit(&DeleteRanges { ranges }).await.map(drop)?)
     }
@@ -194,6 +236,62 @@ impl Plimsoll {
         }
     }
 
+    /// The ranges that belong to a table alone. Its entries in any others are removed with their
+    /// rows.
+    async fn ranges_to_clear(&self, table: &str) -> Result<Vec<KeyRange>, TableError> {
+        let all = self
+            .rows(ReadMode::Strict, TABLES, Scan::forward(TABLES.all(), usize::MAX))
+            .await?;
+        let others: Vec<_> = all
+            .iter()
+            .filter(|(name, _)| name != table)
+            .flat_map(|(name, state)| state.ranges(name))
+            .collect();
+        let (shared, own): (Vec<_>, Vec<_>) = self
+            .table_state(table)
+            .await?
+            .ranges(table)
+            .into_iter()
+            .partition(|range| others.contains(range));
+        while !shared.is_empty()
+            && let rows @ [_, ..] = &self.scan(range_of(table), REMOVED_AT_ONCE).await?[..]
+        {
+            self.submit(&Administer::DeleteRows(
+                rows.iter().map(|(key, _)| key.clone()).collect(),
+            ))
+            .await?;
+        }
+        Ok(own)
+    }
+
+    /// Reads all rows with this program's type. Returns whether any needs an alias or a conversion,
+    /// or the first ones that it would misread.
+    async fn check_rows(&self, table: &Definition) -> Result<Result<bool, Vec<String>>, ReadError> {
+        let (mut rest, mut is_outdated, mut problems) = (range_of(table.name()), false, Vec::new());
+        while problems.is_empty()
+            && let rows @ [.., (last, _)] = &self.scan(rest.clone(), CHECKED_AT_ONCE).await?[..]
+        {
+            for (key, value) in rows {
+                match self.own(table).check_row(key, value) {
+                    Ok(needs_more) => is_outdated |= needs_more,
+                    Err(problem) => problems.push(problem),
+                }
+            }
+            rest = rest.beyond(last, Direction::Forward);
+        }
+        problems.truncate(PROBLEMS_NAMED);
+        Ok(if problems.is_empty() {
+            Ok(is_outdated)
+        } else {
+            Err(problems)
+        })
+    }
+
+    pub(crate) fn own<'a>(&self, table: &'a Definition) -> OwnTable<'a> {
+        let build = self.shared.build.get().copied().unwrap_or_default();
+        OwnTable { table, build }
+    }
+
     async fn table_state(&self, table: &str) -> Result<TableState, TableError> {
         let state = self.row(ReadMode::Strict, TABLES, table).await?;
         state.ok_or_else(|| TableError::NotRegistered(table.to_owned()))
@@ -215,10 +313,23 @@ impl Plimsoll {
     }
 
     /// Enters a table into the catalog. The inner error says why its definition is refused.
-    pub(crate) async fn declare(&self, table: &Definition) -> Result<Result<(), String>, SubmitError> {
-        let settlement = self
-            .submit_encoded(self.next_id(), table.thunk(), Value::default())
-            .await?;
+    pub(crate) async fn declare(
+        &self,
+        table: &Definition,
+        checked: Option<bool>,
+    ) -> Result<Result<(), String>, SubmitError> {
+        let submit = |(thunk, arguments)| self.submit_encoded(self.next_id(), thunk, arguments);
+        let [present, former] = self.own(table).declarations(checked);
+        let settlement = match submit(present).await {
+            Err(lack @ SubmitError::Refused(Refusal::Lacking { .. })) => {
+                let stored = self.row(ReadMode::Snapshot, TABLES, table.name()).await;
+                if stored.is_ok_and(|stored| stored.is_some_and(|state| !self.own(table).needs_former(&state))) {
+                    return Err(lack);
+                }
+                submit(former).await?
+            }
+            settled => settled?,
+        };
         // Its output is empty, like that of this thunk.
         match committed::<Refuse>(&settlement) {
             Err(SubmitError::Aborted {

@@ -94,6 +94,10 @@ pub(crate) struct Shared {
     /// That of each replica of this process, if there is one.
     pub(crate) budget: OnceLock<Budget>,
     pub(crate) process: OnceLock<Arc<Process>>,
+    /// Tells builds of the program apart, if it has replicas and tables.
+    pub(crate) build: OnceLock<u64>,
+    /// The tables that were dropped through this handle, which it does not declare again.
+    pub(crate) dropped: Mutex<BTreeSet<String>>,
     /// The tables whose key type was compared with a stored row, each with the name of that type.
     pub(super) probed: Mutex<BTreeSet<(&'static str, &'static str)>>,
     /// Knows the replicas by their places in `replicas`.
@@ -157,6 +161,8 @@ impl Shared {
             deadline,
             budget: OnceLock::new(),
             process: OnceLock::new(),
+            build: OnceLock::new(),
+            dropped: Mutex::default(),
             probed: Mutex::default(),
             wrap_at_ms: AtomicU64::new(0),
             began: Instant::now(),

@@ -333,7 +333,7 @@ impl NodeBuilder {
             database.shutdown().await;
             return Err(error);
         }
-        tasks.spawn(tables::enter_when_deployed(Arc::downgrade(&database.shared)));
+        tasks.spawn(tables::reconcile(Arc::downgrade(&database.shared)));
         Ok(database)
     }
 }

@@ -17,8 +17,9 @@ use crate::executor::Answer;
 use crate::id::TransactionId;
 use crate::key::Key;
 use crate::protocol::{Query, ReadMode};
-use crate::thunk::{Guards, Seen};
+use crate::thunk::{Delete, Guards, RESERVED_PREFIX, Seen, Thunk};
 use crate::time::Hlc;
+use crate::transaction::Abort;
 use crate::transaction::{Footprint, Settlement, Transaction};
 
 /// What the stages of a transaction ask the driver to do next.
@@ -92,6 +93,8 @@ struct Run {
     seen: Seen,
     /// The first row to expire among those that were seen.
     expiry: Option<(Hlc, Key)>,
+    /// The rows that were read without some of their fields.
+    partial: Vec<Key>,
     /// The snapshot is no longer kept. The stages wait for answers that will not come.
     is_gone: bool,
 }
@@ -213,6 +216,24 @@ impl Mailbox {
     /// The first row to expire among those that the present run has seen.
     pub(super) fn expiry(&self) -> Option<(Hlc, Key)> {
         self.lock().run.expiry.clone()
+    }
+
+    pub(super) fn note_partial(&self, row: &Key) {
+        self.lock().run.partial.push(row.clone());
+    }
+
+    /// Refuses a built-in thunk that replaces a row of which the present run has read only a part,
+    /// because it has no type by which it could keep the rest.
+    pub(super) fn check_whole<T: Thunk>(&self, thunk: T) -> Result<T, Abort> {
+        let partial = std::mem::take(&mut self.lock().run.partial);
+        let is_blind = !partial.is_empty() && T::NAME.starts_with(RESERVED_PREFIX) && T::NAME != Delete::NAME;
+        let writes = if is_blind { thunk.footprint().writes } else { Vec::new() };
+        match partial.iter().find(|row| writes.contains(row)) {
+            Some(row) => Err(Abort::Refused(format!(
+                "the row {row} has fields that its type lacks; write it in a thunk of your own, which keeps them"
+            ))),
+            None => Ok(thunk),
+        }
     }
 
     /// The guards over everything that the present run has seen.

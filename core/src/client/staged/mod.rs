@@ -281,6 +281,7 @@ impl Course {
                 self.mode = ReadMode::Strict;
                 continue;
             };
+            let decided = decided.and_then(|thunk| self.mailbox.check_whole(thunk));
             let ended = match Last::of(decided, self.mailbox.expiry()) {
                 Ok(last) => self.end_run(&last).await,
                 Err(error) => Some(End::Invalid(error.into())),

@@ -16,7 +16,7 @@ use crate::transaction::Abort;
 /// A clone reads the same snapshot. Reads that do not depend on each other may be awaited together.
 #[derive(Clone)]
 pub struct Stage {
-    mailbox: Mailbox,
+    pub(super) mailbox: Mailbox,
     run: u32,
 }
 

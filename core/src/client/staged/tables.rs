@@ -3,11 +3,20 @@
 use serde::de::DeserializeOwned;
 
 use super::Stage;
+use crate::key::{Key, Value};
 use crate::protocol::Scan;
 use crate::table::{Indexing, Table, TableKey};
 use crate::transaction::Abort;
 
 impl Stage {
+    fn decode<K, V: DeserializeOwned, I>(&self, table: &Table<K, V, I>, key: &Key, value: &Value) -> Result<V, Abort> {
+        let reading = table.reading(key, value)?;
+        if reading.is_partial {
+            self.mailbox.note_partial(key);
+        }
+        Ok(reading.value)
+    }
+
     /// The row of `table` at `key`. Returns `None` if there is none.
     ///
     /// # Errors
@@ -21,7 +30,7 @@ impl Stage {
     ) -> Result<Option<V>, Abort> {
         let stored = table.key(key);
         let found = self.get(stored.clone()).await;
-        let row = found.map(|value| table.decode_value(&stored, &value)).transpose()?;
+        let row = found.map(|value| self.decode(&table, &stored, &value)).transpose()?;
         Ok(row.filter(|row| self.sees(&stored, table.end_of(key, row))))
     }
 
@@ -40,7 +49,7 @@ impl Stage {
         loop {
             let found = self.scan(scan.range.clone(), scan.limit, scan.direction).await;
             for (stored, value) in &found {
-                let (key, value) = table.decode_row(stored, value)?;
+                let (key, value) = (table.decode_key(stored)?, self.decode(&table, stored, value)?);
                 if self.sees(stored, table.end_of(key.borrowed(), &value)) {
                     rows.push((key, value));
                 }

@@ -4,10 +4,14 @@
 //! read. A node cuts the annex off for those. See `docs/internals/storage.md#rows`.
 //!
 //! ```text
-//! plain value | flags | key type | expiry? | links? | description | length of the annex | marker
+//! plain value | flags | key type | expiry? | links, details? | description | length | marker
 //! ```
 
+use super::counted::{push_counted, take_counted};
+use super::details::Details;
+use super::dialect::is_exact;
 use crate::key::{Key, Value};
+use crate::limits::TABLE_NAME_BYTES_MAX;
 use crate::time::Hlc;
 
 /// Ends an annex. It is long enough not to end a value by chance.
@@ -69,12 +73,12 @@ impl<'a> Annexed<'a> {
         })
     }
 
-    pub(super) fn new(plain: &'a [u8], key_type: &'a [u8], description: &'a [u8]) -> Self {
+    pub(super) fn new(plain: &'a [u8], key_type: &'a [u8], links: &'a [u8], description: &'a [u8]) -> Self {
         Self {
             plain,
             key_type,
             expiry: None,
-            links: &[],
+            links,
             description,
         }
     }
@@ -85,10 +89,26 @@ impl<'a> Annexed<'a> {
         std::iter::from_fn(move || take_counted(&mut rest).map(Key::new))
     }
 
+    /// Level 3 knows no details, and no program of that level has a table with a version.
+    pub(super) fn details(&self) -> Option<Details<'a>> {
+        Details::behind(self.links).filter(|details| details.version > 1 || is_exact())
+    }
+
+    /// The version of the table that wrote it; `None` if it has no details.
+    pub(crate) fn version(&self) -> Option<u32> {
+        self.details().map(|details| details.version)
+    }
+
+    /// Whether both have the same parts, whatever their contents.
+    pub(crate) fn looks_like(&self, other: &Annexed<'_>) -> bool {
+        self.description == other.description && self.details() == other.details()
+    }
+
     /// The same value with this expiry and these links.
     pub(crate) fn with(self, expiry: Option<Hlc>, links: &[Key]) -> Value {
         let mut bytes = Vec::new();
         links.iter().for_each(|link| push_counted(&mut bytes, link.as_bytes()));
+        self.details().inspect(|details| details.append_to(&mut bytes));
         let links = &bytes;
         Annexed { expiry, links, ..self }.to_value()
     }
@@ -131,33 +151,40 @@ pub fn has_expired(value: &Value, now: Hlc) -> bool {
     expiry_of(value).is_some_and(|expiry| expiry <= now)
 }
 
+/// The name of the table in a key that has the form of a row's key.
+pub(crate) fn table_in(key: &[u8]) -> Option<&str> {
+    let end = key.iter().take(TABLE_NAME_BYTES_MAX + 1).position(|byte| *byte == 0)?;
+    let name = &key[..end];
+    let is_name = !name.is_empty() && name.iter().all(u8::is_ascii_graphic);
+    str::from_utf8(name).ok().filter(|_| is_name)
+}
+
+/// The annex of a stored value. A raw value has none, whatever bytes it ends with.
+#[inline]
+pub fn annex_at<'a>(key: &Key, value: &'a Value) -> Option<Annexed<'a>> {
+    Annexed::of(value.as_bytes()).filter(|_| table_in(key.as_bytes()).is_some())
+}
+
+/// The bytes of a stored value, without its annex if it is a row.
+pub fn plain_at<'a>(key: &Key, value: &'a Value) -> &'a [u8] {
+    annex_at(key, value).map_or(value.as_bytes(), |annexed| annexed.plain)
+}
+
+/// Whether a stored value is a row that no reader sees at `now`.
+#[inline]
+pub fn is_expired_row(key: &Key, value: &Value, now: Hlc) -> bool {
+    has_expired(value, now) && table_in(key.as_bytes()).is_some()
+}
+
+/// Whether two rows are the same apart from their links and expiry.
+pub(crate) fn is_same_row(one: &Value, other: &Value) -> bool {
+    match Annexed::of(one.as_bytes()).zip(Annexed::of(other.as_bytes())) {
+        Some((one, other)) => one.plain == other.plain && one.looks_like(&other),
+        None => one == other,
+    }
+}
+
 /// Whether a value with an annex may lie somewhere in these bytes.
 pub(crate) fn holds_annex(bytes: &[u8]) -> bool {
     memchr::memmem::find(bytes, &MARKER).is_some()
-}
-
-/// Appends a number, seven bits to a byte, the lowest first.
-pub(super) fn push_number(out: &mut Vec<u8>, mut number: usize) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
-#[inline]
-pub(super) fn take_number(bytes: &mut &[u8]) -> Option<usize> {
-    let length = bytes.iter().take(4).position(|byte| *byte < 0x80)? + 1;
-    let digits = bytes.split_off(..length)?.iter().rev();
-    Some(digits.fold(0, |number, digit| number << 7 | usize::from(digit & 0x7F)))
-}
-
-fn push_counted(out: &mut Vec<u8>, bytes: &[u8]) {
-    push_number(out, bytes.len());
-    out.extend(bytes);
-}
-
-fn take_counted<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = take_number(bytes)?;
-    bytes.split_off(..length)
 }

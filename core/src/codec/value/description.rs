@@ -3,12 +3,13 @@
 //! It has no data of its own, and is read side by side with the plain encoding. A name stands once,
 //! and so does a run of elements that look alike. So a long list adds next to nothing.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::annex::push_number;
+use super::counted::push_number;
 
 /// What comes next in a value. The numbers are part of the format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::FromRepr)]
 #[repr(u8)]
 pub(super) enum Tag {
     Byte = 1,
@@ -38,19 +39,27 @@ pub(super) enum Tag {
     /// The element before comes so many more times; the count follows in four bytes.
     Again = 21,
     End = 22,
+    /// The element looks like an earlier one. Its number among those that are spelled out follows.
+    Like = 23,
 }
 
 /// A description that is being written.
 #[derive(Default)]
 pub(super) struct Description {
     pub(super) bytes: Vec<u8>,
-    /// Each name so far, with the place at which it is spelled out.
-    names: Vec<(&'static str, usize)>,
+    /// Where the bytes of each name so far are, and where its length is.
+    names: Vec<(Range<usize>, usize)>,
     open: Vec<Container>,
     /// How many of those are open maps, whose entries will be moved.
     open_maps: usize,
     /// Whether entries were moved, so that the shape depends on the order in which they came.
     pub(super) is_reordered: bool,
+    /// Whether [`Tag::Like`] is used, which readers of level 3 do not know.
+    pub(super) is_compact: bool,
+    /// The fields that were left out.
+    pub(super) skipped: Vec<&'static str>,
+    /// The fewest entries of a map of unknown type whose keys did not come in [`key_order`].
+    pub(super) unsorted: Option<usize>,
 }
 
 #[derive(Default)]
@@ -61,18 +70,37 @@ struct Container {
     last: Range<usize>,
     /// Of an open map: where each entry begins, in the plain encoding and here.
     entries: Option<Vec<(usize, usize)>>,
+    /// In a compact description: the number of each element that is spelled out.
+    spelled: BTreeMap<Vec<u8>, usize>,
+    /// Of a map of unknown type: how many keys have come, the last one, and whether any was out of
+    /// order.
+    keys: usize,
+    last_key: Range<usize>,
+    is_unsorted: bool,
+}
+
+/// Orders encoded keys. The first byte of a text is its length, so short texts get their usual
+/// order.
+pub(super) fn key_order(key: &[u8]) -> (Option<&[u8]>, Option<&u8>) {
+    (key.get(1..), key.first())
 }
 
 impl Description {
     /// A name is twice its length and its bytes, or twice the place of that and one.
-    pub(super) fn name(&mut self, name: &'static str) {
-        if let Some((_, place)) = self.names.iter().find(|(known, _)| *known == name) {
+    pub(super) fn name(&mut self, name: &str) {
+        if let Some((_, place)) = self
+            .names
+            .iter()
+            .find(|(known, _)| self.bytes[known.clone()] == *name.as_bytes())
+        {
             return push_number(&mut self.bytes, 2 * place + 1);
         }
-        if self.open_maps == 0 {
-            self.names.push((name, self.bytes.len()));
-        }
+        let place = self.bytes.len();
         push_number(&mut self.bytes, 2 * name.len());
+        if self.open_maps == 0 {
+            self.names
+                .push((self.bytes.len()..self.bytes.len() + name.len(), place));
+        }
         self.bytes.extend(name.as_bytes());
     }
 
@@ -95,15 +123,35 @@ impl Description {
         }
     }
 
+    /// Notes the key of a map of unknown type, which is the end of `plain` from `start` on.
+    pub(super) fn end_key(&mut self, plain: &[u8], start: usize) {
+        if let Some(map @ Container { entries: None, .. }) = self.open.last_mut() {
+            let before = std::mem::replace(&mut map.last_key, start..plain.len());
+            map.is_unsorted |= plain.get(before).map(key_order) > plain.get(start..).map(key_order);
+            map.keys += 1;
+        }
+    }
+
     pub(super) fn end_element(&mut self) {
         let Some(Container {
             start,
             last,
             entries: None,
+            spelled,
+            ..
         }) = self.open.last_mut()
         else {
             return;
         };
+        if self.is_compact && self.bytes[*start..] != self.bytes[last.clone()] {
+            if let Some(number) = spelled.get(&self.bytes[*start..]) {
+                self.bytes.truncate(*start);
+                self.bytes.push(Tag::Like as u8);
+                push_number(&mut self.bytes, *number);
+            } else {
+                spelled.insert(self.bytes[*start..].to_vec(), spelled.len());
+            }
+        }
         if self.bytes[*start..] != self.bytes[last.clone()] {
             *last = *start..self.bytes.len();
             return;
@@ -118,6 +166,9 @@ impl Description {
     /// Ends a container. The entries of an open map are sorted, in `plain` too: serde hands over
     /// those of a flattened `HashMap` in the order of their hashes.
     pub(super) fn close(&mut self, plain: &mut [u8]) {
+        if let Some(map) = self.open.last().filter(|map| map.is_unsorted) {
+            self.unsorted = Some(self.unsorted.map_or(map.keys, |fewest| fewest.min(map.keys)));
+        }
         if let Some(mut starts) = self.open.pop().and_then(|container| container.entries) {
             (self.open_maps, self.is_reordered) = (self.open_maps - 1, true);
             starts.push((plain.len(), self.bytes.len()));

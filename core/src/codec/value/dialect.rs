@@ -21,6 +21,26 @@ pub enum Dialect {
 
 thread_local! {
     static SPOKEN: Cell<Dialect> = const { Cell::new(Dialect::Current) };
+static IS_EXACT: Cell<bool> = const { Cell::new(true) }; }
+
+/// Restores the thread's earlier rules for rows when it is dropped.
+pub(crate) struct Inexact(bool);
+
+/// Makes this thread read and write rows as level 3 does: without [details](super::details), and
+/// refusing unknown fields. This is no variant of [`Dialect`], because that enum is released.
+#[must_use]
+pub(crate) fn inexactly() -> Inexact {
+    Inexact(IS_EXACT.replace(false))
+}
+
+pub(crate) fn is_exact() -> bool {
+    IS_EXACT.get()
+}
+
+impl Drop for Inexact {
+    fn drop(&mut self) {
+        IS_EXACT.set(self.0);
+    }
 }
 
 /// Restores the thread's earlier dialect when it is dropped.

@@ -93,6 +93,10 @@ impl serde::ser::Error for Fault {
     }
 }
 
+/// How a type says that it got a field twice, and how it says that it lacks a variant.
+pub(super) const DUPLICATE_FIELD: &str = "duplicate field";
+pub(super) const UNKNOWN_VARIANT: &str = "unknown variant";
+
 impl serde::de::Error for Fault {
     fn custom<T: fmt::Display>(message: T) -> Self {
         Self::new(message.to_string())

@@ -2,8 +2,8 @@
 //!
 //! The first variants of two enums are both the byte 0. A label is a hash of the names that serde
 //! knows: that of the type, and that of the variant or those of the fields. It follows the value,
-//! behind a marker. Only the reasons of refusals have one, because their reader has to guess the
-//! type.
+//! behind a marker. The reasons of refusals have one, because their reader has to guess the type,
+//! and so do rows that are stored by position.
 
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
@@ -18,8 +18,11 @@ type Label = [u8; 4];
 
 /// `encoded`, which is the encoding of a `T`, with the label of `T`.
 pub(crate) fn labelled<T: DeserializeOwned>(encoded: &Value) -> Value {
-    let bytes = encoded.as_bytes();
-    Value::new([bytes, &MARKER, &label_of::<T>(bytes)].concat())
+    with_label(encoded, label_of::<T>(encoded.as_bytes()))
+}
+
+pub(super) fn with_label(encoded: &Value, label: Label) -> Value {
+    Value::new([encoded.as_bytes(), &MARKER, &label].concat())
 }
 
 /// The bytes before the label, or `None` if there is no label.
@@ -32,7 +35,7 @@ pub(crate) fn has_other_label<T: DeserializeOwned>(value: &Value) -> bool {
     split(value).is_some_and(|(bytes, label)| label != label_of::<T>(bytes))
 }
 
-fn split(value: &Value) -> Option<(&[u8], Label)> {
+pub(super) fn split(value: &Value) -> Option<(&[u8], Label)> {
     let (rest, label) = value.as_bytes().split_last_chunk()?;
     Some((rest.strip_suffix(&MARKER)?, *label))
 }

@@ -1,20 +1,55 @@
 //! Reads a value by its [description](super::description): fields and variants by their names, and
 //! numbers as any type that holds them.
 //!
-//! Nothing that is stored may go unread. A field that the type lacks is an error, since writing the
-//! row again would lose it. Like the plain reader, this one must accept any bytes.
+//! Like the plain reader, this one must accept any bytes.
+
+mod tree;
+
+use std::collections::BTreeSet;
 
 use serde::de::value::{BorrowedStrDeserializer, MapAccessDeserializer, SeqDeserializer};
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
 
-use super::annex::{Annexed, take_number};
+use super::super::DecodeError;
+use super::annex::Annexed;
+use super::counted::take_number;
 use super::description::Tag;
+use super::details::Details;
+use super::dialect::is_exact;
 use super::fault::Fault;
 use super::read::ValueReader;
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
 
 /// How many tags a value may have for each of its bytes, when its runs are spelled out.
 const TAGS_PER_BYTE_MAX: usize = 4 * VALUE_NESTING_MAX;
+
+/// What happens to a stored field that the type lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unknown {
+    /// It is an error, since writing the value again would lose it.
+    Refuse,
+    /// The same, unless it is `None`.
+    SkipNone,
+    /// It is skipped, and the survey has the names of all fields that differ.
+    Survey,
+}
+
+/// What reading a value has shown of its type.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// Whether a struct had more or fewer fields than its type names.
+    pub(crate) is_uneven: bool,
+    /// Whether the type has buffered a part, of which it may drop fields unseen.
+    pub(crate) is_opaque: bool,
+    /// See [`Details::widths`].
+    pub(super) widths: usize,
+    /// The stored fields that the type lacks.
+    pub(super) unknown: BTreeSet<String>,
+    /// The fields and aliases of the type that were not stored.
+    pub(super) absent: BTreeSet<&'static str>,
+    /// Pairs of an unknown and an absent name in one struct.
+    pub(super) suspects: BTreeSet<(String, &'static str)>,
+}
 
 pub(super) struct NamedReader<'de> {
     plain: ValueReader<'de>,
@@ -23,8 +58,10 @@ pub(super) struct NamedReader<'de> {
     rest: &'de [u8],
     depth: usize,
     tags_left: usize,
-    /// Whether every struct had as many fields as its type.
-    pub(super) is_exact: bool,
+    is_textual: bool,
+    is_compact: bool,
+    unknown: Unknown,
+    survey: Survey,
 }
 
 #[cold]
@@ -33,7 +70,7 @@ fn damaged() -> Fault {
 }
 
 impl<'de> NamedReader<'de> {
-    pub(super) fn new(annexed: Annexed<'de>) -> Self {
+    pub(super) fn new(annexed: Annexed<'de>, details: Option<Details<'_>>, unknown: Unknown) -> Self {
         let bytes = annexed.plain.len() + annexed.description.len();
         Self {
             plain: ValueReader::new(annexed.plain, true),
@@ -41,12 +78,21 @@ impl<'de> NamedReader<'de> {
             rest: annexed.description,
             depth: 0,
             tags_left: bytes.saturating_mul(TAGS_PER_BYTE_MAX) + 4 * EMPTY_ELEMENTS_MAX as usize,
-            is_exact: true,
+            is_textual: details.is_some_and(|details| details.is_textual),
+            is_compact: details.is_some_and(|details| details.is_compact),
+            unknown,
+            survey: Survey::default(),
         }
     }
 
+    /// Reads the whole value.
+    pub(super) fn read<T: Deserialize<'de>>(mut self) -> Result<(T, Survey), DecodeError> {
+        let decoded = T::deserialize(&mut self).and_then(|decoded| self.check_end().map(|()| decoded));
+        Ok((decoded.map_err(Fault::into_decode_error::<T>)?, self.survey))
+    }
+
     /// Fails unless all of the value was read.
-    pub(super) fn check_end(&self) -> Result<(), Fault> {
+    fn check_end(&self) -> Result<(), Fault> {
         match self.rest.is_empty() && self.plain.left() == 0 {
             true => Ok(()),
             false => Err(Fault::new("the type leaves a part of it unread")),
@@ -88,12 +134,17 @@ impl<'de> NamedReader<'de> {
         Ok(value)
     }
 
-    /// Reads a container whose tag was just taken. Returns also how many parts it has.
-    fn parts<V: Visitor<'de>>(&mut self, tag: Tag, visitor: V) -> Result<(V::Value, usize), Fault> {
+    /// Reads a container whose tag was just taken.
+    fn container<T>(
+        &mut self,
+        tag: Tag,
+        read: impl FnOnce(&mut Parts<'_, 'de>) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
         let length = match tag {
             Tag::List | Tag::Map => Some(usize::deserialize(&mut self.plain)?.min(self.plain.left())),
             _ => None,
         };
+        self.survey.is_opaque |= tag == Tag::OpenMap;
         self.within(|reader| {
             let mut parts = Parts {
                 last: reader.rest,
@@ -102,29 +153,39 @@ impl<'de> NamedReader<'de> {
                 again: None,
                 field: "",
                 count: 0,
+                seen: Vec::new(),
+                spelled: Vec::new(),
+                resume: None,
             };
-            let value = match tag {
-                Tag::List | Tag::Tuple => visitor.visit_seq(&mut parts)?,
-                _ => visitor.visit_map(&mut parts)?,
-            };
+            let value = read(&mut parts)?;
             let count = parts.count;
             if parts.has_next()? {
                 return Err(Fault::new(format!("it has more than the {count} parts of the type")));
             }
             parts.reader.tag()?;
-            Ok((value, count))
+            Ok(value)
         })
     }
-}
 
-impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
-    type Error = Fault;
-
-    fn is_human_readable(&self) -> bool {
-        false
+    /// Shows such a container to a type, which has these `fields` if it is a struct.
+    fn parts<V: Visitor<'de>>(
+        &mut self,
+        tag: Tag,
+        fields: Option<&'static [&'static str]>,
+        visitor: V,
+    ) -> Result<V::Value, Fault> {
+        self.container(tag, |parts| {
+            let value = match tag {
+                Tag::List | Tag::Tuple => visitor.visit_seq(&mut *parts)?,
+                _ => visitor.visit_map(&mut *parts)?,
+            };
+            fields.inspect(|fields| parts.compare_with(fields));
+            Ok(value)
+        })
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+    /// Shows a type whatever comes next.
+    fn visit<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value, Fault> {
         if self.peek()? == Tag::Variant {
             return Variant::next(self)?.visit(visitor);
         }
@@ -150,21 +211,54 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
             Tag::None => u8::deserialize(plain).and_then(|_| visitor.visit_none()),
             Tag::Some => u8::deserialize(plain).and_then(|_| self.within(|reader| visitor.visit_some(reader))),
             Tag::Unit => visitor.visit_unit(),
-            Tag::List | Tag::Tuple | Tag::Map | Tag::OpenMap | Tag::Struct => Ok(self.parts(tag, visitor)?.0),
-            Tag::Variant | Tag::Field | Tag::Again | Tag::End => Err(damaged()),
+            Tag::List | Tag::Tuple | Tag::Map | Tag::OpenMap | Tag::Struct => self.parts(tag, None, visitor),
+            Tag::Variant | Tag::Field | Tag::Again | Tag::Like | Tag::End => Err(damaged()),
+        }
+    }
+}
+
+/// Requests that are answered with whatever is stored, each with its width if it is for an integer.
+macro_rules! as_stored {
+    ($($read:ident($($hint:ty),*) $($width:literal)?),*) => {$(
+        fn $read<V: Visitor<'de>>(self, $(_: $hint,)* visitor: V) -> Result<V::Value, Fault> {
+            $(self.survey.widths += $width;)?
+            self.visit(visitor)
+        }
+    )*};
+}
+
+impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
+    type Error = Fault;
+
+    fn is_human_readable(&self) -> bool {
+        self.is_textual
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        self.survey.is_opaque = true;
+        self.visit(visitor)
+    }
+
+    fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        if !matches!(self.peek()?, Tag::Unsigned | Tag::Signed) || !is_exact() {
+            return self.visit(visitor);
+        }
+        match i128::deserialize(self)? {
+            number if number as f64 as i128 == number && number != i128::MAX => visitor.visit_f64(number as f64),
+            _ => Err(Fault::new("an f64 would lose digits of the number")),
         }
     }
 
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match self.peek()? {
             Tag::Float64 | Tag::Unsigned | Tag::Signed => Err(Fault::new("an f32 would lose digits of the number")),
-            _ => self.deserialize_any(visitor),
+            _ => self.visit(visitor),
         }
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match self.peek()? {
-            Tag::None | Tag::Some => self.deserialize_any(visitor),
+            Tag::None | Tag::Some => self.visit(visitor),
             _ => self.within(|reader| visitor.visit_some(reader)),
         }
     }
@@ -176,14 +270,14 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match self.peek()? {
             Tag::Bytes => visitor.visit_seq(SeqDeserializer::new(<&[u8]>::deserialize(self)?.iter().copied())),
-            _ => self.deserialize_any(visitor),
+            _ => self.visit(visitor),
         }
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match self.peek()? {
             Tag::List => visitor.visit_byte_buf(Vec::deserialize(self)?),
-            _ => self.deserialize_any(visitor),
+            _ => self.visit(visitor),
         }
     }
 
@@ -200,9 +294,7 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
         let tag @ (Tag::Struct | Tag::Map | Tag::OpenMap) = self.tag()? else {
             return Err(Fault::new(format!("it has no named fields, as {name} does")));
         };
-        let (value, count) = self.parts(tag, visitor)?;
-        self.is_exact &= count == fields.len();
-        Ok(value)
+        self.parts(tag, Some(fields), visitor)
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -217,12 +309,19 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
         }
     }
 
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Fault> {
-        Err(Fault::new("the type has no such field"))
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        match (self.unknown, self.peek()?) {
+            (Unknown::Survey, _) | (Unknown::SkipNone, Tag::None) => self.tree().and_then(|_| visitor.visit_unit()),
+            _ => Err(Fault::new("the type has no such field")),
+        }
     }
 
-    serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f64 char str string unit unit_struct tuple tuple_struct map identifier
+    as_stored! {
+        deserialize_u8() 1, deserialize_u16() 2, deserialize_u32() 4, deserialize_u64() 8, deserialize_u128() 16,
+        deserialize_i8() 1, deserialize_i16() 2, deserialize_i32() 4, deserialize_i64() 8, deserialize_i128() 16,
+        deserialize_bool(), deserialize_char(), deserialize_str(), deserialize_string(), deserialize_identifier(),
+        deserialize_unit(), deserialize_unit_struct(&'static str), deserialize_map(),
+        deserialize_tuple(usize), deserialize_tuple_struct(&'static str, usize)
     }
 }
 
@@ -237,11 +336,20 @@ struct Parts<'a, 'de> {
     /// The name of the present field.
     field: &'de str,
     count: usize,
+    /// In a survey: the names of the fields so far.
+    seen: Vec<&'de str>,
+    /// In a compact description: the elements that are spelled out, and where to go on after one of
+    /// them was read again.
+    spelled: Vec<&'de [u8]>,
+    resume: Option<&'de [u8]>,
 }
 
 impl Parts<'_, '_> {
     /// Moves the reader to the next part, or to the end of the container.
     fn has_next(&mut self) -> Result<bool, Fault> {
+        if let Some(behind) = self.resume.take() {
+            self.reader.rest = behind;
+        }
         if self.again.is_none() && self.reader.peek()? == Tag::Again && self.count > 0 {
             let (count, behind) = self.reader.rest[1..].split_first_chunk().ok_or_else(damaged)?;
             self.again = Some((u32::from_le_bytes(*count), behind));
@@ -251,13 +359,45 @@ impl Parts<'_, '_> {
             Some((left, behind)) => {
                 (self.again, self.reader.rest) = (Some((left - 1, behind)), self.last);
                 self.count += 1;
-                return Ok(true);
+                return self.follow_reference().map(|_| true);
             }
             None => {}
         }
         let has_next = self.reader.peek()? != Tag::End;
         (self.last, self.count) = (self.reader.rest, self.count + usize::from(has_next));
+        if self.reader.is_compact && !self.follow_reference()? {
+            self.spelled.push(self.last);
+        }
         Ok(has_next)
+    }
+
+    /// Moves the reader to the element that the next one looks like, if it says so.
+    #[inline]
+    fn follow_reference(&mut self) -> Result<bool, Fault> {
+        if !self.reader.is_compact || self.reader.peek()? != Tag::Like {
+            return Ok(false);
+        }
+        let mut behind = &self.reader.rest[1..];
+        let earlier = take_number(&mut behind).and_then(|number| self.spelled.get(number));
+        (self.reader.rest, self.resume) = (earlier.ok_or_else(damaged)?, Some(behind));
+        Ok(true)
+    }
+
+    /// Notes how the fields that were read differ from those of the type.
+    fn compare_with(&mut self, fields: &'static [&'static str]) {
+        let survey = &mut self.reader.survey;
+        survey.is_uneven |= self.count != fields.len();
+        if self.reader.unknown != Unknown::Survey || self.seen.len() < self.count {
+            return;
+        }
+        let absent = || fields.iter().copied().filter(|field| !self.seen.contains(field));
+        survey.absent.extend(absent());
+        for unknown in self.seen.iter().filter(|seen| !fields.contains(seen)) {
+            survey.unknown.insert((*unknown).to_owned());
+            survey
+                .suspects
+                .extend(absent().map(|absent| ((*unknown).to_owned(), absent)));
+        }
     }
 }
 
@@ -287,6 +427,9 @@ impl<'de> MapAccess<'de> for Parts<'_, 'de> {
         }
         self.reader.tag()?;
         self.field = self.reader.name()?;
+        if self.reader.unknown == Unknown::Survey {
+            self.seen.push(self.field);
+        }
         seed.deserialize(BorrowedStrDeserializer::new(self.field)).map(Some)
     }
 
@@ -359,7 +502,7 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Fault> {
-        self.reader.deserialize_any(visitor)
+        self.reader.visit(visitor)
     }
 
     fn struct_variant<V: Visitor<'de>>(self, fields: &'static [&'static str], visitor: V) -> Result<V::Value, Fault> {

@@ -13,6 +13,8 @@ use serde::de::{
     Visitor,
 };
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 type Names = &'static [&'static str];
 
 const READINGS_MAX: usize = 256;
@@ -30,8 +32,18 @@ const TEXTS: [&str; 5] = [
     "127.0.0.1:80",
 ];
 
-/// Values of `T`, always the same ones.
-pub(crate) fn samples<T: DeserializeOwned>() -> Vec<T> {
+/// What a type has asked for while it was sampled.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Outline {
+    /// A hash of its fields, variants and kinds of values, in their order. It is stored.
+    pub(crate) hash: u64,
+    /// Whether the type may have parts that were not reached, because it has rejected a value or
+    /// asked what comes next.
+    pub(crate) is_opaque: bool,
+}
+
+/// Values of `T`, always the same ones, and its outline.
+pub(crate) fn sample<T: DeserializeOwned>() -> (Vec<T>, Outline) {
     let (mut sampler, mut samples) = (Sampler::default(), Vec::new());
     for _ in 0..READINGS_MAX {
         (sampler.depth, sampler.parts) = (0, 0);
@@ -46,11 +58,13 @@ pub(crate) fn samples<T: DeserializeOwned>() -> Vec<T> {
         if is_complete && !samples.is_empty() {
             break;
         }
+        sampler.outline.is_opaque |= sampler.parts >= FULL_UPTO.1;
     }
     // One more, with no option set.
     (sampler.depth, sampler.parts) = (0, FULL_UPTO.1);
     samples.extend(T::deserialize(&mut sampler));
-    samples
+    sampler.outline.is_opaque |= sampler.failures > 0;
+    (samples, sampler.outline)
 }
 
 #[derive(Default)]
@@ -61,9 +75,16 @@ struct Sampler {
     failures: usize,
     depth: usize,
     parts: usize,
+    outline: Outline,
 }
 
 impl Sampler {
+    fn note(&mut self, words: &[&str]) {
+        self.outline.hash = words
+            .iter()
+            .fold(self.outline.hash, |hash, word| xxh3_64_with_seed(word.as_bytes(), hash));
+    }
+
     fn has_room(&self) -> bool {
         self.depth < FULL_UPTO.0 && self.parts < FULL_UPTO.1
     }
@@ -90,6 +111,7 @@ impl Sampler {
 macro_rules! numbers {
     ($($read:ident $visit:ident $extreme:expr;)*) => {$(
         fn $read<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+            self.note(&[stringify!($visit)]);
             visitor.$visit(if self.failures == 0 { $extreme } else { true.into() })
         }
     )*};
@@ -119,14 +141,25 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.outline.is_opaque = true;
+        visitor.visit_unit()
+    }
+
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_unit()
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Error> {
         visitor.visit_unit()
     }
 
     fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.note(&["char"]);
         visitor.visit_char('c')
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.note(&["text"]);
         visitor.visit_str(TEXTS[self.failures.saturating_sub(1) % TEXTS.len()])
     }
 
@@ -136,6 +169,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
 
     /// As many bytes as a UUID has, which are no text.
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.note(&["bytes"]);
         visitor.visit_bytes(&[0xFE; 16])
     }
 
@@ -144,6 +178,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.note(&["option"]);
         match self.has_room() {
             true => self.within(|sampler| visitor.visit_some(sampler)),
             false => visitor.visit_none(),
@@ -155,6 +190,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.note(&["list"]);
         self.deserialize_tuple(usize::from(self.has_room()), visitor)
     }
 
@@ -172,6 +208,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.note(&["map"]);
         let length = usize::from(self.has_room());
         self.within(|sampler| visitor.visit_map(sampler.parts(length, &[])))
     }
@@ -183,6 +220,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         fields: Names,
         visitor: V,
     ) -> Result<V::Value, Error> {
+        self.note(fields);
         self.deserialize_tuple(fields.len(), visitor)
     }
 
@@ -192,13 +230,14 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         variants: Names,
         visitor: V,
     ) -> Result<V::Value, Error> {
+        self.note(variants);
         let visits = self.enums.entry((name, variants)).or_default();
         let chosen = variants.get(*visits % variants.len().max(1)..).unwrap_or_default();
         *visits += 1;
         self.within(|sampler| visitor.visit_enum(sampler.parts(1, chosen)))
     }
 
-    serde::forward_to_deserialize_any! { unit unit_struct identifier ignored_any }
+    serde::forward_to_deserialize_any! { identifier ignored_any }
 }
 
 /// The parts that are left of a container, or a variant: the first of `names`.
@@ -261,6 +300,6 @@ impl<'de> VariantAccess<'de> for Parts<'_> {
     }
 
     fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, Error> {
-        self.sampler.deserialize_tuple(fields.len(), visitor)
+        self.sampler.deserialize_struct("", fields, visitor)
     }
 }

@@ -80,6 +80,8 @@ pub(super) struct ValueWriter {
     pub(super) is_bare: bool,
     /// `None` if only the plain encoding is written.
     pub(super) description: Option<Description>,
+    /// Whether types are told that the format is human-readable.
+    pub(super) is_textual: bool,
     depth: usize,
     /// The elements of all lists and maps so far.
     elements: u64,
@@ -97,6 +99,7 @@ impl ValueWriter {
             shape: Shape::default(),
             is_bare: false,
             description: None,
+            is_textual: false,
             depth: 0,
             elements: 0,
         }
@@ -120,13 +123,13 @@ impl ValueWriter {
 
     /// Notes a plain value.
     #[inline]
-    fn kind(&mut self, kind: Kind, tag: Tag) {
+    pub(super) fn kind(&mut self, kind: Kind, tag: Tag) {
         self.shape.add(kind);
         self.tag(tag);
     }
 
     #[inline]
-    fn name(&mut self, tag: Tag, name: &'static str) {
+    pub(super) fn name(&mut self, tag: Tag, name: &str) {
         if let Some(description) = &mut self.description {
             description.bytes.push(tag as u8);
             description.name(name);
@@ -135,7 +138,7 @@ impl ValueWriter {
 
     /// Begins a value of several parts.
     #[inline]
-    fn open(&mut self, tag: Tag) -> Result<&mut Self, Fault> {
+    pub(super) fn open(&mut self, tag: Tag) -> Result<&mut Self, Fault> {
         if let Some(description) = &mut self.description {
             description.open(tag);
         }
@@ -143,7 +146,7 @@ impl ValueWriter {
     }
 
     #[inline]
-    fn close(&mut self) -> Result<(), Fault> {
+    pub(super) fn close(&mut self) -> Result<(), Fault> {
         if let Some(description) = &mut self.description {
             description.close(self.written.bytes_mut());
         }
@@ -154,14 +157,19 @@ impl ValueWriter {
     /// Writes an element, or the key of an entry.
     #[inline]
     fn begin_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault> {
-        if let Some(description) = &mut self.description {
-            description.begin_element(self.written.len());
-        }
+        self.mark_element();
         value.serialize(self)
     }
 
     #[inline]
-    fn end_element(&mut self) {
+    pub(super) fn mark_element(&mut self) {
+        if let Some(description) = &mut self.description {
+            description.begin_element(self.written.len());
+        }
+    }
+
+    #[inline]
+    pub(super) fn end_element(&mut self) {
         if let Some(description) = &mut self.description {
             description.end_element();
         }
@@ -196,7 +204,7 @@ impl ValueWriter {
         self.unsigned(((number << 1) ^ (number >> 63)) as u64);
     }
 
-    fn variant(&mut self, index: u32, name: &'static str) {
+    pub(super) fn variant(&mut self, index: u32, name: &str) {
         self.name(Tag::Variant, name);
         self.shape.add(Kind::Variant);
         self.unsigned(index.into());
@@ -216,7 +224,7 @@ impl ValueWriter {
         Ok(())
     }
 
-    fn list(&mut self, length: Option<usize>, tag: Tag) -> Result<&mut Self, Fault> {
+    pub(super) fn list(&mut self, length: Option<usize>, tag: Tag) -> Result<&mut Self, Fault> {
         if length.is_none() && self.description.is_some() {
             return self.open(if tag == Tag::Map { Tag::OpenMap } else { Tag::Tuple });
         }
@@ -280,7 +288,7 @@ impl Serializer for &mut ValueWriter {
     type SerializeStructVariant = Self;
 
     fn is_human_readable(&self) -> bool {
-        false
+        self.is_textual
     }
 
     fn serialize_bool(self, value: bool) -> Result<(), Fault> {
@@ -522,7 +530,9 @@ macro_rules! named_parts {
             }
 
             fn skip_field(&mut self, field: &'static str) -> Result<(), Fault> {
-                self.description.as_ref().map(drop).ok_or_else(|| left_out(field))
+                let skipped = &mut self.description.as_mut().ok_or_else(|| left_out(field))?.skipped;
+                skipped.extend((!skipped.contains(&field)).then_some(field));
+                Ok(())
             }
 
             fn end(self) -> Result<(), Fault> {
@@ -539,7 +549,12 @@ impl SerializeMap for &mut ValueWriter {
     type Error = Fault;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Fault> {
-        self.begin_element(key)
+        let start = self.written.len();
+        self.begin_element(key)?;
+        if let Some(description) = &mut self.description {
+            description.end_key(self.written.bytes(), start);
+        }
+        Ok(())
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault> {

@@ -8,6 +8,7 @@ use super::{Driver, Effect, Waiting, refuse};
 use crate::executor::Search;
 use crate::protocol::host::HostInput;
 use crate::protocol::{Input, Query, ReadMode, Refusal};
+use crate::thunk::stamp::stamp;
 use crate::thunk::{Resolve, Wrapped};
 use crate::time::Now;
 
@@ -55,7 +56,11 @@ impl<C: Caller> Driver<C> {
         }
         let node = |input| Some(HostInput::Node(input));
         let answer = match call {
-            Call::Submit { transaction, ticket } => {
+            Call::Submit {
+                mut transaction,
+                ticket,
+            } => {
+                stamp(&mut transaction, self.level());
                 let request = self.callers.wait(Waiting::Submit(caller, ticket, now.monotonic));
                 return node(Input::Submit { request, transaction });
             }
@@ -68,7 +73,8 @@ impl<C: Caller> Driver<C> {
                 let request = self.callers.wait(Waiting::Read(caller, since));
                 return node(Input::Read { request, mode, query });
             }
-            Call::DryRun { mode, transaction } => {
+            Call::DryRun { mode, mut transaction } => {
+                stamp(&mut transaction, self.level());
                 // For the host this is a read of nothing. It only chooses the snapshot.
                 let (request, query) = (
                     self.callers.wait(Waiting::DryRun(caller, transaction)),

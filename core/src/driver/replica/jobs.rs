@@ -21,7 +21,8 @@ use crate::limits::JOBS_IN_ROUND_MAX;
 use crate::names::tracing;
 use crate::protocol::host::HostInput;
 use crate::protocol::{self, Refusal, Reply};
-use crate::thunk::job::{MAINTENANCE_PREFIX, Run};
+use crate::thunk::job::{Job, MAINTENANCE_PREFIX, Run};
+use crate::thunk::stamp::stamp;
 use crate::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Wrapped};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
@@ -63,7 +64,7 @@ pub(super) struct Jobs {
     found: Vec<(Attempt, Footprint)>,
     /// What is to be submitted after the present step.
     agenda: Agenda,
-    failed: Vec<RunFailed>,
+    failed: Vec<(String, RunFailed)>,
     /// The last transactions that an operator has skipped. A run among them must not be repeated,
     /// and the process that submitted it has mostly died of it.
     skipped: VecDeque<Mark>,
@@ -90,11 +91,11 @@ impl Jobs {
     }
 
     /// Takes the end of a run, or with `None` that of a collection or of the record of a failure.
-    pub(super) fn on_reply(&mut self, attempt: Option<Box<Attempt>>, reply: Reply, now: Monotonic) {
-        let run = attempt.as_ref().map(|attempt| attempt.run);
-        if let (Some(mut attempt), Reply::Settled(Settlement { outcome, record, .. })) = (attempt, &reply) {
+    pub(super) fn on_reply(&mut self, mut attempt: Option<Box<Attempt>>, reply: Reply, now: Monotonic) {
+        if let (Some(_), Reply::Settled(Settlement { outcome, record, .. })) = (&attempt, &reply) {
             self.settled = self.settled.max(record.hlc);
-            if let Outcome::Aborted(Abort::KeyMissed { .. }) = outcome {
+            if let Some(mut attempt) = attempt.take_if(|_| matches!(outcome, Outcome::Aborted(Abort::KeyMissed { .. })))
+            {
                 attempt.misses += 1;
                 return self.to_find.push(*attempt);
             }
@@ -105,13 +106,16 @@ impl Jobs {
                 Outcome::Committed(_) => return,
                 Outcome::Aborted(abort) => Some(abort),
             },
-            Reply::Refused(refusal @ Refusal::Lacking { .. }) if let Some(run) = run => {
-                return self.fail(run, &refusal, true);
+            Reply::Refused(refusal @ Refusal::Lacking { .. }) if let Some(attempt) = &attempt => {
+                return self.fail(attempt, &refusal, true);
             }
             _ => None,
         };
-        match run.zip(abort) {
-            Some((run, abort)) if is_final(run, &abort) => self.fail(run, &abort, false),
+        match attempt.zip(abort) {
+            Some((attempt, abort)) if is_own(attempt.run, &abort) => {
+                let is_meant = matches!(abort, Abort::Refused(_) | Abort::Declined { .. } | Abort::Skipped);
+                self.fail(&attempt, &abort, !is_meant && is_kept(&attempt.job));
+            }
             _ => self.pause(now),
         }
     }
@@ -136,7 +140,7 @@ impl Jobs {
         self.open -= 1;
         match why {
             Answer::Reply(Reply::Refused(refusal @ Refusal::TooLarge { .. })) => {
-                self.fail(attempt.run, &refusal, false)
+                self.fail(attempt, &refusal, is_kept(&attempt.job))
             }
             _ => self.pause(now),
         }
@@ -147,14 +151,21 @@ impl Jobs {
         self.stands_in.clear();
     }
 
-    fn fail(&mut self, run: Run, error: &dyn std::fmt::Display, lacks_code: bool) {
-        let error = error.to_string();
-        self.failed.push(RunFailed { run, error, lacks_code });
+    fn fail(&mut self, attempt: &Attempt, error: &dyn std::fmt::Display, will_retry: bool) {
+        let (run, error) = (attempt.run, error.to_string());
+        self.failed
+            .push((attempt.job.name.clone(), RunFailed { run, error, will_retry }));
     }
 }
 
+/// Whether a run that has failed against its thunk's will waits for a better build. A recurring job
+/// has its next run for that, and a table is declared again.
+fn is_kept(job: &Job) -> bool {
+    job.period.is_none() && !job.name.starts_with(MAINTENANCE_PREFIX)
+}
+
 /// Whether an abort is the job's own. The others say that this attempt came at a bad moment.
-fn is_final(run: Run, abort: &Abort) -> bool {
+fn is_own(run: Run, abort: &Abort) -> bool {
     match abort {
         Abort::Stale { keys, .. } => *keys != [run.id.job_key()],
         Abort::Reserved { .. } | Abort::Expired { .. } | Abort::FromFuture { .. } => false,
@@ -210,7 +221,10 @@ impl<C: Caller> Driver<C> {
                 };
                 self.submit_run(attempt, self.open_keys(run, Some(run)));
             } else {
-                self.jobs.fail(run, &"its row was changed by a raw write", false);
+                let (error, will_retry) = ("its row was changed by a raw write".to_owned(), false);
+                self.jobs
+                    .failed
+                    .push((String::new(), RunFailed { run, error, will_retry }));
             }
         }
         self.tend_attempts(now, time_ms, effects);
@@ -218,9 +232,9 @@ impl<C: Caller> Driver<C> {
             // Another job may become due meanwhile.
             self.jobs.paused_until = self.jobs.throttle.resumes_at.min(now.monotonic.plus(PAUSE));
         }
-        while let Some(failed) = self.jobs.failed.pop() {
+        while let Some((thunk, failed)) = self.jobs.failed.pop() {
             let (node, job, error) = (self.node.id(), failed.run.id, &failed.error);
-            tracing::warn!(%node, %job, error, will_retry = failed.lacks_code, "a scheduled transaction failed");
+            tracing::warn!(%node, %job, thunk, error, will_retry = failed.will_retry, "a scheduled transaction failed");
             let call = (
                 ThunkId::of::<RunFailed>(),
                 arguments(&failed).expect("an error is short"),
@@ -254,14 +268,17 @@ impl<C: Caller> Driver<C> {
                 _ if attempt.misses > MISSES_MAX || !self.host.is_divided => {
                     self.jobs.open -= 1;
                     let error = format!("key discovery failed after {} attempts", attempt.misses);
-                    self.jobs.fail(attempt.run, &error, self.host.is_divided);
+                    self.jobs.fail(&attempt, &error, self.host.is_divided);
                 }
-                Ok(transaction) => self.begin_trial(
-                    Asker::Job(Box::new(attempt)),
-                    (self.jobs.settled, transaction),
-                    now,
-                    effects,
-                ),
+                Ok(mut transaction) => {
+                    stamp(&mut transaction, self.level());
+                    self.begin_trial(
+                        Asker::Job(Box::new(attempt)),
+                        (self.jobs.settled, transaction),
+                        now,
+                        effects,
+                    );
+                }
                 Err(_) => self.jobs.found.push((attempt, Footprint::new())),
             }
         }
@@ -323,15 +340,15 @@ impl<C: Caller> Driver<C> {
 
     /// Submits the record of a run, or notes a failure if there can be none.
     fn submit_run(&mut self, attempt: Attempt, keys: Keys) {
-        let (run, id) = (attempt.run, id_of(attempt.run, false, attempt.time_ms));
+        let id = id_of(attempt.run, false, attempt.time_ms);
         if self.jobs.skipped.contains(&mark_of(id)) {
-            return self.jobs.fail(run, &Abort::Skipped, false);
+            return self.jobs.fail(&attempt, &Abort::Skipped, false);
         }
         match self.admit_own(id, (attempt.job.thunk(), attempt.job.arguments.clone()), keys) {
             Ok(transaction) => self.submit(Waiting::Job(Some(Box::new(attempt))), transaction),
             Err(error) => {
                 let lacks_code = matches!(error, NotSubmitted::NoFootprint(FootprintError::UnknownThunk(_)));
-                self.jobs.fail(run, &error, lacks_code);
+                self.jobs.fail(&attempt, &error, lacks_code || is_kept(&attempt.job));
             }
         }
     }
@@ -355,7 +372,8 @@ impl<C: Caller> Driver<C> {
     }
 
     /// Submits a transaction of the driver's own.
-    pub(super) fn submit(&mut self, waiting: Waiting<C>, transaction: Transaction) {
+    pub(super) fn submit(&mut self, waiting: Waiting<C>, mut transaction: Transaction) {
+        stamp(&mut transaction, self.level());
         self.jobs.open += usize::from(matches!(waiting, Waiting::Job(_)));
         let request = self.callers.wait(waiting);
         let input = protocol::Input::Submit { request, transaction };

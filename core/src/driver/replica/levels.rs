@@ -9,7 +9,7 @@ use super::super::work::Work;
 use super::jobs::id_of_bytes;
 use super::{Driver, Effect, Waiting};
 use crate::protocol::{Refusal, Reply};
-use crate::thunk::{Level, Order, Wrapped};
+use crate::thunk::{Level, Order, Wrapped, needs_stamp};
 use crate::time::{Monotonic, Now};
 use crate::transaction::Outcome;
 
@@ -39,14 +39,17 @@ impl<C: Caller> Driver<C> {
         let level = self.level();
         let is_new =
             |thunk| level < Level::WRAPPER && Wrapped::is(thunk) || level < Level::ORDERS && Order::is_given_by(thunk);
-        match call {
-            Call::Submit { transaction, .. } if is_new(&transaction.thunk) => {
-                let thunk = transaction.thunk.clone();
-                let nodes = self.node.lacking(&thunk, now.monotonic);
-                Err(Refusal::Lacking { thunk, nodes })
+        let thunk = match call {
+            Call::Submit { transaction, .. } if is_new(&transaction.thunk) => transaction.thunk.clone(),
+            Call::Submit { transaction, .. }
+                if level < Level::SCHEMAS && needs_stamp(&transaction.submitted_thunk()) =>
+            {
+                transaction.submitted_thunk()
             }
-            _ => Ok(()),
-        }
+            _ => return Ok(()),
+        };
+        let nodes = self.node.lacking(&thunk, now.monotonic);
+        Err(Refusal::Lacking { thunk, nodes })
     }
 
     /// Submits the record that raises the level by one, once every member supports that.

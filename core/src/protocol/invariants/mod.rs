@@ -236,7 +236,8 @@ impl Watcher {
             Input::Flushed(bound) => {
                 let place = self.place_of(node);
                 self.nodes[place].flushed = self.nodes[place].flushed.max(*bound);
-                // A flush lets the node drop records, which must be judged by the members of this moment.
+                // A flush lets the node drop records, which must be judged by the members of this
+                // moment.
                 self.nodes[place].run.has_evaluated = true;
             }
             Input::Submit { transaction, .. } => self.order.on_submit(transaction.id),

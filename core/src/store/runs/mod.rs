@@ -9,6 +9,7 @@
 
 mod block;
 mod cache;
+pub(super) mod compression;
 mod cursor;
 mod fetch;
 mod filter;

@@ -56,8 +56,9 @@ pub(in crate::store) fn sample<T>(run: &Run, count: u64, read: impl Fn(Row<'_>) 
     let one = |place: u64| {
         let (number, mut left) = run.block_at((2 * place + 1) * run.entry().data_bytes / (2 * count));
         let block = last.block(run, number)?;
-        // The rows take all but a few bytes of their block.
-        left = left * (0..block.rows()).map(|row| block.row(row).bytes()).sum::<u64>() / block.bytes() as u64;
+        // From the stored bytes of the block to those of its rows.
+        left = left * (0..block.rows()).map(|row| block.row(row).bytes()).sum::<u64>()
+            / u64::from(run.index().lengths[number]);
         let is_passed = |row: &usize| {
             left.checked_sub(block.row(*row).bytes())
                 .map(|rest| left = rest)

@@ -375,7 +375,8 @@ impl Run {
     pub(super) fn blocks_within(&self, blocks: &Range<usize>, bytes_max: u64) -> Range<usize> {
         let end_max = self.starts[blocks.start] + bytes_max;
         let count = self.starts[blocks.clone()].partition_point(|start| *start < end_max);
-        blocks.start..blocks.start + count.max(1)
+        // A compressed block takes more memory than disk space.
+        blocks.start..blocks.start + count.min(bytes_max as usize / super::block::BLOCK_BYTES).max(1)
     }
 
     /// Reads these blocks at once.
@@ -406,7 +407,9 @@ impl Run {
         if xxh3_64(&bytes) != self.index.sums[number] {
             return Err(damaged("checksum mismatch"));
         }
-        Block::new(bytes).ok_or_else(|| damaged("its rows cannot be decoded"))
+        super::compression::content_of(bytes, |length| self.cache.buffer(length))
+            .and_then(Block::new)
+            .ok_or_else(|| damaged("its rows cannot be decoded"))
     }
 }
 

@@ -6,6 +6,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::block::{BLOCK_BYTES, Block, BlockBuilder};
 use super::cache::BlockCache;
+use super::compression;
 use super::filter::{Filter, hash_of};
 use super::name::{compare, compare_keys, cut, timestamp_of};
 use super::row::Row;
@@ -38,6 +39,7 @@ pub(in crate::store) struct RunWriter {
     last: Vec<u8>,
     /// The cache that keeps its blocks for reads that come soon.
     cache: Option<Arc<BlockCache>>,
+    may_compress: bool,
 }
 
 impl RunWriter {
@@ -64,6 +66,7 @@ impl RunWriter {
             buffer: Vec::new(),
             last: Vec::new(),
             cache: None,
+            may_compress: false,
         })
     }
 
@@ -72,6 +75,15 @@ impl RunWriter {
     pub(in crate::store) fn keep_in(mut self, cache: &Arc<BlockCache>) -> Self {
         self.cache = Some(Arc::clone(cache));
         self
+    }
+
+    /// Compresses the blocks that have rows of tables, if the format of `disk` allows it. Those
+    /// repeat their descriptions and links, while raw values may be anything.
+    pub(in crate::store) fn compressing(self, disk: &dyn Disk) -> Self {
+        Self {
+            may_compress: compression::is_allowed(disk),
+            ..self
+        }
     }
 
     /// Adds a row of another run.
@@ -130,6 +142,10 @@ impl RunWriter {
             let place = (self.entry.number, self.index.lengths.len());
             cache.insert(place, Block::built(cache.buffer(block.len()), block, rows));
         }
+        if self.may_compress && codec::table_in(cut(&self.last).0).is_some() {
+            compression::compress(&mut self.buffer, start);
+        }
+        let block = &self.buffer[start..];
         self.index.lengths.push(block.len() as u32);
         self.index.sums.push(xxh3_64(block));
         match self.buffer.len() >= WRITE_BYTES {

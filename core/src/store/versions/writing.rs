@@ -73,7 +73,7 @@ impl Writing<'_> {
 
     /// The same for versions. While runs are read often, its blocks go into the cache.
     pub(super) fn begin_versions(&mut self, keys_max: u64) -> Result<RunWriter, StoreError> {
-        let writer = self.begin_run(keys_max)?;
+        let writer = self.begin_run(keys_max)?.compressing(self.disk);
         Ok(if self.is_read_often {
             writer.keep_in(self.cache)
         } else {

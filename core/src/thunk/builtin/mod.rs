@@ -26,6 +26,7 @@ pub use orders::{DeleteRange, DeleteRanges, Restoring};
 pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
+use super::administer::Administer;
 use super::level::Raise;
 use super::wrapped::Declaration;
 use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
@@ -50,6 +51,6 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     // A log may hold the record of any level.
     registry.add::<Raise<3>>()?.add::<Raise<4>>()?;
     registry.add::<DeleteRange>()?.add::<Restoring>()?.add::<RunFailed>()?;
-    registry.add::<DeleteRanges>()?.add::<Collect>()?;
+    registry.add::<DeleteRanges>()?.add::<Collect>()?.add::<Administer>()?;
     Ok(())
 }

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{decode_plain, encode_plain, has_expired};
+use crate::codec::{decode_plain, encode_plain, is_expired_row};
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::thunk::{Evaluation, Thunk, expiry, marks};
 use crate::transaction::{Abort, Footprint, ThunkId};
@@ -16,7 +16,8 @@ use crate::transaction::{Abort, Footprint, ThunkId};
 /// read, and its space returns once no snapshot needs the rows. Watches see a deletion of each key.
 ///
 /// It cannot be called by another thunk or end a staged transaction. With groups it needs all of
-/// them. It knows nothing of tables: delete the ranges of their indexes too.
+/// them. It knows nothing of tables: delete the ranges of their indexes too. It leaves the catalog
+/// and the schedule alone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRange {
     /// The keys to remove.
@@ -46,7 +47,7 @@ impl Thunk for DeleteRange {
     }
 }
 
-/// Like [`DeleteRange`], for several ranges at one timestamp.
+/// Like [`DeleteRange`], for several ranges at one timestamp. These may have keys of the catalog.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRanges {
@@ -103,7 +104,7 @@ impl Thunk for Collect {
         }
         for key in self.keys.iter().filter(|key| !key.is_system()) {
             let stored = evaluation.with_expired(|evaluation| evaluation.peek(key));
-            if stored.is_some_and(|stored| has_expired(&stored, now)) {
+            if stored.is_some_and(|stored| is_expired_row(key, &stored, now)) {
                 evaluation.delete(key)?;
             }
         }

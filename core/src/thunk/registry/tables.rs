@@ -4,7 +4,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use super::{Code, Registry, RegistryError};
-use crate::codec::DecodeError;
+use crate::codec::{DecodeError, inexactly};
 use crate::key::{Key, Value};
 use crate::thunk::Evaluation;
 use crate::transaction::{Abort, Footprint, ThunkId};
@@ -12,8 +12,8 @@ use crate::transaction::{Abort, Footprint, ThunkId};
 /// The code that maintains one table.
 pub(crate) trait Maintenance: Any + Send + Sync {
     fn table(&self) -> &'static str;
-    /// Its thunk, whose version stands for the table's definition.
-    fn thunk(&self) -> ThunkId;
+    /// Its thunks of levels 3 and 4, whose versions stand for the table's definition.
+    fn thunks(&self) -> [ThunkId; 2];
     /// Whether a raw write to this key would bypass an index.
     fn guards(&self, key: &Key) -> bool;
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<(), Abort>;
@@ -26,7 +26,10 @@ impl Registry {
             let table = table.table();
             return Err(RegistryError::Table { table, why });
         }
-        self.add_code(table.thunk(), Arc::new(Maintaining(Arc::clone(&table))))?;
+        for (thunk, is_former) in table.thunks().into_iter().zip([true, false]) {
+            let table = Arc::clone(&table);
+            self.add_code(thunk, Arc::new(Maintaining { table, is_former }))?;
+        }
         self.tables.push(table);
         Ok(self)
     }
@@ -45,7 +48,11 @@ impl Registry {
     }
 }
 
-struct Maintaining(Arc<dyn Maintenance>);
+struct Maintaining {
+    table: Arc<dyn Maintenance>,
+    /// Whether this is the thunk of level 3.
+    is_former: bool,
+}
 
 const NOT_FOR_CLIENTS: &str = "the database submits this thunk itself";
 
@@ -67,7 +74,9 @@ impl Code for Maintaining {
     }
 
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort> {
-        self.0.evaluate(arguments, evaluation).map(|()| Value::default())
+        let _inexact = self.is_former.then(inexactly);
+        evaluation.with_privilege(true, |evaluation| self.table.evaluate(arguments, evaluation))?;
+        Ok(Value::default())
     }
 
     fn arguments_from(&self, _: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {

@@ -4,7 +4,7 @@ use super::{FootprintError, Registry, UnknownThunk};
 use crate::key::{Key, KeyRange};
 use crate::thunk::cost::{Effects, Metered};
 use crate::thunk::evaluation::{Access, system_key};
-use crate::thunk::invocation::{Invocation, Rules};
+use crate::thunk::invocation::Invocation;
 use crate::thunk::{Keys, Reservations, View, Wrapped};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, Transaction};
@@ -80,7 +80,7 @@ impl Wrapped {
             thunk: &wrapped.thunk,
             arguments: &wrapped.arguments,
             now,
-            rules: Rules::Wrapped,
+            rules: Self::rules(&transaction.arguments),
             cost: guarded.cost(),
             run: wrapped.keys.run(),
         };

@@ -11,6 +11,8 @@ use crate::transaction::{Content, ThunkId};
 /// The kinds. The general encoding begins with 0.
 const DECLARED: u8 = 1;
 const OPEN: u8 = 2;
+/// A flag beside the kind of either encoding.
+pub(super) const STAMP: u8 = 4;
 
 #[derive(Clone, Copy)]
 pub(super) struct Plain<'a> {
@@ -43,12 +45,13 @@ impl<'a> Plain<'a> {
 
     /// Returns `None` if these bytes are not in the short encoding.
     pub(super) fn parse(encoded: &'a Value) -> Option<Self> {
-        let ([kind @ (DECLARED | OPEN), version, length], rest) = encoded.as_bytes().split_first_chunk()? else {
+        let ([kind, version, length], rest) = encoded.as_bytes().split_first_chunk()?;
+        let kind @ (DECLARED | OPEN) = kind & !STAMP else {
             return None;
         };
         let (name, arguments) = rest.split_at_checked(usize::from(*length))?;
         Some(Self {
-            is_open: *kind == OPEN,
+            is_open: kind == OPEN,
             version: u32::from(*version),
             name,
             arguments,

@@ -1,0 +1,94 @@
+//! Rows on their way into and out of their stored form.
+
+use super::super::EncodeError;
+use super::annex::Annexed;
+use super::description::Description;
+use super::details::Details;
+use super::fault::Fault;
+use super::named::{NamedReader, Unknown};
+use super::tree::{Edit, Tree};
+use super::write::ValueWriter;
+use crate::key::Value;
+
+/// A value that is written, and has no annex yet.
+pub(super) struct Draft {
+    pub(super) writer: ValueWriter,
+    pub(super) description: Description,
+}
+
+impl Draft {
+    pub(super) fn write(
+        details: Option<Details<'_>>,
+        write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>,
+    ) -> Result<Self, EncodeError> {
+        let (mut writer, mut description) = (ValueWriter::new(), Description::default());
+        if let Some(details) = details {
+            (writer.is_textual, description.is_compact) = (details.is_textual, details.is_compact);
+        }
+        writer.description = Some(description);
+        write(&mut writer).map_err(Fault::into_encode_error)?;
+        let description = writer.description.take().unwrap_or_default();
+        writer.check_elements().map_err(Fault::into_encode_error)?;
+        if writer.written.len() > 0 {
+            let shape = if description.is_reordered {
+                Default::default()
+            } else {
+                writer.shape
+            };
+            writer.written.push(&shape.to_bytes());
+        }
+        Ok(Self { writer, description })
+    }
+
+    pub(super) fn reader(&self, details: Option<Details<'_>>) -> NamedReader<'_> {
+        let annexed = Annexed::new(self.writer.written.bytes(), &[], &[], &self.description.bytes);
+        NamedReader::new(annexed, details, Unknown::Refuse)
+    }
+
+    pub(super) fn to_value(&self, key_type: &[u8], details: Option<Details<'_>>) -> Value {
+        let mut links = Vec::new();
+        details.inspect(|details| details.append_to(&mut links));
+        Annexed::new(self.writer.written.bytes(), key_type, &links, &self.description.bytes).to_value()
+    }
+}
+
+/// A stored row as a tree.
+///
+/// Serde does not say what a type drops inside `flatten`, a tagged enum or `other`. So the type is
+/// *probed*: it gets the row with one part spoilt, and has ignored that part if it does not mind.
+pub(super) struct Parsed<'a> {
+    pub(super) tree: Tree<'a>,
+    pub(super) details: Details<'a>,
+    key_type: &'a [u8],
+}
+
+impl<'a> Parsed<'a> {
+    pub(super) fn of(value: &'a Value) -> Option<Self> {
+        let annexed = Annexed::of(value.as_bytes())?;
+        Some(Self {
+            tree: NamedReader::new(annexed, annexed.details(), Unknown::Refuse)
+                .tree()
+                .ok()?,
+            details: annexed.details().unwrap_or(Details::of_version(1)),
+            key_type: annexed.key_type,
+        })
+    }
+
+    pub(super) fn to_value(&self, edit: Edit<'_>) -> Result<Value, EncodeError> {
+        let details = Some(self.details);
+        Ok(Draft::write(details, &|writer| self.tree.write(writer, edit))?.to_value(self.key_type, details))
+    }
+
+    /// Whether the row passes `test` with `other` in place of `part`.
+    pub(super) fn passes_with(&self, part: &Tree<'_>, other: &Tree<'_>, test: impl FnOnce(&Value) -> bool) -> bool {
+        self.to_value(Some((part, other))).is_ok_and(|edited| test(&edited))
+    }
+
+    /// Whether a type `reads` the row whatever the value of this field is. No ordinary type accepts
+    /// both of the values that are tried.
+    pub(super) fn ignores(&self, value: &Tree<'_>, reads: impl Fn(&Value) -> bool) -> bool {
+        [Tree::Bytes(b"\xff"), Tree::Bool(true)]
+            .iter()
+            .all(|spoilt| self.passes_with(value, spoilt, &reads))
+    }
+}

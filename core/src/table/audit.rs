@@ -1,0 +1,183 @@
+//! Finds out whether a table's type reads a stored row as it was meant.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::evolution::carry;
+use super::{Indexing, RowError, Table, TableKey};
+use crate::codec::{Annexed, DecodeError, Difference, is_same_row};
+use crate::key::{Key, Value};
+use crate::thunk::{Evaluation, catch};
+use crate::transaction::Abort;
+
+pub(super) const REMEDY: &str =
+    "give a new field a default, keep an old name as an alias, or convert from the earlier type with `evolved_from`";
+
+/// A row that the type reads.
+pub(super) struct Audited {
+    /// The row in the present type, with all parts that the type does not know.
+    pub(super) rewritten: Value,
+    /// Whether a conversion or an alias was needed, so that its writer could not read `rewritten`.
+    pub(super) is_one_way: bool,
+    /// What the type lacks, in words. Only a type to which the table is rolled back may lack
+    /// anything.
+    pub(super) lack: Option<String>,
+}
+
+/// Why a row keeps a type from being adopted.
+pub(super) struct Problem {
+    /// This is stored, so it has no words of a decoder or a panic, which may differ among builds.
+    pub(super) text: String,
+    /// Those words.
+    pub(super) cause: Option<String>,
+    pub(super) is_unreadable: bool,
+}
+
+impl Problem {
+    pub(super) fn new(text: String) -> Self {
+        Self {
+            text,
+            cause: None,
+            is_unreadable: false,
+        }
+    }
+
+    pub(super) fn unreadable(cause: &dyn std::fmt::Display) -> Self {
+        Self {
+            text: "is not of the table's types".to_owned(),
+            cause: Some(format!("{cause}; {REMEDY}")),
+            is_unreadable: true,
+        }
+    }
+
+    fn caused(text: &str, cause: &dyn std::fmt::Display) -> Self {
+        Self {
+            cause: Some(cause.to_string()),
+            ..Self::new(text.to_owned())
+        }
+    }
+}
+
+/// The rows of a table, without their types.
+pub(super) trait Rows: Send + Sync {
+    fn has_rule(&self) -> bool;
+    fn type_name(&self) -> &'static str;
+    /// Whether the table reads this value, and whether it has exactly its present type.
+    fn reads(&self, value: &Value) -> Result<bool, DecodeError>;
+    fn check_key(&self, row: &Key, value: &Value) -> Result<(), RowError>;
+    fn check(&self, row: &Key, value: &Value) -> Result<(), RowError>;
+    /// A row that changes is read so many more `times`, which shows a random default.
+    fn audit(&self, value: &Value, times: usize) -> Result<Audited, Problem>;
+    /// Gives a row the entries that it should have. Its value becomes `new`, or else its encoding
+    /// in the present type.
+    fn repair(&self, evaluation: &mut Evaluation<'_>, row: (&Key, &Value), new: Option<Value>) -> Result<(), Abort>;
+}
+
+impl<K, V, I> Rows for Table<K, V, I>
+where
+    K: TableKey,
+    V: Serialize + DeserializeOwned,
+    I: Indexing<K, V> + Send + Sync,
+{
+    fn has_rule(&self) -> bool {
+        self.has_rule()
+    }
+
+    fn type_name(&self) -> &'static str {
+        std::any::type_name::<V>()
+    }
+
+    fn reads(&self, value: &Value) -> Result<bool, DecodeError> {
+        Ok(self
+            .encode_row(&self.read(value)?.value)
+            .is_ok_and(|present| present.value == *value))
+    }
+
+    fn check_key(&self, row: &Key, value: &Value) -> Result<(), RowError> {
+        self.check_key_type(value)?;
+        self.decode_key(row).map(drop)
+    }
+
+    fn check(&self, row: &Key, value: &Value) -> Result<(), RowError> {
+        self.decode_row(row, value).map(drop)
+    }
+
+    fn audit(&self, value: &Value, times: usize) -> Result<Audited, Problem> {
+        catch(|| audit(self, value, times))
+            .map_err(|panic| Problem::caused("makes its type or a conversion panic", &panic))?
+    }
+
+    fn repair(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        (row, value): (&Key, &Value),
+        new: Option<Value>,
+    ) -> Result<(), Abort> {
+        let (key, value) = self.decode_row(row, value)?;
+        let new = evaluation.encoded(row, new.map_or_else(|| Ok(self.encode_row(&value)?.value), Ok))?;
+        self.writer(evaluation)
+            .repair(evaluation, row, new, self.entries(key.borrowed(), &value))
+    }
+}
+
+fn audit<K, V: Serialize + DeserializeOwned, I>(
+    table: &Table<K, V, I>,
+    stored: &Value,
+    times: usize,
+) -> Result<Audited, Problem> {
+    let unwritable = |error| Problem::caused("cannot be written as the table's type", &error);
+    let read = || {
+        let reading = table.read(stored).map_err(|error| Problem::unreadable(&error))?;
+        Ok::<_, Problem>((table.encode_row(&reading.value).map_err(unwritable)?.value, reading))
+    };
+    let (rewritten, reading) = read()?;
+    if is_same_row(stored, &rewritten) {
+        return Ok(Audited {
+            rewritten,
+            is_one_way: false,
+            lack: None,
+        });
+    }
+    for _ in 0..times {
+        if read()?.0 != rewritten {
+            return Err(Problem::new("reads differently each time; a default or a conversion must use neither randomness nor a clock, so set such a field in a migration".to_owned()));
+        }
+    }
+    let version = Annexed::of(stored.as_bytes()).map(|annexed| annexed.version().unwrap_or(1));
+    if let Some((_, fit)) = version
+        .filter(|version| *version == table.version)
+        .and_then(|version| table.best_earlier(stored, version))
+        && let Some(field) = fit.ignored.first().filter(|_| reading.is_converted)
+    {
+        return Err(Problem::new(format!(
+            "has the field `{}`, which the earlier type lacks; add it there, or {}",
+            field.escape_debug(),
+            table.ask_for_version()
+        )));
+    }
+    if reading.is_converted {
+        return Ok(Audited {
+            rewritten,
+            is_one_way: true,
+            lack: None,
+        });
+    }
+    let (
+        merged,
+        Difference {
+            unknown,
+            misread,
+            is_renamed,
+            is_narrowed,
+        },
+    ) = carry(stored, &reading.value, &reading.value).map_err(unwritable)?;
+    let lacks = |part: String| format!("has {part}, which the type lacks; {REMEDY}");
+    match misread {
+        Some(part) => Err(Problem::new(lacks(part))),
+        None => Ok(Audited {
+            rewritten: merged.unwrap_or(rewritten),
+            is_one_way: is_renamed,
+            lack: unknown.or(is_narrowed.then(|| "wider integers".to_owned())).map(lacks),
+        }),
+    }
+}

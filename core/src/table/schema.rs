@@ -1,0 +1,91 @@
+//! What the catalog knows of a table from level 4 on.
+//!
+//! Clients of 0.2.0 refuse a [`TableState`] with more fields, so this is stored as its first
+//! sample.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::catalog::{MigrationState, TableState};
+use crate::codec;
+use crate::key::Value;
+
+const MARKER: &[u8] = b"\xffschema\xff";
+
+/// What a definition says of its types.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Types {
+    /// The outline of the rows' type, and the table's version.
+    pub(super) outline: (u64, u32),
+    /// The version of each earlier type.
+    pub(super) conversions: Vec<u32>,
+    pub(super) key_fields: Vec<String>,
+    /// The type and the fields of the keys of each index.
+    pub(super) index_keys: BTreeMap<String, (Vec<u8>, Vec<String>)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Schema {
+    /// The version of the thunk that maintains the table.
+    pub(super) definition: u32,
+    pub(super) types: Types,
+    /// The outlines since the last rename or conversion, the oldest first. The table can return to
+    /// each.
+    pub(super) history: Vec<(u64, u32)>,
+    /// Whether the present outline is a new one that has not passed its check yet.
+    pub(super) is_on_trial: bool,
+    /// Whether the check has found rows to rewrite, and whether that ends the history.
+    pub(super) is_outdated: bool,
+    pub(super) is_one_way: bool,
+    /// Whether rows were rewritten in that way since the conversions last changed.
+    pub(super) has_converted: bool,
+    /// Whether the build is in its last pass.
+    pub(super) is_rewriting: bool,
+    /// The build of the program that has checked all rows last, if their type is opaque.
+    pub(super) checked_by: u64,
+    /// Unfinished migrations that the present definition lacks.
+    pub(super) suspended: Vec<MigrationState>,
+}
+
+impl Schema {
+    pub(super) fn of(state: &TableState) -> Option<Self> {
+        codec::decode_value(&Value::new(state.samples.first()?.as_bytes().strip_prefix(MARKER)?)).ok()
+    }
+
+    pub(super) fn end_history(&mut self) {
+        (self.history, self.has_converted) = (vec![self.types.outline], true);
+    }
+
+    pub(super) fn is_rolled_back(&self) -> bool {
+        self.history.last() != Some(&self.types.outline)
+    }
+}
+
+/// A table's row of the catalog, unpacked.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Entry {
+    pub(super) state: TableState,
+    /// `None` below level 4.
+    pub(super) schema: Option<Schema>,
+}
+
+impl Entry {
+    pub(super) fn unpack(mut state: TableState) -> Self {
+        let schema = Schema::of(&state);
+        state.samples.drain(..usize::from(schema.is_some()));
+        Self { state, schema }
+    }
+
+    pub(super) fn pack(&self) -> TableState {
+        let mut state = self.state.clone();
+        if let Some(schema) = &self.schema {
+            let encoded = codec::encode_row(schema, &[], 1).expect("a schema is short");
+            state
+                .samples
+                .insert(0, Value::new([MARKER, encoded.value.as_bytes()].concat()));
+        }
+        state
+    }
+}

@@ -1,0 +1,79 @@
+//! The one thunk through which tools change the catalog, the schedule and rows of unknown types.
+
+use serde::{Deserialize, Serialize};
+
+use super::job::{self, JobId};
+use super::{Evaluation, Thunk};
+use crate::codec::{annex_at, decode_value};
+use crate::key::{Key, Value};
+use crate::transaction::Abort;
+
+/// It returns how many jobs or keys it has changed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Administer {
+    /// Writes or deletes protected keys of a backup or an export. The order and the counts of the
+    /// jobs are derived from the jobs themselves, so those of several sources add up.
+    Load(Vec<(Key, Option<Value>)>),
+    /// Makes these jobs due that wait for another attempt.
+    Wake(Vec<JobId>),
+    /// The same, also for those that have failed for good.
+    Retry(Vec<JobId>),
+    /// Cancels jobs, and forgets their failures.
+    Cancel(Vec<JobId>),
+    /// Removes rows with their index entries.
+    DeleteRows(Vec<Key>),
+}
+
+impl Thunk for Administer {
+    const NAME: &'static str = "plimsoll.administer";
+    const VERSION: u32 = 1;
+    const FINDS_KEYS: bool = true;
+    type Output = u64;
+
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<u64, Abort> {
+        evaluation.check_open("changes the catalog or the schedule")?;
+        match self {
+            Self::Load(entries) => count(entries, |(key, value)| {
+                load(evaluation, key, value.as_ref()).map(|()| true)
+            }),
+            Self::Wake(jobs) => count(jobs, |id| evaluation.retry(*id, false)),
+            Self::Retry(jobs) => count(jobs, |id| evaluation.retry(*id, true)),
+            Self::Cancel(jobs) => count(jobs, |id| {
+                Ok(evaluation.get(&id.failure_key())?.is_some() | evaluation.cancel(*id)?)
+            }),
+            Self::DeleteRows(rows) => count(rows, |row| delete_row(evaluation, row)),
+        }
+    }
+}
+
+fn count<T>(all: &[T], mut change: impl FnMut(&T) -> Result<bool, Abort>) -> Result<u64, Abort> {
+    all.iter().map(|one| change(one).map(u64::from)).sum()
+}
+
+fn load(evaluation: &mut Evaluation<'_>, key: &Key, value: Option<&Value>) -> Result<(), Abort> {
+    match (JobId::of_job_key(key), value.map(decode_value).transpose()) {
+        (Some(id), Ok(job)) => evaluation.set_job(id, job),
+        _ if job::is_derived(key) => Ok(()),
+        _ => evaluation.write_own(key, value.cloned()),
+    }
+}
+
+fn delete_row(evaluation: &mut Evaluation<'_>, row: &Key) -> Result<bool, Abort> {
+    let Some(value) = evaluation.get(row)? else {
+        return Ok(false);
+    };
+    for key in annex_at(row, &value).iter().flat_map(|annexed| annexed.links()) {
+        let entry = evaluation.get(&key)?.unwrap_or_default();
+        match annex_at(&key, &entry).filter(|entry| entry.links().any(|owner| owner == *row)) {
+            // Only rows have a version.
+            Some(linked) if linked.version().is_some() => {
+                return Err(Abort::Refused(format!(
+                    "{row} is an index entry; delete its row {key} instead"
+                )));
+            }
+            Some(_) => evaluation.delete(&key)?,
+            None => {}
+        }
+    }
+    evaluation.delete(row).map(|()| true)
+}

@@ -1,0 +1,60 @@
+//! How a coordinator puts a transaction under the rules of its cluster's level.
+//!
+//! A logged record evaluates alike in every release, and clients do not know the level. So the
+//! coordinator writes the rules into the record before it is logged.
+
+use super::administer::Administer;
+use super::job::MAINTENANCE_PREFIX;
+use super::{DeleteRange, DeleteRanges, Level, Refuse, Thunk, Wrapped, marks};
+use crate::codec::{decode_value, encode_value};
+use crate::key::KeyRange;
+use crate::transaction::{ThunkId, Transaction};
+
+/// Whether a thunk exists only from [`Level::SCHEMAS`] on.
+pub(crate) fn needs_stamp(thunk: &ThunkId) -> bool {
+    thunk.name == Administer::NAME
+        || thunk
+            .name
+            .strip_prefix(MAINTENANCE_PREFIX)
+            .is_some_and(|rest| rest.starts_with("s."))
+}
+
+/// Stamps a wrapper. A bare record has no room for a stamp, but declares what it writes: if that is
+/// protected, the record is replaced by one that does what the rules demand.
+pub fn stamp(transaction: &mut Transaction, level: Level) {
+    if Wrapped::is(&transaction.thunk) {
+        return Wrapped::stamp(&mut transaction.arguments, level >= Level::SCHEMAS);
+    }
+    if level < Level::SCHEMAS {
+        return;
+    }
+    if let Some(key) = transaction.footprint.writes.iter().find(|key| marks::is_protected(key)) {
+        let reason = marks::protection(&transaction.submitted_thunk(), key);
+        replace(transaction, &Refuse { reason });
+    } else if transaction.thunk.name == DeleteRange::NAME
+        && let Ok(DeleteRange { range }) = decode_value(&transaction.arguments)
+    {
+        let ranges = unprotected(&range.of_users());
+        if ranges != [range.of_users()] {
+            replace(transaction, &DeleteRanges { ranges });
+        }
+    }
+}
+
+/// The footprint stays, because it says which group remembers the outcome.
+fn replace<T: Thunk>(transaction: &mut Transaction, thunk: &T) {
+    transaction.thunk = ThunkId::of::<T>();
+    transaction.arguments = encode_value(thunk).expect("a few keys are short");
+}
+
+fn unprotected(range: &KeyRange) -> Vec<KeyRange> {
+    let end = range.end().expect("the keys of users end");
+    let (mut start, mut parts) = (range.start().clone(), Vec::new());
+    for protected in marks::protected() {
+        parts.push(KeyRange::new(start.clone(), protected.start().min(end).clone()));
+        start = start.max(protected.end().expect("a text has a successor").clone());
+    }
+    parts.push(KeyRange::new(start, end.clone()));
+    parts.retain(|part| !part.is_empty());
+    parts
+}

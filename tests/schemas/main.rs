@@ -15,7 +15,6 @@ mod kinds;
 mod loopback;
 mod model;
 mod programs;
-#[allow(dead_code, reason = "other tests use the rest")]
 #[path = "../shape/mod.rs"]
 mod shape;
 mod site;

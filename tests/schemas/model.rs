@@ -165,7 +165,8 @@ impl Model {
     async fn disturb(&mut self, next: Program, event: Event) {
         match event {
             Event::Crash => {
-                if self.site.start(next.registry(self.site.is_registered())).await.is_ok() {
+                let started = self.site.start(next.registry(self.site.is_registered())).await;
+                if started.is_ok() {
                     self.site.crash().await;
                 }
             }

@@ -6,7 +6,7 @@ use super::job::{self, JobId};
 use super::{Evaluation, Thunk};
 use crate::codec::{annex_at, decode_value};
 use crate::key::{Key, Value};
-use crate::transaction::Abort;
+use crate::transaction::{Abort, ThunkId};
 
 /// It returns how many jobs or keys it has changed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -76,4 +76,13 @@ fn delete_row(evaluation: &mut Evaluation<'_>, row: &Key) -> Result<bool, Abort>
         }
     }
     evaluation.delete(row).map(|()| true)
+}
+
+/// Whether a thunk exists only from level 4 on.
+pub(crate) fn needs_stamp(thunk: &ThunkId) -> bool {
+    thunk.name == Administer::NAME
+        || thunk
+            .name
+            .strip_prefix(job::MAINTENANCE_PREFIX)
+            .is_some_and(|rest| rest.starts_with("s."))
 }

@@ -58,6 +58,7 @@ pub use evaluation::Evaluation;
 pub(crate) use evaluation::other_type;
 
 pub use crate::key::Direction;
+pub(crate) use administer::needs_stamp;
 pub use formats::FormatError;
 pub use guarded::{Guarded, Refuse};
 pub use guards::{Guards, Seen};
@@ -81,7 +82,6 @@ pub use reservation::{Reservation, Reservations, Reserve};
 pub use resolve::{Resolution, Resolve};
 pub(crate) use schedule::RunFailed;
 pub use skipped::Skipped;
-pub(crate) use stamp::needs_stamp;
 pub(crate) use unwind::catch;
 pub use view::{Portion, View};
 #[doc(hidden)]

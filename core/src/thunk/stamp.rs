@@ -3,21 +3,10 @@
 //! A logged record evaluates alike in every release, and clients do not know the level. So the
 //! coordinator writes the rules into the record before it is logged.
 
-use super::administer::Administer;
-use super::job::MAINTENANCE_PREFIX;
 use super::{DeleteRange, DeleteRanges, Level, Refuse, Thunk, Wrapped, marks};
 use crate::codec::{decode_value, encode_value};
 use crate::key::KeyRange;
 use crate::transaction::{ThunkId, Transaction};
-
-/// Whether a thunk exists only from [`Level::SCHEMAS`] on.
-pub(crate) fn needs_stamp(thunk: &ThunkId) -> bool {
-    thunk.name == Administer::NAME
-        || thunk
-            .name
-            .strip_prefix(MAINTENANCE_PREFIX)
-            .is_some_and(|rest| rest.starts_with("s."))
-}
 
 /// Stamps a wrapper. A bare record has no room for a stamp, but declares what it writes: if that is
 /// protected, the record is replaced by one that does what the rules demand.

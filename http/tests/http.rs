@@ -392,7 +392,9 @@ async fn operators_see_health_status_and_metrics_without_a_token() {
     let is_here = |word: &&str| !needs_groups(word) && !elsewhere.iter().any(|part| word.contains(part));
     for name in words.filter(|word| word.starts_with("plimsoll_")).filter(is_here) {
         assert!(
-            metrics.text().contains(&format!("\n{name}{{")),
+            ['{', ' ']
+                .iter()
+                .any(|next| metrics.text().contains(&format!("\n{name}{next}"))),
             "the dashboard or an alert asks for {name}, which there is not"
         );
     }
@@ -455,9 +457,12 @@ async fn operators_see_how_large_each_table_is_on_disk() {
     let service = Service::of(database, Access::Open).await;
     // A flush comes within some seconds of writes.
     let row = "/v1/kv/6f72646572730001?hex=true";
+    // Blocks are compressed, so these bytes have no pattern.
+    let states = std::iter::successors(Some(1_u64), |state| Some(state * 48_271 % 0x7FFF_FFFF));
+    let noise: Vec<u8> = states.map(|state| state as u8).take(10_000).collect();
     let told = async {
         loop {
-            assert_eq!(service.asked("PUT", row, "", &[7; 10_000]).await.status, 200);
+            assert_eq!(service.asked("PUT", row, "", &noise).await.status, 200);
             let status = service.get("/status").await.json();
             match status["nodes"][0]["tables"].as_array() {
                 Some(tables) if tables.iter().any(|one| !one["table"].is_null()) => break tables.clone(),

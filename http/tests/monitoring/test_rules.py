@@ -137,3 +137,12 @@ def test_a_backup_that_misses_changes_and_then_stops(cluster, prometheus, spawn)
 def test_a_cluster_that_sleeps_raises_no_alert(idle):
     eventually(lambda: status(idle)["watermark_behind_ms"] > 1_000, "the nodes sleep")
     Prometheus(idle.directory, idle.urls).stays_silent()
+
+
+def test_a_job_without_its_thunk_raises_an_alert(cluster, prometheus, tmp_path):
+    # A job of the thunk `x` that is long due, in the encoding without a shape.
+    key, job = b"~plimsoll.jobs\0" + bytes(16), b"\x01x\x01\0\x01\0\0\xffformt1\xff"
+    export = tmp_path / "job.jsonl"
+    export.write_text(f'{{"key": {{"hex": "{key.hex()}"}}, "value": {{"hex": "{job.hex()}"}}}}')
+    run(*cluster.command("import", str(export)))
+    prometheus.fires("JobsStuck")

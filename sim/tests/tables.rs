@@ -12,8 +12,8 @@ use plimsoll::schedule::{FAILURES, JOBS, JobId};
 use plimsoll::table::catalog::TABLES;
 use plimsoll::table::{IndexedTable, Indexing};
 use plimsoll::time::Hlc;
-use plimsoll_sim::Kit;
 use plimsoll_sim::kit::{State, sometimes};
+use plimsoll_sim::{Kit, bundled};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -211,4 +211,82 @@ fn a_thousand_seeds() {
         sweep(Kit::new(), 750..1_000);
         sweep(Kit::new().groups(3), 0..100);
     });
+}
+
+/// Timers in the clusters and under the faults of a bundled swarm, which fills disks too.
+fn sweep_timers(name: &str, seeds: Range<u64>) {
+    let swarm = bundled::load(name, &[]).unwrap();
+    let passed = Kit::new()
+        .scenario(move |scenario| {
+            (scenario.world, scenario.swarm) = (swarm.world.clone(), swarm.swarm.clone());
+            scenario.workload.retry_wait_ms = 100.0;
+        })
+        .clients(3)
+        .thunk::<Ring>()
+        .workload(|random| toggle(random.below(60), random.below(3_000)))
+        .invariant("a job waits, is cancelled, or has run once and not early", check_timers)
+        .sometimes("a job runs")
+        .seeds(seeds)
+        .run();
+    println!(
+        "{name}: {} undecided checks; faults {:?}",
+        passed.undecided.len(),
+        passed.faults
+    );
+}
+
+#[test]
+fn jobs_run_once_in_the_swarms() {
+    sweep_timers("swarm", 1..4);
+    sweep_timers("groups-swarm", 1..4);
+}
+
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn jobs_run_once_in_a_thousand_swarms() {
+    sweep_timers("swarm", 1..1_001);
+}
+
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn jobs_run_once_in_a_thousand_swarms_with_groups() {
+    sweep_timers("groups-swarm", 1..1_001);
+}
+
+#[thunk]
+fn divide(_tx: &mut Evaluation<'_>, by: u64, is_careful: bool) -> Result<u64, Abort> {
+    if is_careful && by == 0 {
+        return Err(Abort::Refused("nobody is there".into()));
+    }
+    Ok(100 / by)
+}
+
+#[thunk]
+fn divide_later(tx: &mut Evaluation<'_>, is_careful: bool) -> Result<JobId, Abort> {
+    tx.schedule(tx.now().hlc, &divide(0, is_careful))
+}
+
+#[test]
+fn a_job_or_migration_that_panics_fails_the_test_and_a_refusal_does_not() {
+    fn broken(_: &mut Evaluation<'_>, id: u64, _: Item) -> Result<(), Abort> {
+        panic!("no rule for row {id}")
+    }
+    for new in [Kit::new, || Kit::new().groups(2)] {
+        let kit = |is_careful| {
+            new()
+                .clients(1)
+                .seconds(2)
+                .seeds([1])
+                .thunk::<Divide>()
+                .workload(move |_| divide_later(is_careful))
+        };
+        kit(true).run();
+        let migrating = kit(true)
+            .setup(fill())
+            .registered(ITEMS.migrating([("broken", broken)]));
+        for (kit, cause) in [(kit(false), "divide by zero"), (migrating, "no rule for row 0")] {
+            let failed = kit.check().unwrap_err().to_string();
+            assert!(failed.contains(cause), "{failed}");
+        }
+    }
 }

@@ -2,11 +2,13 @@
 //! on it.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use plimsoll::id::NodeId;
+use plimsoll::schedule::FAILURES;
+use plimsoll::thunk::Registry;
 
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{ThunkId, Transaction};
@@ -147,6 +149,7 @@ impl Kit {
         };
         let (outcomes, by_invariant) = self.judge(&replay);
         verdicts.extend(of_replay(&outcomes));
+        verdicts.push(("jobs".to_owned(), of_jobs(&outcomes, &registry)));
         verdicts.extend(by_invariant);
         let planned = faults_of(scenario, f64::INFINITY);
         let has_failed = verdicts.iter().any(|(_, verdict)| verdict.is_fail());
@@ -214,6 +217,22 @@ fn of_replay(outcomes: &Outcomes) -> [(String, Verdict); 2] {
     };
     let placed = fail_if_any("misplaced", outcomes.misplaced.clone(), 0);
     [("replay".to_owned(), explained), ("exactly-once".to_owned(), placed)]
+}
+
+/// Fails on a job or migration that has aborted otherwise than by its own refusal. No client hears of that, and with groups only a dry run may meet it, so this looks at the failures that were stored.
+fn of_jobs(outcomes: &Outcomes, registry: &Registry) -> Verdict {
+    let stored = FAILURES.all();
+    let changes = outcomes
+        .changes
+        .values()
+        .flatten()
+        .filter(|changed| stored.contains(&changed.key));
+    let failures = changes.filter_map(|changed| FAILURES.decode_row(&changed.key, changed.after.as_ref()?).ok());
+    let broken: BTreeSet<String> = failures
+        .filter(|(_, failure)| failure.will_retry && registry.ids().any(|thunk| thunk.name == failure.job.name))
+        .map(|(_, failure)| format!("a job of {} failed: {}", failure.job.name, failure.error))
+        .collect();
+    fail_if_any("job-failed", Vec::from_iter(broken), 0)
 }
 
 /// A violation with its evidence, if it has any.

@@ -8,6 +8,7 @@ use futures_util::{Stream, TryStreamExt};
 use plimsoll::codec::DecodeError;
 use plimsoll::executor::KeyChange;
 use plimsoll::key::{Key, KeyRange, Value};
+use plimsoll::protocol::Refusal;
 
 use plimsoll::runtime::{Plimsoll, SubmitError};
 use plimsoll::thunk::{Delete, Put, Restoring, Thunk};
@@ -123,8 +124,13 @@ impl Archive {
 /// refused, `table_ready` says why, and the rows are there for the program that wrote them.
 async fn declare_tables(database: &Plimsoll) {
     for table in database.registry().tables() {
-        let [(thunk, arguments), _] = OwnTable { table, build: 0 }.declarations(None);
-        if let Err(error) = database.submit_encoded(database.next_id(), thunk, arguments).await {
+        let submit = |(thunk, arguments)| database.submit_encoded(database.next_id(), thunk, arguments);
+        let [present, former] = OwnTable { table, build: 0 }.declarations(None);
+        let declared = match submit(present).await {
+            Err(SubmitError::Refused(Refusal::Lacking { .. })) => submit(former).await,
+            declared => declared,
+        };
+        if let Err(error) = declared {
             tracing::warn!(table = table.name(), %error, "cannot enter a table into the restored catalog");
         }
     }

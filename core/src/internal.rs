@@ -108,9 +108,9 @@ impl OwnTable<'_> {
         self.table.is_adopted_in(state)
     }
 
-    /// Whether the second one would change anything.
-    pub fn needs_former(self, state: &TableState) -> bool {
-        self.table.needs_former(state)
+    /// Whether the second one may change anything. The first after a start repeats a failed build.
+    pub fn needs_former(self, state: &TableState, is_first: bool) -> bool {
+        self.table.needs_former(state, is_first)
     }
 
     /// Whether this build may have changed the type of the rows in a way that the catalog cannot

@@ -2,13 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use plimsoll::client::admit;
+use plimsoll::codec::encode_value;
 use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::prelude::*;
-use plimsoll::thunk::Put;
+use plimsoll::thunk::{Direction, Get, Portion, Put, Registry, View, Wrapped};
+use plimsoll::time::{Hlc, Timestamp};
+use plimsoll::transaction::{Outcome, ThunkId, Versioned};
+use plimsoll_core::internal::{level, stamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::{STRICT, builder};
+
+const LIKE_EXPIRED: &[u8] = b"a file\x01\0\x01\0\0\0\0\0\0\0\x0a\xffrow:v1\xff";
 
 macro_rules! release {
     ($name:ident { $($field:tt)* } { $($variant:tt)* }) => {
@@ -153,10 +160,7 @@ fn neither_a_row_without_room_for_names_nor_a_large_number_is_misread() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_raw_value_that_ends_like_an_expired_row_stays() {
     let database = builder().open().await.unwrap();
-    let entries = vec![(
-        "files/1".into(),
-        Value::new(b"a file\x01\0\x01\0\0\0\0\0\0\0\x0a\xffrow:v1\xff"),
-    )];
+    let entries = vec![("files/1".into(), Value::new(LIKE_EXPIRED))];
     database
         .submit(&Put {
             entries: entries.clone(),
@@ -168,4 +172,34 @@ async fn a_raw_value_that_ends_like_an_expired_row_stays() {
         entries
     );
     database.shutdown().await;
+}
+
+#[test]
+fn a_record_of_level_3_still_takes_such_a_value_for_expired() {
+    struct File;
+    impl View for File {
+        fn get(&self, _: &Key) -> Option<Versioned> {
+            Some(Versioned {
+                timestamp: Timestamp::last_at(Hlc::ZERO),
+                value: Value::new(LIKE_EXPIRED),
+            })
+        }
+        fn scan(&self, _: &KeyRange, _: Portion, _: Direction) -> Vec<(Key, Versioned)> {
+            Vec::new()
+        }
+    }
+    let registry = Registry::with_builtins();
+    let get = encode_value(&Get {
+        keys: vec!["files/1".into()],
+    })
+    .unwrap();
+    let wrapped = Wrapped::discovering(ThunkId::of::<Get>(), get, None).encode();
+    let mut record = admit(&registry, Plimsoll::new_id(), Wrapped::id(), wrapped).unwrap();
+    for (number, seen) in [(3, None), (4, Some(Value::new(LIKE_EXPIRED)))] {
+        stamp(&mut record, level(number));
+        let effects = registry
+            .evaluate(&record, Timestamp::last_at(Hlc::from_bits(9)), &File)
+            .unwrap();
+        assert_eq!(effects.outcome, Outcome::Committed(encode_value(&vec![seen]).unwrap()));
+    }
 }

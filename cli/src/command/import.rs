@@ -26,7 +26,8 @@ const ABOUT: &str = "\
 The input has the format of `plimsoll export`. Up to 100 lines are written per transaction, and
 several transactions run concurrently, so a key that appears twice may get either value. At a bad
 line the import stops, after writing all rows above it. If the import is interrupted, run it again;
-existing values are overwritten. The catalog and the jobs of an export are written last, and no job runs meanwhile.";
+existing values are overwritten. The catalog and the jobs of an export are written last, and only if
+every line is good. No job runs meanwhile.";
 
 /// How much one transaction writes.
 const ROWS_MAX: usize = 100;

@@ -145,9 +145,9 @@ fn audit<K, V: Serialize + DeserializeOwned, I>(
     }
     let version = Annexed::of(stored.as_bytes()).map(|annexed| annexed.version().unwrap_or(1));
     if let Some((_, fit)) = version
-        .filter(|version| *version == table.version)
+        .filter(|version| reading.is_converted && *version == table.version)
         .and_then(|version| table.best_earlier(stored, version))
-        && let Some(field) = fit.ignored.first().filter(|_| reading.is_converted)
+        && let Some(field) = fit.ignored.first()
     {
         return Err(Problem::new(format!(
             "has the field `{}`, which the earlier type lacks; add it there, or {}",

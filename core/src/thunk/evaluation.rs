@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::cost::Metered;
 use super::invocation::{Invocation, Rules};
 use super::job::JobId;
+use super::live::is_hidden;
 use super::marks::{self, Mark};
 use super::unwind::catch;
 use super::view::Portion;
@@ -463,7 +464,7 @@ impl<'a> Evaluation<'a> {
     }
 
     fn hides(&self, key: &Key, value: &Value) -> bool {
-        codec::is_expired_row(key, value, self.now.hlc) && self.view.view.with_expired().is_some()
+        is_hidden(self.rules, key, value, self.now.hlc) && self.view.view.with_expired().is_some()
     }
 
     /// Fails unless this is an open transaction, or the dry run of one.

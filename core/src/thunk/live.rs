@@ -1,7 +1,8 @@
 //! A snapshot without the values that have expired.
 
+use super::invocation::Rules;
 use super::view::{Portion, View};
-use crate::codec::is_expired_row;
+use crate::codec::{has_expired, is_expired_row};
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::time::Hlc;
@@ -14,11 +15,20 @@ const PAST_EXPIRED: usize = 256;
 pub(super) struct Live<'a> {
     pub(super) stored: &'a dyn View,
     pub(super) now: Hlc,
+    pub(super) rules: Rules,
+}
+
+/// Whether a value has expired for a record. At level 3 that includes a raw value which merely ends like an expired row.
+pub(super) fn is_hidden(rules: Rules, key: &Key, value: &Value, now: Hlc) -> bool {
+    match rules {
+        Rules::Wrapped => has_expired(value, now),
+        Rules::Bare | Rules::Stamped => is_expired_row(key, value, now),
+    }
 }
 
 impl Live<'_> {
     fn is_live(&self, key: &Key, found: &Versioned) -> bool {
-        !is_expired_row(key, &found.value, self.now)
+        !is_hidden(self.rules, key, &found.value, self.now)
     }
 }
 

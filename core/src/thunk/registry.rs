@@ -351,9 +351,14 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<Effects, UnknownThunk> {
+        let rules = match Wrapped::is(&transaction.thunk) {
+            true => Wrapped::rules(&transaction.arguments),
+            false => Rules::Bare,
+        };
         let view = &Live {
             stored: view,
             now: now.hlc,
+            rules,
         };
         match &transaction.thunk {
             thunk if Skipped::is(thunk) => Ok(Effects::aborted(Abort::Skipped, 0)),
@@ -404,6 +409,7 @@ impl Registry {
             &Live {
                 stored: view,
                 now: now.hlc,
+                rules: invocation.rules,
             },
         );
         Ok(match self.finds_keys(thunk) {

@@ -117,7 +117,7 @@ impl Plimsoll {
                             let is_outdated = self.check_rows(own).await?.map_err(failed)?;
                             may_check = false;
                             let rewrites = is_outdated && self.shared.network.is_none();
-                            match self.declare(own, Some(rewrites)).await {
+                            match self.declare(own, Some(rewrites), false).await {
                                 Err(error) if rewrites => return Err(error.into()),
                                 // Without that note the next call only checks again.
                                 _ => {}
@@ -131,7 +131,7 @@ impl Plimsoll {
                         if may_check
                             && looks % LOOKS_PER_DECLARATION == 0
                             && self.get(Restoring::UNFINISHED).await?.is_none()
-                            && let Ok(Err(why)) = self.declare(own, None).await
+                            && let Ok(Err(why)) = self.declare(own, None, false).await
                         {
                             return Err(failed(vec![why]));
                         }
@@ -239,9 +239,14 @@ impl Plimsoll {
     /// The ranges that belong to a table alone. Its entries in any others are removed with their
     /// rows.
     async fn ranges_to_clear(&self, table: &str) -> Result<Vec<KeyRange>, TableError> {
-        let all = self
+        let all = match self
             .rows(ReadMode::Strict, TABLES, Scan::forward(TABLES.all(), usize::MAX))
-            .await?;
+            .await
+        {
+            // The scope of a client may hold only the catalog's rows of its own tables.
+            Err(ReadError::Refused(Refusal::OutOfScope { .. })) => Vec::new(),
+            all => all?,
+        };
         let others: Vec<_> = all
             .iter()
             .filter(|(name, _)| name != table)
@@ -317,13 +322,16 @@ impl Plimsoll {
         &self,
         table: &Definition,
         checked: Option<bool>,
+        is_first: bool,
     ) -> Result<Result<(), String>, SubmitError> {
         let submit = |(thunk, arguments)| self.submit_encoded(self.next_id(), thunk, arguments);
         let [present, former] = self.own(table).declarations(checked);
         let settlement = match submit(present).await {
             Err(lack @ SubmitError::Refused(Refusal::Lacking { .. })) => {
                 let stored = self.row(ReadMode::Snapshot, TABLES, table.name()).await;
-                if stored.is_ok_and(|stored| stored.is_some_and(|state| !self.own(table).needs_former(&state))) {
+                if stored
+                    .is_ok_and(|stored| stored.is_some_and(|state| !self.own(table).needs_former(&state, is_first)))
+                {
                     return Err(lack);
                 }
                 submit(former).await?

@@ -49,7 +49,7 @@ pub(super) async fn enter_now(database: &Plimsoll) -> Result<(), OpenError> {
     // The program before must be able to go on if one table is refused, so none is entered before.
     compare(database, ReadMode::Strict).await?;
     for table in database.registry().tables() {
-        match database.declare(table, None).await {
+        match database.declare(table, None, true).await {
             Ok(entered) => entered.map_err(|why| OpenError::Table {
                 table: table.name(),
                 why,
@@ -121,7 +121,7 @@ async fn reconcile_one(database: &Plimsoll, table: &Definition, declared: &mut D
     if is_done || is_dropped || database.get(Restoring::UNFINISHED).await.ok()?.is_some() {
         return None;
     }
-    match database.declare(table, None).await {
+    match database.declare(table, None, matches!(declared, Declared::Never)).await {
         Ok(Ok(())) => *declared = Declared::Entered,
         Ok(Err(why)) => {
             tracing::error!(

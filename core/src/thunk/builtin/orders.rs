@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{decode_plain, encode_plain, is_expired_row};
+use crate::codec::{decode_plain, encode_plain, has_expired};
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::thunk::{Evaluation, Thunk, expiry, marks};
 use crate::transaction::{Abort, Footprint, ThunkId};
@@ -104,7 +104,7 @@ impl Thunk for Collect {
         }
         for key in self.keys.iter().filter(|key| !key.is_system()) {
             let stored = evaluation.with_expired(|evaluation| evaluation.peek(key));
-            if stored.is_some_and(|stored| is_expired_row(key, &stored, now)) {
+            if stored.is_some_and(|stored| has_expired(&stored, now)) {
                 evaluation.delete(key)?;
             }
         }

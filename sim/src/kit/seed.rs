@@ -2,16 +2,13 @@
 //! on it.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use plimsoll::id::NodeId;
-use plimsoll::schedule::FAILURES;
-use plimsoll::thunk::Registry;
-
+use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::time::Timestamp;
-use plimsoll::transaction::{ThunkId, Transaction};
+use plimsoll::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_workload::check::{self, Checks, Verdict, Violation};
 use plimsoll_workload::random::Seed;
 
@@ -128,6 +125,7 @@ impl Kit {
         let unanswered = fleet.final_reads_unanswered();
         let recorder = fleet.into_recorder();
         let mut seen = seen.borrow_mut();
+        let job_ids: Vec<_> = jobs.borrow().keys().copied().collect();
         for (id, Transaction { thunk, arguments, .. }) in jobs.take() {
             seen.submitted.insert(id, Submitted::Thunk { thunk, arguments });
         }
@@ -149,7 +147,7 @@ impl Kit {
         };
         let (outcomes, by_invariant) = self.judge(&replay);
         verdicts.extend(of_replay(&outcomes));
-        verdicts.push(("jobs".to_owned(), of_jobs(&outcomes, &registry)));
+        verdicts.push(("jobs".to_owned(), of_jobs(&job_ids, &replay, &outcomes)));
         verdicts.extend(by_invariant);
         let planned = faults_of(scenario, f64::INFINITY);
         let has_failed = verdicts.iter().any(|(_, verdict)| verdict.is_fail());
@@ -219,20 +217,16 @@ fn of_replay(outcomes: &Outcomes) -> [(String, Verdict); 2] {
     [("replay".to_owned(), explained), ("exactly-once".to_owned(), placed)]
 }
 
-/// Fails on a job or migration that has aborted otherwise than by its own refusal. No client hears of that, and with groups only a dry run may meet it, so this looks at the failures that were stored.
-fn of_jobs(outcomes: &Outcomes, registry: &Registry) -> Verdict {
-    let stored = FAILURES.all();
-    let changes = outcomes
-        .changes
-        .values()
-        .flatten()
-        .filter(|changed| stored.contains(&changed.key));
-    let failures = changes.filter_map(|changed| FAILURES.decode_row(&changed.key, changed.after.as_ref()?).ok());
-    let broken: BTreeSet<String> = failures
-        .filter(|(_, failure)| failure.will_retry && registry.ids().any(|thunk| thunk.name == failure.job.name))
-        .map(|(_, failure)| format!("a job of {} failed: {}", failure.job.name, failure.error))
-        .collect();
-    fail_if_any("job-failed", Vec::from_iter(broken), 0)
+/// Fails on a job or migration that has aborted by a mistake in its code, of which no client hears.
+fn of_jobs(jobs: &[TransactionId], replay: &Replay<'_>, outcomes: &Outcomes) -> Verdict {
+    let mistakes = jobs.iter().filter_map(|id| match outcomes.outcomes.get(id)? {
+        (
+            at,
+            Outcome::Aborted(abort @ (Abort::Panicked { .. } | Abort::Malformed(_) | Abort::NotDeterministic { .. })),
+        ) => Some(format!("{}: {abort}", replay.told(*at, *id))),
+        _ => None,
+    });
+    fail_if_any("job-failed", mistakes.collect(), 0)
 }
 
 /// A violation with its evidence, if it has any.

@@ -1,6 +1,7 @@
-//! Tables and the schedule at full size: `cargo bench --bench tables -- [rows] [index] [jobs]`.
+//! Tables and the schedule at full size: `cargo bench --bench tables -- [rows] [cold] [index] [jobs]`.
 //!
 //! - `rows`: bytes and time for a row of ten fields, with and without its annex, and in CBOR.
+//! - `cold`: reads of single rows whose blocks are in the page cache, but not in that of the store.
 //! - `index`: a unique index is added to a million rows under load, and a replica stops midway.
 //! - `jobs`: 100,000 jobs run while each of three replicas crashes, and then single ones when idle.
 
@@ -156,6 +157,32 @@ async fn rate_during(database: &Plimsoll, work: impl Future) -> f64 {
     commits.load(Ordering::Relaxed) as f64 / began.elapsed().as_secs_f64()
 }
 
+async fn cold() {
+    const COUNT: u64 = 200_000;
+    let folder = tempfile::tempdir().unwrap();
+    let open = || {
+        Plimsoll::builder()
+            .folder(folder.path())
+            .cache(1 << 20)
+            .thunk::<Fill>()
+            .open()
+    };
+    let database = open().await.unwrap();
+    for first in (0..COUNT).step_by(5_000) {
+        database.submit(&fill(first, 5_000)).await.unwrap();
+    }
+    database.shutdown().await;
+    let (database, began) = (open().await.unwrap(), Instant::now());
+    for id in (0..COUNT).map(|turn| turn * 0x9E37_79B9 % COUNT) {
+        assert_eq!(
+            database.row(ReadMode::Snapshot, PLAIN, id).await.unwrap().unwrap().id,
+            id
+        );
+    }
+    println!("a cold row is read in {:.1?}", began.elapsed() / COUNT as u32);
+    database.shutdown().await;
+}
+
 async fn index() {
     let folder = tempfile::tempdir().unwrap();
     let database = open(folder.path(), PLAIN).await;
@@ -264,6 +291,9 @@ async fn main() {
     let is_chosen = |name: &str| chosen.is_empty() || chosen.iter().any(|word| word == name);
     if is_chosen("rows") {
         rows();
+    }
+    if is_chosen("cold") {
+        cold().await;
     }
     if is_chosen("jobs") {
         jobs().await;

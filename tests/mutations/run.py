@@ -169,7 +169,7 @@ def place_of(test):
     return str(first)
 
 
-def passes(test, programs, number):
+def passes(test, programs, number, timeout_s):
     """Whether this one test passes with this fault in force. What it says is kept."""
     is_script = test.endswith(".sh")
     command = ["bash", test] if is_script else [programs[place_of(test)], test.split("::")[1], "--nocapture"]
@@ -191,7 +191,7 @@ def passes(test, programs, number):
             start_new_session=True,
         )
         with contextlib.suppress(subprocess.TimeoutExpired):
-            running.wait(FAULT_PATIENCE_S)
+            running.wait(timeout_s)
         # Nodes that it has started may outlive it.
         with contextlib.suppress(ProcessLookupError):
             os.killpg(running.pid, signal.SIGKILL)
@@ -203,15 +203,17 @@ def passes(test, programs, number):
 def try_faults(faults, numbers):
     """Runs the named test of each fault without it and with it. Gives how many were not noticed."""
     programs = build()
-    sound, missed = {}, 0
+    sound, timeouts, missed = {}, {}, 0
     for number in numbers:
         what, test, begun = faults[number - 1]["what"], faults[number - 1]["test"], time.monotonic()
         if test not in sound:
-            sound[test] = passes(test, programs, 0)
+            sound[test] = passes(test, programs, 0, PATIENCE_S)
+            # A timeout counts as noticed, so a test that is slow anyway must not run into it.
+            timeouts[test] = max(FAULT_PATIENCE_S, 3 * (time.monotonic() - begun))
         if not sound[test]:
             verdict = "FAILS WITHOUT IT"
         else:
-            verdict = "NOT NOTICED" if passes(test, programs, number) else "noticed"
+            verdict = "NOT NOTICED" if passes(test, programs, number, timeouts[test]) else "noticed"
         missed += verdict != "noticed"
         print(f"{number:3} {time.monotonic() - begun:5.0f} s  {what}: {verdict} by {test}", flush=True)
     print(f"{len(numbers) - missed} of {len(numbers)} faults noticed by their tests")

@@ -18,7 +18,7 @@ pub(super) struct Live<'a> {
     pub(super) rules: Rules,
 }
 
-/// Whether a value has expired for a record. At level 3 that includes a raw value which merely ends like an expired row.
+/// Whether a record takes a value for expired. At level 3, a raw value may pass for a row.
 pub(super) fn is_hidden(rules: Rules, key: &Key, value: &Value, now: Hlc) -> bool {
     match rules {
         Rules::Wrapped => has_expired(value, now),

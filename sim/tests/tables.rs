@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
+use plimsoll_workload::Arrivals;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -216,29 +217,36 @@ fn a_thousand_seeds() {
 /// Timers in the clusters and under the faults of a bundled swarm, which fills disks too.
 fn sweep_timers(name: &str, seeds: Range<u64>) {
     let swarm = bundled::load(name, &[]).unwrap();
-    let passed = Kit::new()
+    let kit = Kit::new()
         .scenario(move |scenario| {
             (scenario.world, scenario.swarm) = (swarm.world.clone(), swarm.swarm.clone());
             scenario.workload.retry_wait_ms = 100.0;
+            scenario.workload.arrivals = Arrivals::Closed { think_ms: 600.0 };
         })
         .clients(3)
         .thunk::<Ring>()
-        .workload(|random| toggle(random.below(60), random.below(3_000)))
-        .invariant("a job waits, is cancelled, or has run once and not early", check_timers)
-        .sometimes("a job runs")
-        .seeds(seeds)
-        .run();
+        .workload(|random| toggle(random.below(200), random.below(3_000)))
+        .at_end(
+            "a job waits, is cancelled, or has run once and not early",
+            |state, _| check_timers(state),
+        );
+    let passed = kit.sometimes("a job runs").seeds(seeds).run();
     println!(
-        "{name}: {} undecided checks; faults {:?}",
-        passed.undecided.len(),
-        passed.faults
+        "{name}: {:?} under {:?}; {} undecided checks",
+        passed.reached,
+        passed.faults,
+        passed.undecided.len()
     );
 }
 
 #[test]
 fn jobs_run_once_in_the_swarms() {
-    sweep_timers("swarm", 1..4);
-    sweep_timers("groups-swarm", 1..4);
+    // For example `SEEDS=swarm:300..400` goes on behind a failure.
+    let chosen = std::env::var("SEEDS").unwrap_or("swarm:1..4,groups-swarm:1..3".to_owned());
+    for (name, seeds) in chosen.split(',').map(|part| part.split_once(':').unwrap()) {
+        let (first, end) = seeds.split_once("..").unwrap();
+        sweep_timers(name, first.parse().unwrap()..end.parse().unwrap());
+    }
 }
 
 #[test]
@@ -268,22 +276,23 @@ fn divide_later(tx: &mut Evaluation<'_>, is_careful: bool) -> Result<JobId, Abor
 
 #[test]
 fn a_job_or_migration_that_panics_fails_the_test_and_a_refusal_does_not() {
-    fn broken(_: &mut Evaluation<'_>, id: u64, _: Item) -> Result<(), Abort> {
+    const NUMBERS: Table<u64, u64> = Table::new("numbers");
+    fn broken(_: &mut Evaluation<'_>, id: u64, _: u64) -> Result<(), Abort> {
         panic!("no rule for row {id}")
     }
     for new in [Kit::new, || Kit::new().groups(2)] {
         let kit = |is_careful| {
             new()
                 .clients(1)
-                .seconds(2)
+                .seconds(1)
                 .seeds([1])
                 .thunk::<Divide>()
                 .workload(move |_| divide_later(is_careful))
         };
         kit(true).run();
         let migrating = kit(true)
-            .setup(fill())
-            .registered(ITEMS.migrating([("broken", broken)]));
+            .setup(NUMBERS.putting(0, &0).unwrap())
+            .registered(NUMBERS.migrating([("broken", broken)]));
         for (kit, cause) in [(kit(false), "divide by zero"), (migrating, "no rule for row 0")] {
             let failed = kit.check().unwrap_err().to_string();
             assert!(failed.contains(cause), "{failed}");

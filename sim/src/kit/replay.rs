@@ -18,6 +18,7 @@ use plimsoll::client::admit;
 use plimsoll::groups::{GroupId, Layout, Route};
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
+use plimsoll::limits::OUTCOME_WINDOW;
 use plimsoll::thunk::{Effects, Registry, View as _, unwrapped};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
@@ -97,8 +98,9 @@ impl Replay<'_> {
                 compare(sight, &replayed.entries, &mut result.unexplained);
             }
             // A further record of the same id has no effect. Nor has a record of a transaction that
-            // was cancelled before.
-            if result.outcomes.contains_key(id) {
+            // was cancelled before, or whose id is too old.
+            let is_expired = id.unix_millis() + (OUTCOME_WINDOW.as_millis() as u64) < at.hlc.unix_millis();
+            if is_expired || result.outcomes.contains_key(id) {
                 continue;
             }
             result.order.push((*at, *id));

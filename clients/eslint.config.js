@@ -7,7 +7,7 @@ export default defineConfig(
   { ignores: ["javascript/plimsoll.js", "javascript/plimsoll.d.ts", "page/vendor"] },
   js.configs.recommended,
   { files: ["**/*.js", "**/*.mjs"], languageOptions: { globals: globals.node } },
-  { files: ["page/*.js"], languageOptions: { globals: globals.browser } },
+  { files: ["page/*.js", "shop/*.js"], languageOptions: { globals: globals.browser } },
   {
     files: ["**/*.ts"],
     extends: [typescript.configs.strictTypeChecked],

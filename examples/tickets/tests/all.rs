@@ -1,0 +1,61 @@
+//! The shop under simulated crashes, partitions, failing disks and wrong clocks.
+
+use plimsoll::prelude::*;
+use plimsoll::schedule::JOBS;
+use plimsoll::table::Number;
+use plimsoll_sim::Kit;
+use plimsoll_sim::kit::{CallEnd, State};
+use tickets::{CoolDown, DEMAND, HOLD_LASTS, Hold, SEATS, Sell, Ticket, check_out, reserve};
+
+#[test]
+fn no_seat_is_sold_twice() {
+    Kit::new()
+        .swarm_faults()
+        .clients(3)
+        .seconds(HOLD_LASTS.as_secs_f64() + 5.0)
+        .registered(Hold::TABLE)
+        .registered(Ticket::TABLE)
+        .thunk::<CoolDown>()
+        .workload(|random| {
+            let (seat, customer) = order(random.bits());
+            reserve(seat, customer)
+        })
+        .staged(|random| {
+            let (seat, customer) = order(random.bits());
+            move |stage| check_out(stage, seat, customer.clone(), String::new())
+        })
+        .invariant("a sold seat is not held", sold_seats_are_not_held)
+        .invariant("the price will come down again", each_demand_has_its_job)
+        .at_end("each buyer has the ticket", |state, told| {
+            let mut sales = told.of::<Sell>();
+            sales.retain(|sale| matches!(sale.end, CallEnd::Committed { .. }));
+            assert!(!sales.is_empty());
+            for Sell { seat, customer, .. } in sales.into_iter().map(|sale| sale.submitted) {
+                let ticket = state.get_as::<Ticket>(&Ticket::TABLE.key(seat))?;
+                assert_eq!(ticket.map(|ticket| ticket.customer), Some(customer));
+            }
+            Ok(())
+        })
+        .seeds(1..=3)
+        .run();
+}
+
+/// Draws a seat, and one of the three customers who want it.
+fn order(bits: u64) -> (u32, String) {
+    let seat = 1 + bits as u32 % SEATS;
+    (seat, format!("customer {}", u64::from(seat) + (bits >> 32) % 3))
+}
+
+fn sold_seats_are_not_held(state: &State<'_>) -> Result<(), String> {
+    let has = |key| state.get(&key).is_some();
+    match (1..=SEATS).find(|&seat| has(Hold::TABLE.key(seat)) && has(Ticket::TABLE.key(seat))) {
+        Some(seat) => Err(format!("seat {seat} is both")),
+        None => Ok(()),
+    }
+}
+
+fn each_demand_has_its_job(state: &State<'_>) -> Result<(), String> {
+    let demand = state.get_as::<Number>(&DEMAND.key(()))?.unwrap_or_default();
+    assert_eq!(demand.0, state.range(&JOBS.all()).count() as i64);
+    Ok(())
+}

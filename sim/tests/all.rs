@@ -23,3 +23,9 @@ mod tables;
 mod tight;
 mod tpcc;
 mod upgrade;
+
+/// The first `SEEDS_PERCENT` of the seeds of a long sweep, and at least five.
+fn some_of(seeds: std::ops::Range<u64>) -> std::ops::Range<u64> {
+    let percent = std::env::var("SEEDS_PERCENT").map_or(100, |text| text.parse().expect("SEEDS_PERCENT is a number"));
+    seeds.start..seeds.start + ((seeds.end - seeds.start) * percent / 100).max(5)
+}

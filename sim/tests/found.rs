@@ -15,6 +15,8 @@ use plimsoll_sim::Kit;
 use plimsoll_sim::kit::{CallEnd, State};
 use serde::{Deserialize, Serialize};
 
+use crate::some_of;
+
 const PLACES: u64 = 10;
 
 /// Which place follows on each; the next number where nothing is written.
@@ -207,7 +209,7 @@ fn indexes_agree_with_their_table_in_every_snapshot() {
 #[ignore = "takes minutes: `cargo test --release -p plimsoll-sim --test all found:: -- --ignored --nocapture`"]
 fn five_hundred_seeds_of_each() {
     for (name, kit) in [("ring", ring(12)), ("users", users())] {
-        let passed = kit.swarm_faults().seeds(1..=500).run();
+        let passed = kit.swarm_faults().seeds(some_of(1..501)).run();
         println!("{name}: {passed:?}");
     }
 }

@@ -12,6 +12,8 @@ use plimsoll_sim::scenario::Scenario;
 use plimsoll_workload::history::Phase;
 use plimsoll_workload::random::Seed;
 
+use crate::some_of;
+
 const LOAD_S: u64 = 14;
 
 /// The kinds of outage, each with a count that shows that it happened.
@@ -160,8 +162,8 @@ fn commits_go_on_after_every_kind_of_outage() {
 #[ignore = "2,000 seeds: with --release in some minutes"]
 fn two_thousand_seeds() {
     std::thread::scope(|scope| {
-        scope.spawn(|| sweep(0..1_000));
-        sweep(1_000..2_000);
+        scope.spawn(|| sweep(some_of(0..1_000)));
+        sweep(some_of(1_000..2_000));
     });
 }
 

@@ -3,7 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-use plimsoll_workload::Arrivals;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -17,6 +16,8 @@ use plimsoll_sim::kit::{State, sometimes};
 use plimsoll_sim::{Kit, bundled};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use crate::some_of;
 
 /// The rows before the deploy. They are long, so that few of them make a build of several batches.
 const OLD_ROWS: Range<u64> = 0..24;
@@ -208,24 +209,34 @@ fn tables_and_jobs_hold_under_faults_with_groups() {
 #[ignore = "1,000 seeds: with --release in some minutes"]
 fn a_thousand_seeds() {
     std::thread::scope(|scope| {
-        scope.spawn(|| sweep(Kit::new(), 0..750));
-        sweep(Kit::new(), 750..1_000);
-        sweep(Kit::new().groups(3), 0..100);
+        scope.spawn(|| sweep(Kit::new(), some_of(0..750)));
+        sweep(Kit::new(), some_of(750..1_000));
+        sweep(Kit::new().groups(3), some_of(0..100));
     });
 }
 
 /// Timers in the clusters and under the faults of a bundled swarm, which fills disks too.
 fn sweep_timers(name: &str, seeds: Range<u64>) {
-    let swarm = bundled::load(name, &[]).unwrap();
+    let mut swarm = bundled::load(name, &[]).unwrap();
+    // A run costs by its ticks, so these are few and long.
+    let (load_s, ticks_ms) = if swarm.world.groups.is_some() {
+        (4.0, [25.0, 30.0])
+    } else {
+        (6.0, [8.0, 10.0])
+    };
+    (swarm.world.load_s, swarm.swarm.as_mut().unwrap().ticks_ms) = (load_s, Some(ticks_ms));
     let kit = Kit::new()
         .scenario(move |scenario| {
             (scenario.world, scenario.swarm) = (swarm.world.clone(), swarm.swarm.clone());
             scenario.workload.retry_wait_ms = 100.0;
-            scenario.workload.arrivals = Arrivals::Closed { think_ms: 600.0 };
         })
         .clients(3)
         .thunk::<Ring>()
-        .workload(|random| toggle(random.below(200), random.below(3_000)))
+        .remembering(1, |random, _| {
+            random
+                .chance(0.3)
+                .then(|| toggle(random.below(200), random.below(2_000)))
+        })
         .at_end(
             "a job waits, is cancelled, or has run once and not early",
             |state, _| check_timers(state),
@@ -252,13 +263,13 @@ fn jobs_run_once_in_the_swarms() {
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn jobs_run_once_in_a_thousand_swarms() {
-    sweep_timers("swarm", 1..1_001);
+    sweep_timers("swarm", some_of(1..1_001));
 }
 
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn jobs_run_once_in_a_thousand_swarms_with_groups() {
-    sweep_timers("groups-swarm", 1..1_001);
+    sweep_timers("groups-swarm", some_of(1..1_001));
 }
 
 #[thunk]

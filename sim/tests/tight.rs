@@ -10,6 +10,8 @@ use plimsoll_sim::run::run_prepared;
 use plimsoll_sim::world::World;
 use plimsoll_sim::{bundled, internal};
 
+use crate::some_of;
+
 fn sweep(name: &str, seeds: Range<u64>) {
     let scenario = bundled::load(name, &[]).unwrap();
     let violation = |seed: u64| {
@@ -41,13 +43,13 @@ fn batches_of_groups_are_cut_under_faults() {
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn many_seeds() {
-    sweep("swarm", 7..101);
-    sweep("poison", 3..21);
+    sweep("swarm", some_of(7..101));
+    sweep("poison", some_of(3..21));
 }
 
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn many_seeds_with_groups() {
-    sweep("groups-swarm", 5..61);
-    sweep("groups-poison", 3..21);
+    sweep("groups-swarm", some_of(5..61));
+    sweep("groups-poison", some_of(3..21));
 }

@@ -6,7 +6,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use plimsoll::client::staged::Staging;
@@ -27,6 +26,8 @@ use workload::payment::Payment;
 use workload::schema::{self, HISTORY, ORDER, WAREHOUSE};
 use workload::stock_level::StockLevel;
 use workload::{Scale, percent};
+
+use crate::some_of;
 
 /// What the data of the set-up are drawn of: the same with every seed of a kit.
 const LOAD: u64 = 1;
@@ -216,7 +217,7 @@ fn acknowledged_payments(state: &State<'_>, told: &Told<'_>, counts: &mut BTreeM
     Ok(())
 }
 
-fn run(size: Size, seeds: RangeInclusive<u64>) -> (Passed, BTreeMap<&'static str, u64>) {
+fn run(size: Size, seeds: impl IntoIterator<Item = u64>) -> (Passed, BTreeMap<&'static str, u64>) {
     let counts = Counts::default();
     let passed = tpcc(size, &counts).seeds(seeds).run();
     let counts = counts.borrow().clone();
@@ -245,13 +246,13 @@ fn conditions_hold_in_six_seeds_of_faults() {
 #[test]
 #[ignore = "a hundred seeds take minutes without optimisation"]
 fn conditions_hold_in_a_hundred_seeds_of_faults() {
-    run(STANDARD, 1..=100);
+    run(STANDARD, some_of(1..101));
 }
 
 #[test]
 #[ignore = "a hundred seeds take minutes without optimisation"]
 fn conditions_hold_in_a_hundred_seeds_of_faults_in_one_district() {
-    let (passed, _) = run(HOT, 1..=100);
+    let (passed, _) = run(HOT, some_of(1..101));
     assert_eq!(passed.reruns, 0, "{passed:?}");
 }
 
@@ -272,7 +273,10 @@ fn conditions_hold_where_keys_are_found() {
 #[test]
 #[ignore = "five hundred seeds take minutes"]
 fn conditions_hold_in_five_hundred_seeds_where_keys_are_found() {
-    let passed = tpcc(STANDARD, &Counts::default()).groups(2).seeds(1..=500).run();
+    let passed = tpcc(STANDARD, &Counts::default())
+        .groups(2)
+        .seeds(some_of(1..501))
+        .run();
     assert!(passed.reruns > 0, "{passed:?}");
 }
 
@@ -311,7 +315,7 @@ fn conditions_hold_with_warehouses_in_four_groups() {
 #[test]
 #[ignore = "takes minutes: `cargo test --release -p plimsoll-sim --test all tpcc::conditions_hold_in_two_hundred -- --ignored --nocapture`"]
 fn conditions_hold_in_two_hundred_seeds_with_warehouses_in_four_groups() {
-    println!("{:?}", by_warehouse().seeds(1..=200).run());
+    println!("{:?}", by_warehouse().seeds(some_of(1..201)).run());
 }
 
 /// A payment that its district never hears of.

@@ -21,6 +21,8 @@ use plimsoll_sim::clock::START_UNIX_MS;
 use plimsoll_sim::scenario::Scenario;
 use plimsoll_sim::world::{Ending, Run, World};
 
+use crate::some_of;
+
 const LOAD_S: f64 = 16.0;
 
 /// The three nodes of a data centre with a bad network: frames are lost, come twice and overtake
@@ -436,11 +438,11 @@ fn nodes_of_two_levels_serve_together_and_use_the_new_one_only_when_all_have_it(
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn a_thousand_seeds_of_edited_or_missing_code() {
-    (1..=1_000).for_each(|seed| restart_with_other_code(seed, seed % 2 == 0, false));
+    some_of(1..1_001).for_each(|seed| restart_with_other_code(seed, seed % 2 == 0, false));
 }
 
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn a_thousand_seeds_of_mixed_levels() {
-    (1..=1_000).for_each(mix_levels);
+    some_of(1..1_001).for_each(mix_levels);
 }

@@ -252,8 +252,8 @@ fn sweep_timers(name: &str, seeds: Range<u64>) {
 
 #[test]
 fn jobs_run_once_in_the_swarms() {
-    // For example `SEEDS=swarm:300..400` goes on behind a failure.
-    let chosen = std::env::var("SEEDS").unwrap_or("swarm:1..4,groups-swarm:1..3".to_owned());
+    // For example `SEEDS=swarm:300..400` goes on behind a failure. In seed 93 a start fails after a repair.
+    let chosen = std::env::var("SEEDS").unwrap_or("swarm:1..3,swarm:93..94,groups-swarm:1..3".to_owned());
     for (name, seeds) in chosen.split(',').map(|part| part.split_once(':').unwrap()) {
         let (first, end) = seeds.split_once("..").unwrap();
         sweep_timers(name, first.parse().unwrap()..end.parse().unwrap());

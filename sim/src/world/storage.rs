@@ -95,6 +95,8 @@ pub(super) struct Storage {
     is_rotten: bool,
     /// Whether the versions were found damaged, and must be dropped.
     are_versions_damaged: bool,
+    /// Whether a repair has dropped them since the last start that succeeded.
+    are_versions_lost: bool,
     /// The faults of earlier disks.
     happened: FaultCounts,
     copy: Option<Copied>,
@@ -158,6 +160,7 @@ impl Storage {
             is_faulty: false,
             is_rotten: false,
             are_versions_damaged: false,
+            are_versions_lost: false,
             happened: FaultCounts::new(),
             copy: None,
             budget: None,
@@ -235,6 +238,7 @@ impl Storage {
             is_faulty: self.is_faulty,
             is_rotten: self.is_rotten,
             are_versions_damaged: self.are_versions_damaged,
+            are_versions_lost: self.are_versions_lost,
             happened: FaultCounts::new(),
             copy: None,
             budget: self.budget,
@@ -256,7 +260,7 @@ impl Storage {
         self.pruning = None;
         self.is_faulty = false;
         self.is_rotten = false;
-        self.are_versions_damaged = false;
+        (self.are_versions_damaged, self.are_versions_lost) = (false, false);
     }
 
     /// Removes the notes of what is evaluated.

@@ -52,9 +52,7 @@ impl Storage {
     pub(in crate::world) fn open(&mut self, inherited: Results) -> Result<Found, Trouble> {
         let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.clone());
         self.open_identity(&*disk)?;
-        let dropped = self.happened.get(VERSIONS_DROPPED).copied();
         let mut states = self.open_states(&disk)?;
-        let are_versions_lost = self.happened.get(VERSIONS_DROPPED).copied() > dropped;
         let segments = SegmentLog::open(Arc::clone(&disk), self.id, SEGMENTS, &mut |_, _| {});
         let (segments, _) = segments.map_err(|error| self.judge(error))?;
         let opened = ReplicaLog::open(segments, RUN_BYTES, &mut |_| {});
@@ -89,7 +87,7 @@ impl Storage {
         }
         Ok(Found {
             installed,
-            are_versions_lost,
+            are_versions_lost: std::mem::take(&mut self.are_versions_lost),
             is_older,
             stores: Stores {
                 log: LogWriter::new(log),
@@ -160,6 +158,7 @@ impl Storage {
                 Repair::Sound => {}
                 Repair::Dropped(_) => {
                     self.flushed.clear();
+                    self.are_versions_lost = true;
                     *self.happened.entry(VERSIONS_DROPPED).or_default() += 1;
                 }
                 Repair::Replace(_) => return Err(Trouble::Damaged),

@@ -129,6 +129,20 @@ fn what_a_later_program_has_added_outlives_a_rollback_in_every_kind() {
 }
 
 #[test]
+fn a_conversion_never_misses_the_rows_that_a_rollback_has_left() {
+    // The second step begins with a rollback.
+    run_all([Change::Versioned, Change::Converted].into_iter().map(|last| {
+        History {
+            shape: Shape::Plain,
+            deployment: Deployment::One,
+            steps: [Change::Widened, Change::Rescaled, last]
+                .map(|change| (change, Event::Crash))
+                .into(),
+        }
+    }));
+}
+
+#[test]
 #[ignore = "part of the long tier"]
 fn random_histories_match_the_model() {
     fn pick<T: Copy>(all: &[T], seed: (u32, u8)) -> T {

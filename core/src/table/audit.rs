@@ -62,6 +62,7 @@ impl Problem {
 pub(super) trait Rows: Send + Sync {
     fn has_rule(&self) -> bool;
     fn type_name(&self) -> &'static str;
+    fn ask_for_version(&self) -> String;
     /// Whether the table reads this value, and whether it has exactly its present type.
     fn reads(&self, value: &Value) -> Result<bool, DecodeError>;
     fn check_key(&self, row: &Key, value: &Value) -> Result<(), RowError>;
@@ -81,6 +82,10 @@ where
 {
     fn has_rule(&self) -> bool {
         self.has_rule()
+    }
+
+    fn ask_for_version(&self) -> String {
+        self.ask_for_version()
     }
 
     fn type_name(&self) -> &'static str {

@@ -267,6 +267,12 @@ impl Definition {
             false => before.outline != own.outline,
         };
         let had_it = schema.history.contains(&own.outline);
+        if own.conversions.len() > before.conversions.len() {
+            self.check_abandoned(&schema.abandoned)?;
+        } else if had_it && is_changed && own.conversions == before.conversions {
+            schema.abandoned.retain(|sample| !state.samples.contains(sample));
+            schema.abandoned.extend(state.samples.iter().cloned());
+        }
         if before.outline != own.outline {
             if schema.is_on_trial && !state.problems.is_empty() {
                 schema.history.pop();
@@ -297,6 +303,23 @@ impl Definition {
             }
         }
         Ok(is_changed)
+    }
+
+    /// A rollback leaves rows of the later type behind. If they pass for rows of this one, a new
+    /// conversion would miss them.
+    fn check_abandoned(&self, samples: &[Value]) -> Result<(), String> {
+        let passes = |sample| {
+            self.rows
+                .audit(sample, 0)
+                .is_ok_and(|audited| !audited.is_one_way && audited.lack.is_none())
+        };
+        match samples.iter().any(passes) {
+            true => Err(self.refusal(&format!(
+                "rows of a program that was rolled back look like it, and would not be converted; {}",
+                self.rows.ask_for_version()
+            ))),
+            false => Ok(()),
+        }
     }
 
     /// An index is its name, its version and the type of its keys. Any other is built anew.

@@ -259,6 +259,9 @@ impl Definition {
             if std::mem::take(&mut schema.is_one_way) {
                 schema.end_history();
             }
+            if !schema.is_rolled_back() {
+                schema.abandoned.clear();
+            }
         }
         state.samples = self.samples().to_vec();
     }

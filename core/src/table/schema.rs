@@ -34,6 +34,8 @@ pub(super) struct Schema {
     /// The outlines since the last rename or conversion, the oldest first. The table can return to
     /// each.
     pub(super) history: Vec<(u64, u32)>,
+    /// Samples of the types that were rolled back, as long as rows may still have them.
+    pub(super) abandoned: Vec<Value>,
     /// Whether the present outline is a new one that has not passed its check yet.
     pub(super) is_on_trial: bool,
     /// Whether the check has found rows to rewrite, and whether that ends the history.

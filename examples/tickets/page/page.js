@@ -35,5 +35,5 @@ function show(hall) {
 }
 
 const events = new EventSource("hall");
-events.onmessage = (event) => show(JSON.parse(event.data));
-events.onerror = () => (element("price").textContent = "Connecting…");
+events.addEventListener("message", (event) => show(JSON.parse(event.data)));
+events.addEventListener("error", () => (element("price").textContent = "Connecting…"));

@@ -1,6 +1,7 @@
 //! The tests of the model, in one program so that they are linked once.
 
 mod bugs;
+mod builds;
 mod groups;
 mod machines;
 mod scenes;

@@ -29,7 +29,7 @@ struct Receipt {
 ///
 /// It is evaluated in its turn, so it needs no locks and no retries. Declaring its keys is optional.
 /// Every replica evaluates it for itself, so it must come to the same everywhere: no clock, no
-/// randomness, no files. Code that behaves differently is another version.
+/// randomness, no files.
 #[thunk(name = "bank.transfer", version = 1, writes(giver = account(from), taker = account(to)))]
 fn transfer(tx: &mut Evaluation<'_>, from: u32, to: u32, amount: i64) -> Result<Receipt, Abort> {
     if amount <= 0 || from == to {

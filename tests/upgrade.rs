@@ -102,6 +102,13 @@ impl Cluster {
         self.folder.0.join(format!("node-{node}"))
     }
 
+    /// A node that registers [`Deposit`] while it runs has the same build as one that lacks it.
+    async fn open_and_register(&self, node: u32) -> Plimsoll {
+        let node = self.open(node, Registry::with_builtins).await;
+        node.register::<Deposit>().await.expect("its name is free");
+        node
+    }
+
     /// Opens a node with this code, once its folder and address are free.
     async fn open(&self, node: u32, registry: impl Fn() -> Registry) -> Plimsoll {
         loop {
@@ -185,6 +192,19 @@ impl Thunk for DepositWithFee {
     }
 }
 
+/// Deposits 1 as soon as the node has heard that every other has the thunk or is stopped by it.
+async fn deposit(node: &Plimsoll) -> i64 {
+    let submitting = async {
+        loop {
+            match node.submit(&Deposit { amount: 1 }).await {
+                Err(SubmitError::Refused(Refusal::Lacking { .. })) => sleep(LOOK_AGAIN).await,
+                other => return other.expect("a majority is there").output,
+            }
+        }
+    };
+    timeout(PATIENCE, submitting).await.expect("it is heard of")
+}
+
 async fn balance(database: &Plimsoll) -> i64 {
     let value = database.get("balance").await.expect("alive").expect("it was put");
     plimsoll::codec::decode_value(&value).expect("as it was put")
@@ -261,10 +281,9 @@ async fn a_thunk_is_registered_while_the_database_runs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_stopped_by_records_of_unknown_code_and_goes_on_when_that_is_registered() {
     let cluster = Cluster::new("stopped");
-    let with_code = registry::<Deposit>;
-    let (first, second) = (cluster.open(1, with_code).await, cluster.open(2, with_code).await);
-    let third = cluster.open(3, with_code).await;
-    first.submit(&Deposit { amount: 1 }).await.expect("everybody has it");
+    let (first, second) = (cluster.open_and_register(1).await, cluster.open_and_register(2).await);
+    let third = cluster.open_and_register(3).await;
+    assert_eq!(deposit(&first).await, 1);
     // Killed; the others put it out and go on.
     third.stop_replica(3).await.expect("it is here");
     drop(third);
@@ -280,18 +299,7 @@ async fn a_node_is_stopped_by_records_of_unknown_code_and_goes_on_when_that_is_r
     let refused = third.get("balance").await.expect_err("it has not got so far");
     assert_eq!(refused, ReadError::Refused(Refusal::Blocked { node, thunk }));
     // It harms nobody.
-    let submitting = async {
-        loop {
-            match first.submit(&Deposit { amount: 1 }).await {
-                // Heard is that it has started without the thunk, and not yet that it is stopped by
-                // it.
-                Err(SubmitError::Refused(Refusal::Lacking { .. })) => sleep(LOOK_AGAIN).await,
-                other => return other,
-            }
-        }
-    };
-    let submitted = timeout(PATIENCE, submitting).await.expect("it is heard of");
-    assert_eq!(submitted.expect("a majority is there").output, 3);
+    assert_eq!(deposit(&first).await, 3);
     assert_eq!(status(&second).await.blocked, None);
 
     third.register::<Deposit>().await.expect("its name is free");
@@ -316,11 +324,10 @@ async fn a_node_is_stopped_by_records_of_unknown_code_and_goes_on_when_that_is_r
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thunk_that_a_node_lacks_is_refused_at_the_others_with_its_name() {
     let cluster = Cluster::new("lacking");
-    let first = cluster.open(1, registry::<Deposit>).await;
-    let second = cluster.open(2, registry::<Deposit>).await;
+    let (first, second) = (cluster.open_and_register(1).await, cluster.open_and_register(2).await);
     let third = cluster.open(3, Registry::with_builtins).await;
     // A node that is slow to start may have been put out, and then counts only once it is heard.
-    until(&first, |status| !status.lacking.is_empty()).await;
+    until(&first, |status| status.lacking.values().eq([&[NodeId::new(3)]])).await;
     let error = first
         .submit(&Deposit { amount: 1 })
         .await

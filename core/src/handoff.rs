@@ -10,7 +10,9 @@ use crate::encoding::{Decode, Encode};
 use crate::groups::{Contribution, Given, GroupSet};
 
 use crate::id::Epoch;
+use crate::id::NodeId;
 use crate::lattice::Digest;
+use crate::thunk::build::Build;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Record, Settlement, ThunkId};
 
@@ -120,5 +122,48 @@ impl Gift {
     /// What a receiver is told.
     pub fn given(&self) -> Given {
         Given::Present(Arc::clone(&self.contribution))
+    }
+}
+
+/// The records that a decree voids because no member has run them, and none can.
+///
+/// A decree has room for one timestamp to skip, so this is written as a timestamp whose node does
+/// not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Voiding {
+    Record(Timestamp),
+    /// All records from this time to the end of the epoch, of the build with this tag.
+    From(Hlc, NodeId),
+}
+
+impl Voiding {
+    pub(crate) fn tag(build: Build) -> NodeId {
+        NodeId::new(build.bits() as u32 >> 2 | 1 << 31)
+    }
+
+    pub(crate) fn to_skip(self) -> Timestamp {
+        match self {
+            Self::Record(at) => Timestamp {
+                node: NodeId::new(!at.node.number()),
+                ..at
+            },
+            Self::From(hlc, node) => Timestamp { hlc, node },
+        }
+    }
+
+    /// `None` for the skip of an operator. `exists` says whether a node is or was in the cluster.
+    pub(crate) fn of_skip(skip: Timestamp, exists: impl Fn(NodeId) -> bool) -> Option<Self> {
+        let inverted = Self::Record(skip).to_skip();
+        (!exists(skip.node)).then(|| match exists(inverted.node) {
+            true => Self::Record(inverted),
+            false => Self::From(skip.hlc, skip.node),
+        })
+    }
+
+    pub(crate) fn covers(self, at: Timestamp, build: Build) -> bool {
+        match self {
+            Self::Record(record) => record == at,
+            Self::From(from, tag) => from <= at.hlc && tag == Self::tag(build),
+        }
     }
 }

@@ -16,6 +16,8 @@ use crate::thunk::{Effects, Level, Registry, Thunk, View};
 use crate::time::Timestamp;
 use crate::transaction::{ThunkId, Transaction};
 
+pub mod builds;
+
 pub use crate::codec::value::annex::{annex_at, is_expired_row, plain_at};
 pub use crate::store::disk::stray::{is_empty_directory, is_stray_file};
 pub use crate::thunk::administer::Administer;
@@ -101,6 +103,11 @@ impl OwnTable<'_> {
             (self.table.thunk(), arguments),
             (self.table.former_thunk(), Value::default()),
         ]
+    }
+
+    /// Whether the rows cannot be read by the earlier type once this one has been declared.
+    pub fn is_one_way(self, state: &TableState) -> bool {
+        self.table.is_one_way(state)
     }
 
     /// Whether the first of those calls has taken effect.

@@ -31,7 +31,7 @@ pub const LOG_TARGET: &str = "plimsoll::transaction";
 pub struct ThunkId {
     /// The registered name. It is used like a `&str`, and made from one by `into()`.
     pub name: SmolStr,
-    /// The version of its code. Another behaviour needs another version.
+    /// Tells apart thunks of one name that are registered side by side.
     pub version: u32,
 }
 
@@ -292,6 +292,14 @@ pub enum Abort {
         /// The bound in bytes.
         limit: u64,
     },
+    /// The record had no effect and has left its id unused, so handles submit the call again. No
+    /// caller is answered this, but a thunk gets it from an index that is still being built.
+    #[error("{}", index.as_ref().map_or("the transaction was admitted by a build that is not active".to_owned(), |index| format!("index {index} cannot be used yet: its build has not finished")))]
+    #[non_exhaustive]
+    Void {
+        /// That index.
+        index: Option<String>,
+    },
 }
 
 /// The call in a footprint that allows an access.
@@ -408,6 +416,7 @@ impl Abort {
             | Self::IdTaken { .. }
             | Self::TooCostly { .. }
             | Self::TooWide { .. }
+            | Self::Void { .. }
             | Self::Skipped => {}
         }
         self

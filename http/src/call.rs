@@ -50,7 +50,7 @@ impl From<CallError> for Problem {
 }
 
 /// The thunk that is meant: `bank.transfer@2`, or without a version the newest that is registered.
-fn named(registry: &Registry, text: &str) -> Result<ThunkId, CallError> {
+fn named(database: &Plimsoll, text: &str) -> Result<ThunkId, CallError> {
     let (name, version) = match text.rsplit_once('@') {
         None => (text, None),
         Some((name, version)) => {
@@ -61,12 +61,8 @@ fn named(registry: &Registry, text: &str) -> Result<ThunkId, CallError> {
             (name, Some(number))
         }
     };
-    let newest = registry
-        .ids()
-        .filter(|thunk| &*thunk.name == name)
-        .map(|thunk| thunk.version)
-        .max();
-    let version = version.or(newest).unwrap_or(1);
+
+    let version = version.or_else(|| database.latest_version(name)).unwrap_or(1);
     Ok(ThunkId {
         name: name.into(),
         version,
@@ -74,8 +70,8 @@ fn named(registry: &Registry, text: &str) -> Result<ThunkId, CallError> {
 }
 
 /// The thunk of this name, and its encoding of arguments in JSON.
-pub(crate) fn encode(registry: &Registry, thunk: &str, arguments: &str) -> Result<(ThunkId, Value), CallError> {
-    let thunk = named(registry, thunk)?;
+pub(crate) fn encode(database: &Plimsoll, thunk: &str, arguments: &str) -> Result<(ThunkId, Value), CallError> {
+    let (registry, thunk) = (database.registry(), named(database, thunk)?);
     let mut json = serde_json::Deserializer::from_str(arguments);
     let arguments = registry.arguments_from(&thunk, &mut <dyn erased_serde::Deserializer>::erase(&mut json))?;
     json.end().map_err(|error| CallError::Trailing(error.to_string()))?;
@@ -93,7 +89,7 @@ pub(crate) fn encode(registry: &Registry, thunk: &str, arguments: &str) -> Resul
 /// There is no output; the error says whether anything may have happened.
 pub async fn call(database: &Plimsoll, id: TransactionId, thunk: &str, arguments: &str) -> Result<Json, CallError> {
     let registry = database.registry();
-    let (thunk, arguments) = encode(&registry, thunk, arguments)?;
+    let (thunk, arguments) = encode(database, thunk, arguments)?;
     let settled = database.submit_encoded(id, thunk.clone(), arguments).await?;
     match settled.outcome {
         Outcome::Committed(output) => {

@@ -34,7 +34,7 @@ pub(crate) async fn call(
     Text(body): Text,
 ) -> Result<Response, Problem> {
     let (registry, mode) = (database.registry(), read_mode(mode.as_deref())?);
-    let (thunk, arguments) = encode(&registry, &thunk, &body)?;
+    let (thunk, arguments) = encode(&database, &thunk, &body)?;
     let run = database.dry_run_encoded(mode, &thunk, &arguments).await?;
     respond(&door, run, |output| output_of(&registry, &thunk, output))
 }

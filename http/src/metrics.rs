@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use plimsoll::driver::GroupStatus;
 use plimsoll::id::NodeId;
 use plimsoll::role::ClientName;
+use plimsoll::runtime::BuildStatus;
 use plimsoll::runtime::{CodeStatus, Health, Latencies, ProcessStatus, Queue, ReplicaStatus, Stages};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
@@ -254,7 +255,12 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>) -> impl IntoResponse 
     }
     register_health(&mut registry, &health);
     register_memory(&mut registry, &door.database.processes_of(answered.clone()).await);
-    register_code(&mut registry, &door.database.code_of(answered).await);
+    let code = door.database.code_of(answered).await;
+    register_code(&mut registry, &code);
+    register_builds(
+        &mut registry,
+        &door.database.builds_of(Vec::from_iter(code.into_keys())).await,
+    );
     crate::jobs::register(&mut registry, &door.database).await;
     let text = text(registry, &nodes, &door.requests);
     (
@@ -328,6 +334,31 @@ fn labels_with(status: &ReplicaStatus, name: &'static str, value: String) -> Lab
 }
 
 type Gauges = Family<Labels, Gauge<f64, AtomicU64>>;
+
+fn register_builds(registry: &mut Registry, builds: &BTreeMap<NodeId, BuildStatus>) {
+    let (is_active, evaluators) = (Gauges::default(), Gauges::default());
+    for (node, build) in builds {
+        let labels = vec![("node", node.to_string())];
+        let ids = [
+            ("build", build.own.clone()),
+            ("active", build.active.clone().unwrap_or_default()),
+        ];
+        is_active
+            .get_or_create(&[&labels[..], &ids].concat())
+            .set((build.active.as_ref() == Some(&build.own)).into());
+        evaluators.get_or_create(&labels).set(build.evaluators as f64);
+    }
+    registry.register(
+        "build_active",
+        "1 if the node runs the active build; the labels name both",
+        is_active,
+    );
+    registry.register(
+        "build_evaluators",
+        "Fewest running members of the active build in any group",
+        evaluators,
+    );
+}
 
 /// Registers what is measured of the code of the nodes.
 fn register_code(registry: &mut Registry, code: &BTreeMap<NodeId, CodeStatus>) {

@@ -127,6 +127,7 @@ pub fn word(standing: &State) -> &'static str {
         State::Disputed { .. } => "disputed",
         State::Behind { .. } => "behind",
         State::Full => "full",
+        State::Switching { .. } => "switching",
         State::Resigning => "stopping",
         _ => "unsound",
     }

@@ -7,6 +7,7 @@ mod classic;
 mod clocks;
 mod command_line;
 mod deployments;
+mod deploys;
 mod fail_over;
 mod files;
 mod found;

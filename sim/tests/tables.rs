@@ -253,7 +253,9 @@ fn sweep_timers(name: &str, seeds: Range<u64>) {
 #[test]
 fn jobs_run_once_in_the_swarms() {
     // For example `SEEDS=swarm:300..400` goes on behind a failure. In seed 93 a start fails after a repair.
-    let chosen = std::env::var("SEEDS").unwrap_or("swarm:1..3,swarm:93..94,groups-swarm:1..3".to_owned());
+    // In 973 two nodes run a job under one id, with different keys.
+    let chosen =
+        std::env::var("SEEDS").unwrap_or("swarm:1..3,swarm:93..94,groups-swarm:1..3,groups-swarm:973..974".to_owned());
     for (name, seeds) in chosen.split(',').map(|part| part.split_once(':').unwrap()) {
         let (first, end) = seeds.split_once("..").unwrap();
         sweep_timers(name, first.parse().unwrap()..end.parse().unwrap());

@@ -36,8 +36,9 @@ pub use handle::error::{
     ChangeMembersError, DryRunError, ReadError, ResolveError, StagedError, SubmitError, Unavailable, Uncertain,
     WatchError,
 };
+pub use handle::plan::DeployPlan;
 #[doc(hidden)]
-pub use handle::report::NodeReport;
+pub use handle::report::{BuildStatus, NodeReport};
 pub use handle::snapshot::{Entries, Snapshot, TableRows};
 pub use handle::staged::StagedCommitted;
 pub use handle::standing::Members;

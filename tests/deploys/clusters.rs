@@ -45,9 +45,17 @@ async fn a_cluster_that_is_killed_and_edited_keeps_what_any_node_has_acknowledge
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_name_a_thunk_whose_body_differs_and_go_on_serving() {
+async fn without_an_active_build_nodes_name_a_thunk_whose_body_differs_and_go_on_serving() {
     let cluster = Cluster::new("edited-warning", 3);
-    let mut nodes = three(&cluster, NodeBuilder::thunk::<Pay>).await;
+    let apart = async |number: u32| {
+        node(&cluster, number)
+            .build_name(number.to_string())
+            .thunk::<Pay>()
+            .open()
+            .await
+            .unwrap()
+    };
+    let mut nodes = join_all([1, 2, 3].map(apart)).await;
     nodes.pop().unwrap().shutdown().await;
     let edited = node(&cluster, 3).thunk::<Limited>().open().await.unwrap();
     let named = async |db: &Plimsoll| {

@@ -6,4 +6,5 @@ mod ledger;
 mod levels;
 mod rebuild;
 mod restarts;
+mod rollouts;
 mod values;

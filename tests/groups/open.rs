@@ -93,6 +93,18 @@ async fn issued_across(client: &Plimsoll) -> u64 {
 async fn contended_transactions_within_a_group_stay_there_and_never_retry() {
     let cluster = cluster("groups-open");
     let (nodes, client) = open(&cluster, false).await;
+    // The switch to the first build spans the groups.
+    for node in &nodes {
+        while !node
+            .builds_of(node.asked_nodes())
+            .await
+            .values()
+            .any(|build| build.active.is_some())
+        {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+    let switches = issued_across(&client).await;
     let drawn = join_all((0..120).map(async |number| client.submit(&draw(number % 6, None)).await.unwrap())).await;
     let staged = async |account: u64| {
         client
@@ -105,7 +117,7 @@ async fn contended_transactions_within_a_group_stay_there_and_never_retry() {
     let loads = client.group_loads().await.unwrap();
     let issued_in = |group: usize| loads.values().map(|loads| loads[group].issued).sum::<u64>();
     assert!(issued_in(0) > 20 && issued_in(1) > 20, "{loads:?}");
-    assert_eq!(issued_across(&client).await, 0);
+    assert_eq!(issued_across(&client).await, switches);
 
     // The home of a caller's id may be the other group, which then hears of the outcome.
     let given = async |number: u32| {
@@ -116,7 +128,7 @@ async fn contended_transactions_within_a_group_stay_there_and_never_retry() {
         first.unwrap()
     };
     let drawn = [drawn, join_all((0..60).map(given)).await].concat();
-    assert!(issued_across(&client).await > 0);
+    assert!(issued_across(&client).await > switches);
     let numbers: BTreeSet<_> = drawn
         .iter()
         .enumerate()

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::id::NodeId;
 use plimsoll::protocol::Refusal;
+use plimsoll::runtime::BuildStatus;
 use plimsoll::runtime::{CodeStatus, ReplicaStatus};
 use plimsoll::thunk::Level;
 use plimsoll::transaction::ThunkId;
@@ -49,7 +50,11 @@ pub(super) fn json(code: &CodeStatus) -> Value {
 }
 
 /// The lines below the table of the nodes that have answered.
-pub(super) fn lines(nodes: &[ReplicaStatus], code: &BTreeMap<NodeId, CodeStatus>) -> Vec<String> {
+pub(super) fn lines(
+    nodes: &[ReplicaStatus],
+    code: &BTreeMap<NodeId, CodeStatus>,
+    builds: &BTreeMap<NodeId, BuildStatus>,
+) -> Vec<String> {
     let mut releases = BTreeMap::<String, Vec<NodeId>>::new();
     for node in nodes.iter().map(|status| status.node) {
         let earlier = || format!("0.1.0 (level {})", Level::OLDEST);
@@ -68,7 +73,16 @@ pub(super) fn lines(nodes: &[ReplicaStatus], code: &BTreeMap<NodeId, CodeStatus>
         ),
         false => format!("the cluster is at level {level}"),
     }));
-    lines.extend(edited(code));
+    lines.extend(of_builds(builds));
+    // Only the active build evaluates.
+    let evaluates = |node: &NodeId| {
+        builds
+            .get(node)
+            .is_none_or(|build| build.active.iter().all(|active| *active == build.own))
+    };
+    lines.extend(edited(
+        &code.clone().into_iter().filter(|(node, _)| evaluates(node)).collect(),
+    ));
     lines.extend(removable(nodes, code));
     let suspects = code.values().filter_map(|code| code.suspects.clone());
     let suspects = suspects.map(BTreeSet::from_iter).reduce(|all, more| &all | &more);
@@ -132,4 +146,25 @@ fn removable(nodes: &[ReplicaStatus], code: &BTreeMap<NodeId, CodeStatus>) -> Ve
     };
     let candidates: BTreeSet<&ThunkId> = code.values().flat_map(|code| code.removable.keys()).collect();
     candidates.into_iter().filter_map(line).collect()
+}
+
+/// Which nodes run which build, once one is active or they differ.
+fn of_builds(builds: &BTreeMap<NodeId, BuildStatus>) -> Vec<String> {
+    let mut nodes = BTreeMap::<_, Vec<_>>::new();
+    for (node, build) in builds {
+        nodes.entry((&build.own, &build.active)).or_default().push(node);
+    }
+    let is_mixed = nodes.len() > 1;
+    let lines = nodes.into_iter().filter_map(|((own, active), nodes)| {
+        let part = match active {
+            Some(active) if active == own => "is active".to_owned(),
+            Some(active) => format!("follows build {active}"),
+            None => is_mixed.then(|| "evaluates, because no build is active; edit no thunk".to_owned())?,
+        };
+        Some(format!("build {own} on {} {part}", names(nodes).join(" ")))
+    });
+    let warnings = BTreeSet::from_iter(builds.values().filter_map(|build| build.warning.as_ref()));
+    lines
+        .chain(warnings.into_iter().map(|warning| format!("warning: {warning}")))
+        .collect()
 }

@@ -9,6 +9,7 @@ use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 
 use plimsoll::protocol::{Change, Placement};
+use plimsoll::runtime::BuildStatus;
 use plimsoll::runtime::{ChangeMembersError, CodeStatus, Distant, Health, ReplicaStatus};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_http::shown::{self, Standing, rest, silent, word};
@@ -189,7 +190,8 @@ impl Ask for StatusArguments {
             .chain(found.answered.iter().map(|status| status.node.number()))
             .collect();
         let code = database.code_of(found.answered.iter().map(|status| status.node)).await;
-        Ok(with_code(report(&asked, &found), &found.answered, &code))
+        let builds = database.builds_of(code.keys().copied()).await;
+        Ok(with_code(report(&asked, &found), &found.answered, &code, &builds))
     }
 }
 
@@ -321,14 +323,23 @@ fn report(asked: &BTreeSet<u32>, found: &Found) -> Answer {
 }
 
 /// Adds what the nodes say of their code to their status.
-fn with_code(mut answer: Answer, nodes: &[ReplicaStatus], code: &BTreeMap<NodeId, CodeStatus>) -> Answer {
+fn with_code(
+    mut answer: Answer,
+    nodes: &[ReplicaStatus],
+    code: &BTreeMap<NodeId, CodeStatus>,
+    builds: &BTreeMap<NodeId, BuildStatus>,
+) -> Answer {
     for node in answer.json["nodes"].as_array_mut().into_iter().flatten() {
         if let Some(code) = code.values().find(|code| node["node"] == code.node.number()) {
             node["code"] = code::json(code);
+            node["build"] = builds
+                .get(&code.node)
+                .map(|build| json!({ "id": build.own, "active": build.active, "warning": build.warning }))
+                .into();
         }
     }
     // Scripts read the table line by line.
-    code::lines(nodes, code).iter().for_each(say);
+    code::lines(nodes, code, builds).iter().for_each(say);
     answer
 }
 

@@ -6,6 +6,7 @@ use clap::Args;
 use plimsoll::thunk::Registry;
 
 use super::{Failure, print};
+use crate::serve::Program;
 use crate::serve::config::{Flags, Settings};
 
 const ABOUT: &str = "\
@@ -35,6 +36,12 @@ pub(crate) struct ServeArguments {
     /// Print the settings as a configuration file, and exit.
     #[arg(long)]
     print_config: bool,
+    /// Name this build instead of hashing the executable, if nodes are compiled separately.
+    #[arg(long, value_name = "NAME", env = "PLIMSOLL_BUILD_NAME", hide_env_values = true)]
+    build_name: Option<String>,
+    /// Run the transactions of this build whose results are lost. Their outcomes may change.
+    #[arg(long, value_name = "BUILD", env = "PLIMSOLL_STAND_IN", hide_env_values = true)]
+    stand_in: Option<String>,
     #[command(flatten)]
     flags: Flags,
 }
@@ -44,6 +51,13 @@ pub(crate) fn run(arguments: &ServeArguments, thunks: Registry) -> Result<(), Fa
     let settings = Settings::new(arguments.flags.clone(), arguments.config.as_deref())?;
     match arguments.print_config {
         true => print(settings.file().as_bytes()),
-        false => crate::serve::run(settings.complete()?, thunks),
+        false => crate::serve::run(
+            settings.complete()?,
+            Program {
+                thunks,
+                build_name: arguments.build_name.clone(),
+                stand_in: arguments.stand_in.clone(),
+            },
+        ),
     }
 }

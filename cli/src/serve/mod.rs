@@ -25,13 +25,13 @@ use log::LogForm;
 
 /// Serves until SIGTERM or SIGINT comes, or the replica stops by itself. Returns an error if the
 /// node did not start, or if it stopped without being told to.
-pub(crate) fn run(config: Config, thunks: Registry) -> Result<(), Failure> {
+pub(crate) fn run(config: Config, program: Program) -> Result<(), Failure> {
     log::begin(&config.log_level, config.log)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::Failed(format!("cannot start the network threads: {error}")))?;
-    runtime.block_on(serve(config, thunks))
+    runtime.block_on(serve(config, program))
 }
 
 /// The signals to a server.
@@ -51,7 +51,7 @@ impl Signals {
     }
 }
 
-async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
+async fn serve(config: Config, program: Program) -> Result<(), Failure> {
     // From here on signals are noticed, also while the folder is being read.
     let mut signals = Signals::new()?;
     let credentials = credentials(&config.credentials)?;
@@ -78,7 +78,13 @@ async fn serve(config: Config, thunks: Registry) -> Result<(), Failure> {
         .deadline(config.deadline)
         .members(config.members.iter().copied())
         .commit(COMMIT)
-        .registry(thunks);
+        .registry(program.thunks);
+    if let Some(name) = program.build_name {
+        node = node.build_name(name);
+    }
+    if let Some(build) = program.stand_in {
+        node = node.stand_in(build);
+    }
     if let Some(advertise) = &config.advertise {
         node = node.advertise(advertise.clone());
     }
@@ -165,4 +171,11 @@ fn say_that_it_serves(members: Option<&Members>, own: NodeId, config: &Config, h
              `plimsoll member add N`"
         );
     }
+}
+
+/// What belongs to one executable, and so is no key of the configuration file.
+pub(crate) struct Program {
+    pub(crate) thunks: Registry,
+    pub(crate) build_name: Option<String>,
+    pub(crate) stand_in: Option<String>,
 }

@@ -219,7 +219,7 @@ pub fn arguments<T: Thunk>(thunk: &T) -> Result<Value, EncodeError> {
 /// The output is that of another thunk.
 pub fn output<T: Thunk>(outcome: &Outcome) -> Result<Result<T::Output, Abort>, DecodeError> {
     match outcome {
-        Outcome::Committed(output) => catch(|| codec::decode_value(output).map(Ok)).unwrap_or_else(|message| {
+        Outcome::Committed(output) => catch(|| codec::call::decode_output(output).map(Ok)).unwrap_or_else(|message| {
             Err(DecodeError::Malformed {
                 expected: std::any::type_name::<T::Output>(),
                 reason: format!("its `Deserialize` panicked: {message}"),

@@ -18,6 +18,7 @@ pub use error::{DecodeError, EncodeError};
 #[doc(hidden)]
 pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};
 pub(crate) use value::annex::{annex_at, holds_annex, is_expired_row, is_same_row, table_in};
+pub(crate) use value::call;
 pub(crate) use value::carry::{Difference, carry};
 #[doc(hidden)]
 pub use value::datum::Datum;

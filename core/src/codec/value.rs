@@ -9,6 +9,7 @@
 //! `tests/values/`.
 
 pub(crate) mod annex;
+pub(crate) mod call;
 pub(super) mod carry;
 mod counted;
 pub(super) mod datum;

@@ -10,8 +10,10 @@ use crate::encoding::{Decode, Encode};
 use crate::handoff::Batch;
 use crate::id::{GroupId, NodeId};
 use crate::names::tracing;
+use crate::thunk::build::{Active, Build};
 use crate::thunk::job::Outlook;
 use crate::thunk::{Level, RESERVED_PREFIX, Registry};
+use crate::time::Timestamp;
 use crate::time::{Hlc, Monotonic};
 use crate::transaction::ThunkId;
 
@@ -52,9 +54,28 @@ pub(super) struct Findings {
     /// The schedule of each group here that has one, and whether there is any.
     outlooks: Mutex<BTreeMap<GroupId, Outlook>>,
     has_outlook: AtomicBool,
+    /// What the driver has not taken yet.
+    applied: Mutex<Option<Applied>>,
+}
+
+/// Where the replicas of a process stand among builds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Applied {
+    /// The last switch in each group. The journal is durable up to it.
+    pub(super) active: BTreeMap<GroupId, Arc<Active>>,
+    /// The record of each group that waits for the result of another build.
+    pub(super) awaited: BTreeMap<GroupId, (Timestamp, Build)>,
 }
 
 impl Findings {
+    pub(super) fn set_applied(&self, applied: Applied) {
+        *self.applied.lock().unwrap_or_else(PoisonError::into_inner) = Some(applied);
+    }
+
+    pub(super) fn take_applied(&self) -> Option<Applied> {
+        self.applied.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
     pub(super) fn level(&self) -> Level {
         Level::new(self.level.load(Ordering::Relaxed)).max(Level::OLDEST)
     }

@@ -64,11 +64,13 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     let (mut case, journal) = (task.case.take(), shared.pipeline().journal());
     let (at, transaction) = (task.at, &task.record.transaction);
     let unevaluated = || shared.read().executor().compute_unevaluated(at, transaction);
+    let is_own = task.registry.foreign(transaction).is_none();
     if let Some(speculation) = &task.speculation {
         let own = Speculative { shared, speculation };
         let whole = case.as_ref().map(|case| case.view(transaction, &own));
         let view: &dyn View = whole.as_ref().map_or(&own, |whole| whole);
-        if unevaluated().is_none()
+        if is_own
+            && unevaluated().is_none()
             && !journal.has(at)
             && let Ok(effects) = task.registry.evaluate(transaction, at, view)
         {
@@ -84,8 +86,9 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     // A result is useless if a read has failed. The worker will notice the failure.
     let is_sound = || !own.is_beyond.get() && shared.read().executor().versions().failure().is_none();
     let run = |view: &dyn View| {
-        journal.recall(at, transaction).or_else(|| {
-            announce();
+        let recalled = shared.read().executor().recall((at, transaction), journal);
+        recalled.or_else(|| {
+            is_own.then(announce)?;
             let effects = task.registry.evaluate(transaction, at, view).ok()?;
             (is_sound() && task.is_current()).then(|| journal.note(at, transaction, &effects))?;
             Some(effects)

@@ -65,7 +65,7 @@ mod reader;
 mod reader_tests;
 mod refusals;
 mod released;
-mod replica;
+pub(crate) mod replica;
 mod shape;
 mod share;
 mod shared;

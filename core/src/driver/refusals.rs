@@ -8,9 +8,9 @@ use crate::encoding::{Decode, Encode};
 use crate::protocol::Refusal;
 
 /// The causes are the variants of [`Refusal`]. Their number is part of the format of a status, so
-/// the last three are not among them: nodes never send the first, and the others count as overload
+/// the last four are not among them: nodes never send the first, and the others count as overload
 /// and as a dispute.
-const CAUSES: usize = Refusal::VARIANTS.len() - 3;
+const CAUSES: usize = Refusal::VARIANTS.len() - 4;
 
 /// How often a replica has refused a call since it started, by cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -31,7 +31,7 @@ pub(super) struct RefusalCounter([AtomicU64; CAUSES]);
 impl RefusalCounter {
     pub(super) fn count(&self, refusal: &Refusal) {
         let cause = match refusal {
-            Refusal::Behind { .. } => "overloaded",
+            Refusal::Behind { .. } | Refusal::IndexBuilding { .. } => "overloaded",
             Refusal::GroupsDiffer(..) => "disputed",
             _ => <&str>::from(refusal),
         };

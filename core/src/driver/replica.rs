@@ -5,9 +5,11 @@
 //! entries before it. `room.rs` says what happens when memory or disk space is short.
 
 mod answers;
+mod builds;
 mod callers;
 mod calls;
 mod durability;
+mod following;
 mod gathering;
 mod steps;
 
@@ -18,6 +20,9 @@ mod reports;
 mod room;
 mod throttle;
 mod vitals;
+mod voiding;
+
+pub use builds::Rollout;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,6 +140,9 @@ pub struct Driver<C> {
     durability: durability::Durability,
     limits: Limits<C>,
     code: CodeWatch,
+    builds: builds::Builds,
+    following: following::Following,
+    voids: voiding::Voids,
     jobs: jobs::Jobs,
     meters: Meters,
 }
@@ -192,6 +200,9 @@ impl<C: Caller> Driver<C> {
                 watchdog: Watchdog::default(),
             },
             code,
+            builds: Default::default(),
+            following: Default::default(),
+            voids: Default::default(),
             jobs: Default::default(),
             meters: Meters::default(),
         }
@@ -219,6 +230,7 @@ impl<C: Caller> Driver<C> {
         self.callers.answers = Arc::clone(worker.shared().answers());
         self.limits.room = room::Room::new(worker.gauge());
         self.bound_records();
+        self.on_applied();
     }
 
     /// Stops the replica: from now on no [`LocalReader`](super::LocalReader) can read it.
@@ -235,6 +247,8 @@ impl<C: Caller> Driver<C> {
             .min(self.limits.room.wake_at())
             .min(self.limits.backpressure.wake_at())
             .min(self.jobs.wake_at)
+            .min(self.builds.wake_at())
+            .min(self.following.wake_at.unwrap_or(Monotonic::NEVER))
     }
 
     /// The protocol core, for inspection.
@@ -260,7 +274,15 @@ impl<C: Caller> Driver<C> {
 
     /// How many calls the core has accepted and not answered.
     pub fn calls_open(&self) -> usize {
-        self.callers.waiting.len() - self.jobs.open - usize::from(self.code.raise_at == Monotonic::NEVER)
+        let own = [
+            self.code.raise_at == Monotonic::NEVER,
+            self.builds.is_switching,
+            self.voids.is_proposing,
+        ];
+        self.callers
+            .waiting
+            .len()
+            .saturating_sub(self.jobs.open + own.map(usize::from).iter().sum::<usize>())
     }
 
     /// Processes an input, and adds the effects to `effects`, in order. Call [`Driver::write_out`]
@@ -274,13 +296,20 @@ impl<C: Caller> Driver<C> {
         &mut self,
         observer: &mut impl Observer,
         now: Now,
-        input: Input<C>,
+        mut input: Input<C>,
         effects: &mut Vec<Effect<C>>,
     ) {
         self.watch_worker(observer, now, effects);
+        let said = match &mut input {
+            Input::Frame { from, messages } => Some(*from).zip(following::take_said(messages)),
+            _ => None,
+        };
         let is_report = matches!(input, Input::Report(Report::Evaluated(..) | Report::Groups(_)));
         if let Some(input) = self.take_in(observer, now, input, effects) {
             self.step_host(observer, now, input, effects);
+        }
+        if let Some((from, said)) = said {
+            self.on_said(from, said, now, effects);
         }
         if is_report {
             self.on_evaluated(now, effects);
@@ -289,6 +318,7 @@ impl<C: Caller> Driver<C> {
         self.tend_room(observer, now, effects);
         self.tend_vitals(now, effects);
         self.raise_level(now);
+        self.tend_builds(now, effects);
         let relay = &mut self.callers.relay;
         relay.look((&self.host, &self.node), now.monotonic, &mut self.inputs, effects);
         self.tend_jobs(now, effects);
@@ -351,10 +381,14 @@ impl<C: Caller> Driver<C> {
                 // The worker and the readers get the thunks before the node declares them.
                 effects.push(Effect::Work(Work::Load(Arc::clone(&registry))));
                 effects.push(Effect::Try(Question::Load(Arc::clone(&registry))));
-                let thunks = registry.ids().cloned().collect();
+
                 self.code.load(&registry, self.node.evaluated(), now.monotonic);
                 self.code.registry = registry;
-                return node(protocol::Input::Declare { thunks });
+                return Some(self.declaration());
+            }
+            // Only one of two builds evaluates.
+            Input::PeerCode(peer, _) if self.follows(peer) || self.follows(self.node.id()) => {
+                self.code.compare(self.node.id(), peer, &BTreeMap::new())
             }
             Input::PeerCode(peer, hashes) => self.code.compare(self.node.id(), peer, &hashes),
             Input::LogFull => self.limits.room.is_log_full = true,
@@ -373,8 +407,12 @@ impl<C: Caller> Driver<C> {
 
     fn on_report(&mut self, now: Now, report: Report, effects: &mut Vec<Effect<C>>) -> Option<HostInput> {
         let node = |input| Some(HostInput::Node(input));
+        self.on_applied();
+        // The digests of a follower are copies, which must not decide a dispute.
+        let is_witness = !self.follows(self.node.id());
         match report {
-            Report::Evaluated(evaluated, prices) => {
+            Report::Evaluated(mut evaluated, prices) => {
+                evaluated.digests.retain(|_| is_witness);
                 if prices.has_small_of_others {
                     self.callers.gate.note(None, now.monotonic);
                 }
@@ -383,8 +421,11 @@ impl<C: Caller> Driver<C> {
                 self.jobs.on_evaluated(&evaluated.settlements);
                 return node(protocol::Input::Evaluated(evaluated));
             }
-            Report::Groups(news) => {
-                for (_, news) in &news {
+            Report::Groups(mut news) => {
+                for (_, news) in &mut news {
+                    if let News::Node(protocol::Input::Evaluated(evaluated)) = news {
+                        evaluated.digests.retain(|_| is_witness);
+                    }
                     let News::Ended(settlements) = news else { continue };
                     self.jobs.on_evaluated(settlements);
                     if settlements.iter().any(|ended| ended.record.node != self.node.id()) {
@@ -395,7 +436,10 @@ impl<C: Caller> Driver<C> {
             }
             Report::Pressure(pressure) => return node(self.on_pressure(pressure, now)),
             Report::ChunkTaken(taken) => return node(protocol::Input::ChunkTaken(taken)),
-            Report::Restored(bound) => return node(protocol::Input::Restored { bound }),
+            Report::Restored(bound) => {
+                self.limits.watchdog.on_restored();
+                return node(protocol::Input::Restored { bound });
+            }
             Report::ChunkRead { to, epoch, bytes } => return node(protocol::Input::ChunkServed { to, epoch, bytes }),
             Report::Closed => {}
             Report::Trial(request, trial) => self.on_trial(request, trial, now, effects),

@@ -70,6 +70,11 @@ impl Watchdog {
         self.out.pop_front_if(|upto| evaluated.ends(*upto));
     }
 
+    /// Notes that a snapshot has taken the place of the batches that were out.
+    pub(super) fn on_restored(&mut self) {
+        self.out.clear();
+    }
+
     /// The time at which to look again.
     pub(super) fn wake_at(&self) -> Monotonic {
         match self.out.len() {

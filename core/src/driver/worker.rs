@@ -19,6 +19,7 @@ use std::ops::Deref;
 use std::sync::{Arc, PoisonError};
 
 use super::budget::Budget;
+use super::code::Applied;
 use super::code::Findings;
 use super::helper::{self, Helper};
 use super::pipeline::{Next, Pipeline};
@@ -46,6 +47,7 @@ pub struct Worker<S> {
     flushes: flushes::Flushes,
     gauge: pressure::Gauge,
     pub(super) findings: Arc<Findings>,
+    applied: Applied,
     /// What the last step has changed, for [`Worker::follow_up`].
     change: Option<Change>,
     /// Where groups are kept that move here, and those that are to be deleted.
@@ -83,6 +85,7 @@ impl<S: ReplicaState> Worker<S> {
             flushes: flushes::Flushes::new(policy),
             gauge: pressure::Gauge::default(),
             findings,
+            applied: Applied::default(),
             change: None,
             stores: None,
             given_up: GroupSet::default(),
@@ -96,6 +99,7 @@ impl<S: ReplicaState> Worker<S> {
         self.divide_budget();
         self.note_table_sizes();
         self.publish();
+        self.publish_builds();
     }
 
     /// Shows the driver and the readers the bounds, the schedules and the level.
@@ -115,6 +119,32 @@ impl<S: ReplicaState> Worker<S> {
             self.shared.pipeline().notes().raise_level(level);
             self.findings.raise_to(level);
         }
+    }
+
+    /// Shows the driver the switches that are applied, and the results that are awaited. Returns
+    /// whether that is news.
+    fn publish_builds(&mut self) -> bool {
+        let active = self
+            .states()
+            .filter_map(|(group, state)| Some((group, state.executor().active.clone()?)));
+        let awaited = self
+            .replicas
+            .iter()
+            .filter_map(|(group, replica)| Some((*group, replica.awaited?)));
+        let found = Applied {
+            active: active.collect(),
+            awaited: awaited.collect(),
+        };
+        if found == self.applied {
+            return false;
+        }
+        if found.active != self.applied.active {
+            // From here on the build before may go, so no power cut may take its results.
+            self.shared.pipeline().journal().sync();
+        }
+        self.findings.set_applied(found.clone());
+        self.applied = found;
+        true
     }
 
     fn note_table_sizes(&self) {
@@ -246,6 +276,7 @@ impl<S: ReplicaState> Worker<S> {
         self.replicas.values_mut().try_for_each(|one| one.pause(&self.shared))?;
         let (output, mut news) = (self.shared.pipeline().report(self.evaluated()), Vec::new());
         self.publish();
+        let wakes_driver = self.publish_builds();
         for (&group, replica) in &mut self.replicas {
             let own = replica.news.drain(..);
             match group {
@@ -258,7 +289,7 @@ impl<S: ReplicaState> Worker<S> {
         }
         news.extend(output);
         self.delete_given_up(&mut news)?;
-        done.extend((!news.is_empty()).then_some(Done::Report(Report::Groups(news))));
+        done.extend((wakes_driver || !news.is_empty()).then_some(Done::Report(Report::Groups(news))));
         Ok(())
     }
 

@@ -13,12 +13,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::codec;
+use crate::handoff::Voiding;
 use crate::key::Value;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
+use crate::thunk::build::{Build, is_switch};
 use crate::thunk::{Effects, Guarded, RESERVED_PREFIX, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Transaction;
+pub(crate) use files::Copied;
 use files::{Files, Stored};
 pub use files::{JournalCursor, JournalPage};
 
@@ -39,6 +42,11 @@ struct Shared {
     inherited_upto: AtomicU64,
     /// The bits of the bound up to which no replica needs results any more.
     floor: AtomicU64,
+    /// What decrees have voided, each with the start of its epoch, and the bits of the last start.
+    voided: Mutex<Vec<(Voiding, Hlc)>>,
+    voided_upto: AtomicU64,
+    /// The other builds whose records this process runs, each up to a time.
+    stands_in: Mutex<BTreeMap<Build, Hlc>>,
 }
 
 /// Locks. Each change is one step, so the state is whole even if a thread has panicked.
@@ -61,6 +69,9 @@ impl Journal {
             inherited: Mutex::new(inherited),
             inherited_upto: AtomicU64::new(highest.bits()),
             floor: AtomicU64::new(0),
+            voided: Mutex::default(),
+            voided_upto: AtomicU64::new(0),
+            stands_in: Mutex::default(),
         }))))
     }
 
@@ -141,8 +152,70 @@ impl Journal {
     /// The effects that a record had when it was evaluated before.
     pub(crate) fn recall(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
         let stored = self.inherited(at).filter(|_| runs_users_code(transaction))?;
-        let result = lock(&self.0.as_ref()?.files).load(stored)?;
-        Self::effects_of(&result)
+        let shared = self.0.as_ref()?;
+        let result = lock(&shared.files).load(stored);
+        let effects = result.as_ref().and_then(Self::effects_of);
+        if effects.is_none() {
+            // Another replica may have a sound copy.
+            lock(&shared.inherited).remove(&at);
+        }
+        effects
+    }
+
+    /// Notes the decree that begins an epoch at `start`. The log keeps it, so nothing is written.
+    pub(crate) fn void(&self, voiding: Voiding, start: Hlc) {
+        if let Some(shared) = &self.0 {
+            lock(&shared.voided).push((voiding, start));
+            shared.voided_upto.fetch_max(start.bits(), Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn is_voided(&self, at: Timestamp, build: Build) -> bool {
+        let shared = self
+            .0
+            .as_ref()
+            .filter(|shared| at.hlc.bits() <= shared.voided_upto.load(Ordering::Relaxed));
+        shared.is_some_and(|shared| {
+            lock(&shared.voided)
+                .iter()
+                .rev()
+                .take_while(|(_, start)| at.hlc <= *start)
+                .any(|(voiding, _)| voiding.covers(at, build))
+        })
+    }
+
+    pub(crate) fn stand_in(&self, build: Build, upto: Hlc) {
+        if let Some(shared) = &self.0 {
+            lock(&shared.stands_in).insert(build, upto);
+        }
+    }
+
+    pub(crate) fn stands_in(&self, at: Timestamp, build: Build) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|shared| lock(&shared.stands_in).get(&build) >= Some(&at.hlc))
+    }
+
+    /// No result here lies above this.
+    pub(crate) fn highest(&self) -> Hlc {
+        self.0.as_ref().map_or(Hlc::MAX, |shared| lock(&shared.files).highest())
+    }
+
+    /// Whether the files have a result of this record, or cannot be read.
+    pub(crate) fn may_hold(&self, at: Timestamp) -> bool {
+        let mut from = Some(JournalCursor::default());
+        while let Some(cursor) = from {
+            match self.page(at.hlc.prev(), cursor, 1 << 20) {
+                Ok(page) if page.results.iter().all(|(found, _)| *found != at) => from = page.next,
+                _ => return true,
+            }
+        }
+        false
+    }
+
+    /// The next written bytes of the files that have results above a bound, and where they begin.
+    pub(crate) fn bytes_from(&self, above: Hlc, from: JournalCursor) -> Option<(JournalCursor, Vec<u8>)> {
+        lock(&self.0.as_ref()?.files).bytes_from(above, from)
     }
 
     /// Notes the effects of a record that was just evaluated. They must not rest on a failed read.
@@ -178,10 +251,11 @@ impl Journal {
     }
 
     /// Drops what is not needed now that the versions are durable up to `flushed`.
-    pub(crate) fn tidy(&self, flushed: Hlc) {
+    /// `forgets` gets the highest time in each file before it goes.
+    pub(crate) fn tidy(&self, flushed: Hlc, forgets: &mut dyn FnMut(Hlc)) {
         let Some(shared) = &self.0 else { return };
         let floor = Hlc::from_bits(shared.floor.load(Ordering::Relaxed));
-        lock(&shared.files).remove_old(floor.min(flushed), flushed);
+        lock(&shared.files).remove_old(floor.min(flushed), flushed, forgets);
         lock(&shared.inherited).retain(|at, _| at.hlc > flushed);
     }
 
@@ -205,5 +279,5 @@ fn encode(effects: &Effects, bytes: &mut Vec<u8>) {
 }
 
 fn runs_users_code(Transaction { thunk, .. }: &Transaction) -> bool {
-    !thunk.name.starts_with(RESERVED_PREFIX) || Wrapped::is(thunk) || Guarded::is(thunk)
+    !thunk.name.starts_with(RESERVED_PREFIX) || Wrapped::is(thunk) || Guarded::is(thunk) || is_switch(thunk)
 }

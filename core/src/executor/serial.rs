@@ -18,6 +18,7 @@ use crate::key::Direction;
 use crate::key::{Key, KeyRange, Value};
 use crate::query::{Query, Scan};
 use crate::store::{Portion, Versions};
+use crate::thunk::build::Active;
 use crate::thunk::{Effects, Registry, Resolve, Restoring, UnknownThunk, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, Outcome, Transaction, Versioned};
@@ -39,6 +40,9 @@ pub struct SerialExecutor<V> {
     recent: Mutex<Recent>,
     /// How many transactions may have changed the schedule since this executor began.
     pub(super) schedule_changes: u64,
+    /// What the last applied switch has stored. Nothing is evaluated behind one before it is
+    /// applied.
+    pub(crate) active: Option<Arc<Active>>,
 }
 
 /// What a read found.
@@ -145,9 +149,12 @@ impl<V: Versions> SerialExecutor<V> {
             leases: Leases::default(),
             recent: Mutex::default(),
             schedule_changes: 0,
+            active: None,
         };
-        if let Some(mark) = executor.versions.get(&Restoring::key(), executor.applied()) {
-            executor.obey(mark.timestamp, &Restoring::key(), &mark.value);
+        for key in [Restoring::key(), Active::key()] {
+            if let Some(mark) = executor.versions.get(&key, executor.applied()) {
+                executor.obey(mark.timestamp, &key, &mark.value);
+            }
         }
         executor
     }

@@ -20,6 +20,8 @@ use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::VERSION_RETENTION;
 use crate::store::Versions;
+use crate::thunk::build::{Active, Build, Marked};
+use crate::thunk::is_void;
 use crate::thunk::job::OWN_PREFIX;
 use crate::thunk::{
     Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, Wrapped, expiry, required,
@@ -59,6 +61,12 @@ impl BatchRun<'_> {
     /// The next record.
     pub fn upcoming(&self) -> Option<Timestamp> {
         self.batch.records.get(self.next).map(|(timestamp, _)| *timestamp)
+    }
+
+    /// The transaction of a record that is still to come.
+    pub(crate) fn transaction_at(&self, at: Timestamp) -> Option<&Transaction> {
+        let rest = &self.batch.records[self.next..];
+        Some(&rest[rest.binary_search_by_key(&at, |(at, _)| *at).ok()?].1.transaction)
     }
 
     /// What the next record holds.
@@ -203,9 +211,10 @@ impl Computed {
 
     /// The result of a record that was evaluated, as the first one of its id.
     pub fn evaluated(at: Timestamp, transaction: &Transaction, effects: Effects) -> Self {
+        let takes_id = !matches!(effects.outcome, Outcome::Aborted(Abort::Void { .. }));
         Self {
             writes: effects.writes,
-            first_of: Some(content_of(&transaction.thunk, &transaction.arguments)),
+            first_of: takes_id.then(|| content_of_record(transaction)),
             cost: effects.cost,
             ..Self::settled(at, transaction.id, (at, effects.outcome))
         }
@@ -289,7 +298,7 @@ impl<V: Versions> SerialExecutor<V> {
     /// Announces the keys of records that are about to be evaluated, see [`Versions::expect`].
     pub fn fetch<'a>(&self, records: impl Iterator<Item = &'a Arc<Record>>) {
         let footprints = records.map(|record| &record.transaction.footprint);
-        let keys = footprints.flat_map(|footprint| footprint.writes.iter().chain(&footprint.reads));
+        let keys = footprints.flat_map(|footprint| footprint.writes.iter().chain(footprint.unmarked_reads()));
         self.versions.expect(keys);
     }
 
@@ -369,6 +378,7 @@ impl<V: Versions> SerialExecutor<V> {
                 self.recent_mut().clear();
             }
             Some(Order::RefuseIdsBefore { unix_millis }) => self.outcomes.on_restored(at.hlc, unix_millis),
+            None if Active::is_under(key) => self.active = Active::of(value).map(Arc::new),
             None => {}
         }
     }
@@ -426,14 +436,42 @@ impl<V: Versions> SerialExecutor<V> {
         view: &dyn View,
         known: impl FnOnce() -> Option<Effects>,
     ) -> Result<Effects, UnknownThunk> {
-        if let Some(effects) = journal.recall(at, transaction) {
+        if let Some(effects) = self.recall((at, transaction), journal) {
             return Ok(effects);
         }
-        let effects = known().map_or_else(|| self.registry().evaluate(transaction, at, view), Ok)?;
+        let run = || self.registry().evaluate(transaction, at, view);
+        let effects = match self.registry().foreign(transaction) {
+            None => known().map_or_else(run, Ok)?,
+            Some(build) if journal.stands_in(at, build) => run().unwrap_or_else(|_| Effects::void()),
+            Some(build) => {
+                return Err(UnknownThunk {
+                    thunk: build.declared(0),
+                    versions: Vec::new(),
+                });
+            }
+        };
         if self.versions.failure().is_none() {
             journal.note(at, transaction, &effects);
         }
         Ok(effects)
+    }
+
+    /// The effects of a record that is void, or whose result is in the journal.
+    pub(crate) fn recall(&self, (at, transaction): (Timestamp, &Transaction), journal: &Journal) -> Option<Effects> {
+        match self.is_void(transaction) || Build::of(transaction).is_some_and(|build| journal.is_voided(at, build)) {
+            true => Some(Effects::void()),
+            false => journal.recall(at, transaction),
+        }
+    }
+
+    fn is_void(&self, transaction: &Transaction) -> bool {
+        is_void(transaction, self.active.as_ref().map(|active| active.build))
+    }
+
+    /// The other build for whose result a record has to wait, if its thunk is to run.
+    pub(crate) fn awaited(&self, (at, transaction): (Timestamp, &Transaction), journal: &Journal) -> Option<Build> {
+        let build = self.registry().foreign(transaction)?;
+        (self.recall((at, transaction), journal).is_none() && !journal.stands_in(at, build)).then_some(build)
     }
 
     /// Returns the result of a record whose thunk need not run. An id that is too old is refused,
@@ -478,8 +516,10 @@ impl<V: Versions> SerialExecutor<V> {
             ended.content == content_of(&ThunkId::of::<Guarded>(), &Value::default())
                 && Wrapped::of(&transaction.thunk, &transaction.arguments).is_some_and(|wrapped| wrapped.yields())
         };
-        match ended.content.may_be(content) || was_guarded() {
+        // The first record of the id may have come before the first switch.
+        match ended.content.may_be(content) || ended.content == content_of_record(transaction) || was_guarded() {
             true => settled(ended.effective, ended.outcome),
+            false if self.is_void(transaction) => settled(at, Effects::void().outcome),
             false => settled(at, Outcome::Aborted(Abort::IdTaken { first: ended.effective })),
         }
     }
@@ -523,7 +563,19 @@ impl<V: Versions> SerialExecutor<V> {
 
 /// The thunk that a transaction needs and that is not registered.
 pub fn lacking(registry: &Registry, transaction: &Transaction) -> Option<ThunkId> {
-    required(transaction).find(|thunk| !Resolve::is(thunk) && !registry.contains(thunk))
+    let lacking = required(transaction).find(|thunk| !Resolve::is(thunk) && !registry.contains(thunk));
+    lacking.filter(|_| registry.foreign(transaction).is_none())
+}
+
+fn content_of_record(
+    Transaction {
+        thunk,
+        arguments,
+        footprint,
+        ..
+    }: &Transaction,
+) -> Content {
+    Marked::of(footprint).map_or_else(|| content_of(thunk, arguments), |mark| mark.content)
 }
 
 /// The content of a transaction, to recognise it under its id. All last stages of a staged

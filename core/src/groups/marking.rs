@@ -8,6 +8,7 @@ use super::planted::GroupBug;
 use super::set::GroupSet;
 use crate::id::{GroupId, TransactionId};
 use crate::key::Key;
+use crate::thunk::build::Marked;
 use crate::thunk::marks::{Mark, is_copied};
 use crate::thunk::{Collect, Guarded, Level, Order, Registry, Reservations, Thunk, Wrapped};
 use crate::transaction::{Footprint, Transaction};
@@ -50,12 +51,13 @@ impl Layout {
             id, thunk, footprint, ..
         } = transaction;
         let is_for_all = |key: &Key| is_copied(key) || Level::is_under(key);
-        let is_plain =
-            footprint.reads.last().is_none_or(|key| !key.is_system()) && !footprint.writes.iter().any(is_for_all);
+        let is_plain = footprint.unmarked_reads().last().is_none_or(|key| !key.is_system())
+            && !footprint.writes.iter().any(is_for_all);
         let is_guarded = Guarded::is(thunk);
         if wrapped.is_none() && is_plain && !is_guarded && !Order::is_given_by(thunk) {
             return false;
         }
+        let build = Marked::take(footprint);
         let mut marked = std::mem::take(footprint);
         if let Some(wrapped) = wrapped.as_ref().filter(|wrapped| wrapped.group().is_some()) {
             marked = wrapped.with_guards(Footprint::new());
@@ -87,6 +89,7 @@ impl Layout {
             marks.push(Mark::Everywhere);
         }
         *footprint = marked.read_all(marks.into_iter().map(Mark::key));
+        build.inspect(|build| build.put(footprint));
         true
     }
 

@@ -30,7 +30,8 @@ impl Route {
                 home: GroupId::FIRST,
             };
         }
-        let Footprint { reads, ranges, writes } = &transaction.footprint;
+        let (Footprint { ranges, writes, .. }, reads) =
+            (&transaction.footprint, transaction.footprint.unmarked_reads());
         let (mut home, mut evaluators) = (None, GroupSet::default());
         for mark in Mark::among(reads) {
             match mark {

@@ -18,6 +18,8 @@ use super::config::Profile;
 use super::message::{Declaration, Declared};
 use crate::id::{Epoch, NodeId};
 use crate::limits::DECLARED_BYTES_MAX;
+use crate::thunk::build::Build;
+use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::time::{Hlc, Monotonic};
 use crate::transaction::ThunkId;
 
@@ -40,6 +42,8 @@ pub(crate) struct Declarations {
     known: BTreeMap<NodeId, Declaration>,
     /// Thunks that all of these have, ascending. A transaction of one needs no look at each node.
     common: Vec<ThunkId>,
+    /// The build of each node that has declared one, and how many switches it has applied.
+    builds: BTreeMap<NodeId, (Build, u32)>,
     peers: BTreeMap<NodeId, Told>,
 }
 
@@ -76,16 +80,38 @@ impl Declarations {
             blocked: None,
             known: BTreeMap::new(),
             common: Vec::new(),
+            builds: BTreeMap::new(),
             peers: BTreeMap::new(),
         }
     }
 
     /// Notes that this node has these thunks from now on, ascending.
     pub(crate) fn declare(&mut self, thunks: Vec<ThunkId>) {
+        self.note_build(self.own, &thunks);
         let declared = self.known.get(&self.own).map(|declaration| &declaration.thunks);
         if self.unstamped.is_some() || declared != Some(&thunks) {
             self.unstamped = Some(thunks);
         }
+    }
+
+    fn note_build(&mut self, node: NodeId, thunks: &[ThunkId]) {
+        self.builds.remove(&node);
+        self.builds
+            .extend(thunks.iter().find_map(Build::of_declared).map(|build| (node, build)));
+    }
+
+    pub(crate) fn build_of(&self, node: NodeId) -> Option<(Build, u32)> {
+        self.builds.get(&node).copied()
+    }
+
+    /// Whether a node takes the results of a record of this build from others.
+    pub(crate) fn follows(&self, node: NodeId, build: Option<Build>) -> bool {
+        build.is_some_and(|build| self.build_of(node).is_some_and(|(own, _)| own != build))
+    }
+
+    /// The same for this node.
+    pub(crate) fn is_foreign(&self, build: Option<Build>) -> bool {
+        self.follows(self.own, build)
     }
 
     /// Whether this node has declared `thunk`, or is about to.
@@ -131,6 +157,7 @@ impl Declarations {
 
     /// Keeps a newer declaration of a node, and returns the one before.
     fn keep(&mut self, declaration: Declaration) -> Option<Declaration> {
+        self.note_build(declaration.node, &declaration.thunks);
         self.common.clone_from(&declaration.thunks);
         let before = self.known.insert(declaration.node, declaration);
         for known in self.known.values() {
@@ -271,7 +298,12 @@ impl Declarations {
             next.is_some_and(|next| next.name == thunk.name)
         };
         let is_of_all = |thunk: &ThunkId| members.iter().all(|member| self.is_declared_by(*member, thunk));
-        let own = self.known.get(&self.own)?.thunks.iter();
+        // A learner of another build follows, whatever its tables are like.
+        let has_switched = self.build_of(self.own).is_some_and(|(_, switches)| switches > 0);
+        let counts = |thunk: &&ThunkId| {
+            Build::of_declared(thunk).is_none() && !(has_switched && thunk.name.starts_with(MAINTENANCE_PREFIX))
+        };
+        let own = self.known.get(&self.own)?.thunks.iter().filter(counts);
         let stopping = blocked.iter().filter(|thunk| !self.is_declared_by(learner, thunk));
         stopping
             .chain(own.filter(|thunk| !is_covered(thunk) && is_of_all(thunk)))
@@ -288,6 +320,7 @@ impl Declarations {
     pub(crate) fn retain(&mut self, is_kept: impl Fn(NodeId) -> bool) {
         let own = self.own;
         self.known.retain(|node, _| *node == own || is_kept(*node));
+        self.builds.retain(|node, _| *node == own || is_kept(*node));
         self.peers.retain(|node, _| is_kept(*node));
     }
 

@@ -57,6 +57,8 @@ pub(crate) struct Evaluation {
     records_out: usize,
     /// Whether a batch may wait for other groups. Then nothing waits for its end.
     overlaps: bool,
+    /// Whether the batches that are out wait for a result that no journal has.
+    is_stuck: bool,
 }
 
 /// A batch that is out.
@@ -92,6 +94,7 @@ impl Evaluation {
             journalled: Arc::default(),
             records_out: 0,
             overlaps: false,
+            is_stuck: false,
         }
     }
 
@@ -153,6 +156,11 @@ impl Evaluation {
     /// Hands out batches and snapshots from now on, whether or not a batch is out.
     pub(crate) fn overlap(&mut self) {
         self.overlaps = true;
+    }
+
+    /// Lets the next snapshot replace the batches that are out.
+    pub(crate) fn on_stuck(&mut self) {
+        self.is_stuck = true;
     }
 
     /// Whether the executor is being given another replica's state.
@@ -273,7 +281,7 @@ impl Evaluation {
     /// Stops handing out batches until [`Evaluation::on_restored`], unless it has to wait for a
     /// batch. Returns whether it has stopped.
     pub(crate) fn begin_restoring(&mut self) -> bool {
-        let is_idle = self.out.is_empty() || self.overlaps;
+        let is_idle = self.out.is_empty() || self.overlaps || self.is_stuck;
         if is_idle {
             self.state = State::Restoring;
         }

@@ -230,7 +230,7 @@ fn validate_declared(declared: &Declared) -> Result<(), InvalidMessage> {
 /// Returns the size of all keys in the footprint, in bytes.
 fn validate_footprint(hlc: Hlc, footprint: &Footprint) -> Result<usize, InvalidMessage> {
     let Footprint { reads, ranges, writes } = footprint;
-    let keys = reads.len() + ranges.len() + writes.len();
+    let keys = footprint.unmarked_reads().len() + ranges.len() + writes.len();
     at_most("keys and ranges of a footprint", keys, limits::FOOTPRINT_KEYS_MAX)?;
     for (list, place) in [
         ("reads", first_not_above(reads, |key| key)),
@@ -242,7 +242,8 @@ fn validate_footprint(hlc: Hlc, footprint: &Footprint) -> Result<usize, InvalidM
         }
     }
     let ends = ranges.iter().filter_map(KeyRange::end);
-    let keys = reads
+    let keys = footprint
+        .unmarked_reads()
         .iter()
         .chain(writes)
         .chain(ranges.iter().map(KeyRange::start))

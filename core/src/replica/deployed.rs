@@ -25,7 +25,7 @@ const FILE: (&str, [u8; 8]) = ("code", *b"thunks01");
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Deployed {
     /// Tells builds of the program apart. A hash of a thunk does not cover the functions it calls.
-    build: u64,
+    pub(crate) build: u64,
     thunks: BTreeMap<ThunkId, Option<u64>>,
 }
 
@@ -36,7 +36,11 @@ impl Deployed {
             |thunk: &&ThunkId| !thunk.name.starts_with(RESERVED_PREFIX) || thunk.name.starts_with(MAINTENANCE_PREFIX);
         let own = registry.ids().filter(is_own);
         let thunks: BTreeMap<_, _> = own.map(|thunk| (thunk.clone(), registry.body_hash(thunk))).collect();
-        let build = if thunks.is_empty() { 0 } else { build };
+        let build = if thunks.is_empty() {
+            0
+        } else {
+            registry.build().map_or(build, |own| own.bits())
+        };
         Self { build, thunks }
     }
 

@@ -140,6 +140,22 @@ impl Notes {
         }
     }
 
+    /// Lets the journal drop what is flushed. With builds, the notes first say how far results are
+    /// gone, or this replica would later deny having run those records.
+    pub(crate) fn tidy_journal(&mut self, flushed: Hlc, has_builds: bool) {
+        self.journal.clone().tidy(flushed, &mut |highest| {
+            if has_builds && highest > self.note.unjournalled_upto {
+                self.note.unjournalled_upto = highest;
+                self.write(self.note.under_way);
+            }
+        });
+    }
+
+    /// Above this bound, the journal has the result of every record that this replica has run.
+    pub(crate) fn doubtful_upto(&self) -> Hlc {
+        self.file.as_ref().map_or(Hlc::MAX, |_| self.note.unjournalled_upto)
+    }
+
     /// Makes the journal durable, because the process evaluates nothing more.
     pub(crate) fn close(&mut self) {
         self.write_journal();

@@ -119,3 +119,10 @@ pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Op
 pub(super) fn is_registered(evaluation: &Evaluation<'_>, table: &str) -> bool {
     evaluation.catalog(&TABLES.key(table)).is_some()
 }
+
+pub(super) fn is_building(evaluation: &Evaluation<'_>, table: &str, index: &str) -> bool {
+    let state = evaluation
+        .catalog(&TABLES.key(table))
+        .and_then(|stored| decode_value::<TableState>(&stored).ok());
+    state.is_some_and(|state| state.building.is_some() && state.indexes.iter().any(|known| known.name == index))
+}

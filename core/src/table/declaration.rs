@@ -72,6 +72,16 @@ impl Definition {
         Ok(self.plan(stored, Declare::default())?.pack())
     }
 
+    /// Whether no earlier type of the table can read its rows once this definition has been
+    /// applied.
+    pub(crate) fn is_one_way(&self, stored: &TableState) -> bool {
+        let schema = self
+            .plan(Some(stored.clone()), Declare::default())
+            .ok()
+            .and_then(|entry| entry.schema);
+        schema.is_some_and(|schema| schema.is_one_way)
+    }
+
     /// Like [`applied_to`](Self::applied_to), and compares the definition with the stored keys too.
     pub(super) fn declare(
         &self,

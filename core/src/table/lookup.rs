@@ -96,10 +96,17 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         Ok(rows)
     }
 
-    fn lookup(&self, evaluation: &Evaluation<'_>, entry: &Key) -> Result<Lookup, RowError> {
+    fn lookup(&self, evaluation: &Evaluation<'_>, entry: &Key) -> Result<Lookup, Abort> {
         let lookup = Lookup::new(self.name, entry);
-        lookup.check(catalog::indexes_of(evaluation, self.name))?;
-        Ok(lookup)
+        match lookup.check(catalog::indexes_of(evaluation, self.name)) {
+            Ok(()) => Ok(lookup),
+            Err(_) if evaluation.is_marked && catalog::is_building(evaluation, self.name, &lookup.index) => {
+                Err(Abort::Void {
+                    index: Some(lookup.index),
+                })
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     fn owner(&self, evaluation: &mut Evaluation<'_>, row: &Key) -> Result<Option<(K, V)>, Abort> {

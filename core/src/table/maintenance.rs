@@ -23,6 +23,8 @@ use crate::transaction::{Abort, ThunkId};
 
 /// A batch ends once it has cost so much, which is some hundred short rows.
 const BATCH_COST: u64 = 1 << 20;
+/// The same for a switch, which declares all tables in one transaction. An empty one gets ready.
+const SWITCH_COST: u64 = 32 << 10;
 
 /// Rows are read so many at a time, since each may have a megabyte.
 const ROWS_AT_ONCE: usize = 4;
@@ -49,6 +51,19 @@ impl Maintenance for Definition {
     /// A program submits it with a [`Declare`](super::declaration::Declare) or without arguments,
     /// and the next batch has `true`.
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        self.maintain(arguments, evaluation, BATCH_COST)
+    }
+
+    fn switch(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        match TABLES.get(evaluation, self.name)? {
+            Some(state) if self.is_adopted_in(&state) => Ok(()),
+            _ => self.maintain(&Value::default(), evaluation, SWITCH_COST),
+        }
+    }
+}
+
+impl Definition {
+    fn maintain(&self, arguments: &Value, evaluation: &mut Evaluation<'_>, cost: u64) -> Result<(), Abort> {
         let stored = TABLES.get(evaluation, self.name)?;
         let has_schema = stored.as_ref().and_then(Schema::of).is_some();
         let is_batch = decode_value::<bool>(arguments).is_ok();
@@ -62,7 +77,7 @@ impl Maintenance for Definition {
             stored => self.declare(evaluation, stored, decode_value(arguments).unwrap_or_default())?,
         };
         self.save_indexes(evaluation, &entry)?;
-        let mut until = evaluation.cost() + BATCH_COST;
+        let mut until = evaluation.cost() + cost;
         // A program that declares several tables may yet be refused one, so no value changes at
         // once.
         let is_rewriting = |entry: &Entry| entry.schema.as_ref().is_some_and(|schema| schema.is_rewriting);
@@ -100,9 +115,7 @@ impl Maintenance for Definition {
             false => TABLES.put(evaluation, self.name, &state),
         }
     }
-}
 
-impl Definition {
     /// Takes one step. With groups, the batch ends at a row that needs other keys than in the dry
     /// run, so a table that is written all the time is built too.
     fn advance(

@@ -30,6 +30,11 @@ pub struct Effects {
 }
 
 impl Effects {
+    /// The effects of a record that its build does not run.
+    pub(crate) fn void() -> Self {
+        Self::aborted(Abort::Void { index: None }, 0)
+    }
+
     /// The effects of a transaction that aborted after it touched `cost` bytes.
     pub(crate) fn aborted(abort: Abort, cost: u64) -> Self {
         Self {

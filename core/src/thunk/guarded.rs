@@ -8,6 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::build::Build;
 use super::cost::{Effects, Metered};
 use super::evaluation::Access;
 use super::invocation::{Invocation, Rules};
@@ -149,6 +150,7 @@ impl Guarded {
             rules: Rules::Bare,
             cost: metered.cost(),
             run: None,
+            is_marked: Build::of(transaction).is_some(),
         };
         let mut effects = registry.invoke(&invocation, &Access::Declared(&footprint), view)?;
         if let Outcome::Aborted(Abort::Undeclared { key, .. }) = &effects.outcome

@@ -1,5 +1,6 @@
 //! One evaluation of a thunk, apart from the record that it came in.
 
+use super::build::Build;
 use super::job::Run;
 use crate::id::TransactionId;
 use crate::key::Value;
@@ -32,6 +33,8 @@ pub(super) struct Invocation<'a> {
     pub(super) cost: u64,
     /// The run of a job that this is.
     pub(super) run: Option<Run>,
+    /// Whether its record names a build.
+    pub(super) is_marked: bool,
 }
 
 impl<'a> Invocation<'a> {
@@ -44,6 +47,7 @@ impl<'a> Invocation<'a> {
             rules,
             cost: 0,
             run: None,
+            is_marked: Build::of(transaction).is_some(),
         }
     }
 }

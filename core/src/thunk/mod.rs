@@ -18,6 +18,7 @@
 pub(crate) mod administer;
 #[cfg(feature = "arrow")]
 pub mod arrow;
+pub(crate) mod build;
 mod builtin;
 mod cost;
 mod evaluation;
@@ -76,6 +77,7 @@ pub use rand::{
 pub(crate) use registry::Maintenance;
 pub use registry::{FootprintError, RESERVED_PREFIX, Registry, RegistryError, ThunkList, UnknownThunk};
 pub use required::required;
+pub(crate) use required::{is_of_program, is_void};
 #[doc(hidden)]
 pub use required::{is_submitted_by_nodes, unwrapped};
 pub use reservation::{Reservation, Reservations, Reserve};
@@ -140,7 +142,7 @@ pub trait Thunk: Serialize + DeserializeOwned + 'static {
     /// [`THUNK_NAME_BYTES_MAX`](crate::limits::THUNK_NAME_BYTES_MAX) bytes, and does not begin with
     /// [`RESERVED_PREFIX`].
     const NAME: &'static str;
-    /// The version of the thunk's code. Code that behaves differently needs another version.
+    /// Tells apart thunks of one name that are registered side by side. An edit needs no new one.
     const VERSION: u32;
     /// What the thunk returns to the client.
     type Output: Serialize + DeserializeOwned;

@@ -1,5 +1,7 @@
 //! The thunks that a node knows, by name and version.
 
+mod arguments;
+mod switch;
 mod tables;
 mod wrapped;
 
@@ -13,6 +15,7 @@ use std::sync::Arc;
 use ahash::RandomState;
 use indexmap::IndexMap;
 
+use super::build::{Build, is_switch};
 use super::cost::{Effects, Metered};
 use super::evaluation::Access;
 use super::invocation::{Invocation, Rules};
@@ -27,6 +30,7 @@ use crate::key::{Key, Value};
 use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
+use arguments::Arguments;
 
 /// The prefix of the names of Plimsoll's own thunks. No other thunk may use it.
 pub const RESERVED_PREFIX: &str = "plimsoll.";
@@ -44,6 +48,7 @@ pub struct Registry {
     wraps: bool,
     /// The registered tables, whose maintenance is among the thunks.
     tables: Vec<Arc<dyn Maintenance>>,
+    build: Option<Build>,
 }
 
 /// Why a thunk was not registered.
@@ -182,25 +187,29 @@ impl Registry {
         if T::NAME.starts_with(RESERVED_PREFIX) {
             return Err(RegistryError::Reserved { name: T::NAME.into() });
         }
-        self.add::<T>()
+        self.add_with::<T>(Some(arguments::of::<T>()))
     }
 
     /// Adds a thunk, which may be one of Plimsoll's own.
     pub(super) fn add<T: Thunk>(&mut self) -> Result<&mut Self, RegistryError> {
+        self.add_with::<T>(None)
+    }
+
+    fn add_with<T: Thunk>(&mut self, arguments: Option<Box<dyn Arguments>>) -> Result<&mut Self, RegistryError> {
         if T::NAME.is_empty() || T::NAME.len() > THUNK_NAME_BYTES_MAX {
             return Err(RegistryError::Name {
                 name: T::NAME.into(),
                 bytes: T::NAME.len(),
             });
         }
-        self.add_code(ThunkId::of::<T>(), Arc::new(CodeOf::<T>(PhantomData)))
+        self.add_code(ThunkId::of::<T>(), Arc::new(CodeOf::<T>(arguments, PhantomData)))
     }
 
     fn add_code(&mut self, id: ThunkId, code: Arc<dyn Code>) -> Result<&mut Self, RegistryError> {
         if self.thunks.contains_key(&id) {
             return Err(RegistryError::Twice(id));
         }
-        if self.thunks.len() >= THUNKS_MAX {
+        if self.thunks.len() + usize::from(self.build.is_some()) >= THUNKS_MAX {
             return Err(RegistryError::TooMany);
         }
         self.wraps |= Wrapped::is(&id);
@@ -271,7 +280,7 @@ impl Registry {
 
     /// Whether `thunk` can be evaluated.
     pub fn contains(&self, thunk: &ThunkId) -> bool {
-        self.thunks.contains_key(thunk) || Skipped::is(thunk)
+        self.thunks.contains_key(thunk) || Skipped::is(thunk) || is_switch(thunk)
     }
 
     /// The footprint of `thunk` with these arguments, [in order](Footprint::in_order).
@@ -351,6 +360,9 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<Effects, UnknownThunk> {
+        if is_switch(&transaction.thunk) {
+            return Ok(self.switch(transaction, now, view));
+        }
         let rules = match Wrapped::is(&transaction.thunk) {
             true => Wrapped::rules(&transaction.arguments),
             false => Rules::Bare,
@@ -392,7 +404,10 @@ impl Registry {
             ..
         } = transaction;
         let wrapped = Wrapped::of(thunk, arguments).filter(|wrapped| !wrapped.yields());
-        let invocation = match &wrapped {
+        let mut invocation = match &wrapped {
+            None if is_switch(thunk) => {
+                return Ok(self.declare_all((transaction, now), Access::Noted(Footprint::new()), view));
+            }
             Some(wrapped) => Invocation {
                 id: wrapped.retry.map_or(transaction.id, |retry| retry.id),
                 thunk: &wrapped.thunk,
@@ -404,6 +419,7 @@ impl Registry {
             }
             None => Invocation::of(transaction, now, Rules::Bare),
         };
+        invocation.is_marked = self.build.is_some();
         let (thunk, view) = (
             invocation.thunk,
             &Live {
@@ -412,13 +428,17 @@ impl Registry {
                 rules: invocation.rules,
             },
         );
-        Ok(match self.finds_keys(thunk) {
+        let (mut effects, found) = match self.finds_keys(thunk) {
             true => evaluate_once(self.code(thunk)?, &invocation, Access::Noted(footprint.clone()), view),
             false => (
                 self.invoke(&invocation, &Access::Declared(footprint), view)?,
                 Footprint::new(),
             ),
-        })
+        };
+        if let Outcome::Aborted(abort @ Abort::Void { .. }) = &mut effects.outcome {
+            *abort = Abort::Refused(abort.to_string());
+        }
+        Ok((effects, found))
     }
 
     /// Whether this thunk [finds its keys](Thunk::FINDS_KEYS). Returns `false` if it is not
@@ -478,6 +498,17 @@ fn evaluate_once(
     access: Access<'_>,
     view: &dyn View,
 ) -> (Effects, Footprint) {
+    run_once(invocation, access, view, &|evaluation| {
+        code.evaluate(invocation.arguments, evaluation)
+    })
+}
+
+fn run_once(
+    invocation: &Invocation<'_>,
+    access: Access<'_>,
+    view: &dyn View,
+    run: &dyn Fn(&mut Evaluation<'_>) -> Result<Value, Abort>,
+) -> (Effects, Footprint) {
     let _dialect = (invocation.rules == Rules::Bare).then(|| Dialect::AnyNan.enter());
     let _inexact = (invocation.rules != Rules::Stamped).then(codec::inexactly);
     let mut evaluation = Evaluation::of(invocation, access, Metered::new(view, invocation.cost));
@@ -485,7 +516,7 @@ fn evaluate_once(
         if let Some(run) = invocation.run {
             evaluation.begin_run(run, invocation.thunk, invocation.arguments)?;
         }
-        code.evaluate(invocation.arguments, &mut evaluation)
+        run(&mut evaluation)
     };
     let result = catch(evaluate).unwrap_or_else(|message| {
         let thunk = invocation.thunk.clone();
@@ -510,6 +541,10 @@ pub(super) trait Code: Send + Sync {
     fn finds_keys(&self) -> bool;
 
     fn body_hash(&self) -> Option<u64>;
+    /// `None` for Plimsoll's own thunks.
+    fn arguments(&self) -> Option<&dyn Arguments> {
+        None
+    }
     /// Decodes arguments, and encodes them in the dialect of this thread.
     fn encoded_again(&self, arguments: &Value) -> Option<Value>;
     fn footprint(&self, arguments: &Value) -> Result<Footprint, DecodeError>;
@@ -523,7 +558,7 @@ pub(super) trait Code: Send + Sync {
 }
 
 /// Stands for the code of `T`, and holds no value of it.
-struct CodeOf<T>(PhantomData<fn() -> T>);
+struct CodeOf<T>(Option<Box<dyn Arguments>>, PhantomData<fn() -> T>);
 
 impl<T: Thunk> Code for CodeOf<T> {
     fn finds_keys(&self) -> bool {
@@ -532,6 +567,10 @@ impl<T: Thunk> Code for CodeOf<T> {
 
     fn body_hash(&self) -> Option<u64> {
         T::BODY_HASH
+    }
+
+    fn arguments(&self) -> Option<&dyn Arguments> {
+        self.0.as_deref()
     }
 
     fn encoded_again(&self, arguments: &Value) -> Option<Value> {
@@ -545,8 +584,8 @@ impl<T: Thunk> Code for CodeOf<T> {
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort> {
         let thunk =
             codec::decode_value::<T>(arguments).map_err(|error| Abort::Malformed(format!("arguments: {error}")))?;
-        let output = thunk.evaluate(evaluation)?;
-        let output = codec::encode_value_within(&output, OUTPUT_BYTES_MAX).map_err(|error| match error {
+        let typed = thunk.evaluate(evaluation)?;
+        let output = codec::encode_value_within(&typed, OUTPUT_BYTES_MAX).map_err(|error| match error {
             EncodeError::Oversized { bytes, limit } => Abort::TooLarge {
                 what: "the output".into(),
                 bytes: bytes as u64,
@@ -555,7 +594,12 @@ impl<T: Thunk> Code for CodeOf<T> {
             error => Abort::Malformed(format!("output: {error}")),
         })?;
         evaluation.charge(output.as_bytes().len())?;
-        Ok(output)
+        // Its caller may run another build.
+        let is_named = evaluation.is_marked && codec::is_exact() && self.0.is_some() && !output.as_bytes().is_empty();
+        Ok(is_named
+            .then(|| codec::call::output_by_name(&typed))
+            .flatten()
+            .unwrap_or(output))
     }
 
     fn arguments_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {
@@ -564,7 +608,7 @@ impl<T: Thunk> Code for CodeOf<T> {
     }
 
     fn output_into(&self, output: &Value, into: &mut dyn erased_serde::Serializer) -> Result<(), String> {
-        let output: T::Output = codec::decode_value(output).map_err(|error| error.to_string())?;
+        let output: T::Output = codec::call::decode_output(output).map_err(|error| error.to_string())?;
         erased_serde::Serialize::erased_serialize(&output, into).map_err(|error| error.to_string())
     }
 

@@ -1,5 +1,8 @@
 //! The code that a transaction needs on the nodes that evaluate it.
 
+use super::build::{Build, is_switch};
+use super::job::MAINTENANCE_PREFIX;
+use super::registry::RESERVED_PREFIX;
 use super::{Collect, Guarded, RunFailed, Wrapped};
 use crate::key::Value;
 use crate::transaction::{ThunkId, Transaction};
@@ -31,7 +34,9 @@ pub fn unwrapped(thunk: &ThunkId, arguments: &Value) -> (ThunkId, Value) {
 pub fn is_submitted_by_nodes(transaction: &Transaction) -> bool {
     let wrapped = Wrapped::of(&transaction.thunk, &transaction.arguments);
     let own = [ThunkId::of::<RunFailed>(), ThunkId::of::<Collect>()];
-    wrapped.is_some_and(|wrapped| wrapped.keys.run().is_some()) || own.contains(&transaction.submitted_thunk())
+    wrapped.is_some_and(|wrapped| wrapped.keys.run().is_some())
+        || is_switch(&transaction.thunk)
+        || own.contains(&transaction.submitted_thunk())
 }
 
 impl Transaction {
@@ -39,6 +44,20 @@ impl Transaction {
     pub fn submitted_thunk(&self) -> ThunkId {
         Wrapped::plain_thunk(&self.thunk, &self.arguments).unwrap_or_else(|| unwrapped(&self.thunk, &self.arguments).0)
     }
+}
+
+/// Whether a transaction runs code of the program, which may differ among its builds.
+pub(crate) fn is_of_program(transaction: &Transaction) -> bool {
+    let name = transaction.submitted_thunk().name;
+    !name.starts_with(RESERVED_PREFIX) || name.starts_with(MAINTENANCE_PREFIX)
+}
+
+/// Whether a record is a call that the active build has not admitted.
+pub(crate) fn is_void(transaction: &Transaction, active: Option<Build>) -> bool {
+    active.is_some_and(|active| match Build::of(transaction) {
+        Some(build) => build != active && !is_switch(&transaction.thunk),
+        None => is_of_program(transaction),
+    })
 }
 
 #[cfg(test)]

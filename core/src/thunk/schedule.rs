@@ -97,7 +97,10 @@ impl Evaluation<'_> {
     /// Takes a run off the schedule, before its thunk is evaluated, which may then cancel the next
     /// one. Fails with [`Abort::Stale`] unless this very call is due.
     pub(super) fn begin_run(&mut self, run: Run, thunk: &ThunkId, arguments: &Value) -> Result<(), Abort> {
-        let is_called = |job: &Job| job.thunk() == *thunk && job.arguments == *arguments;
+        // A job of 0.2.0 has its arguments by position, and its run has them as the build does.
+        let is_marked = self.is_marked;
+        let is_arranged = |job: &Job| is_marked && codec::Annexed::of(job.arguments.as_bytes()).is_none();
+        let is_called = |job: &Job| job.thunk() == *thunk && (job.arguments == *arguments || is_arranged(job));
         let Some(job) = self.due_job(run)?.filter(is_called) else {
             let (at, keys) = (run.due, vec![run.id.job_key()]);
             return Err(Abort::Stale { at, keys });

@@ -3,6 +3,7 @@
 //! A logged record evaluates alike in every release, and clients do not know the level. So the
 //! coordinator writes the rules into the record before it is logged.
 
+use super::build::is_switch;
 use super::{DeleteRange, DeleteRanges, Level, Refuse, Thunk, Wrapped, marks};
 use crate::codec::{decode_value, encode_value};
 use crate::key::KeyRange;
@@ -14,7 +15,7 @@ pub fn stamp(transaction: &mut Transaction, level: Level) {
     if Wrapped::is(&transaction.thunk) {
         return Wrapped::stamp(&mut transaction.arguments, level >= Level::SCHEMAS);
     }
-    if level < Level::SCHEMAS {
+    if level < Level::SCHEMAS || is_switch(&transaction.thunk) {
         return;
     }
     if let Some(key) = transaction.footprint.writes.iter().find(|key| marks::is_protected(key)) {

@@ -16,6 +16,7 @@
  *   round_trip_ms: Record<number, number>, clock_ahead_ms: number | null,
  *   watermark_behind_ms: number, evaluated_behind_ms: number,
  *   version?: { release: string, commit: string, level: number },
+ *   build?: { id: string, active: string | null, warning: string | null },
  *   disk?: { free_bytes: number | null, low: boolean },
  *   memory_bytes: number | null, memory_budget_bytes?: number,
  *   evaluated_total: number, refused_total: number, latencies: Record<Timing, number[]>,
@@ -190,6 +191,9 @@ function* problems(cluster) {
   if (cluster.restoring) {
     yield ["bad", "A restore has not finished. If `plimsoll restore` has stopped, run it again."];
   }
+  for (const warning of new Set(live.flatMap((node) => node.build?.warning ?? []))) {
+    yield ["warn", `Builds: ${warning}.`];
+  }
   for (const thunk of new Set(live.flatMap((node) => node.edited ?? []))) {
     yield ["warn", `The code of ${thunk} differs between nodes. Deploy one build to all of them.`];
   }
@@ -236,6 +240,8 @@ function memberRow(node) {
   };
   const { version, clock_ahead_ms: clock } = node;
   const build = `${version?.release} ${version?.commit}`.trim();
+  const { id, active } = node.build ?? {};
+  const program = active ? `, build ${id} (${id === active ? "active" : `follows ${active}`})` : "";
   const role = node.members.includes(node.node) ? "member" : "not a member";
   return make(
     "tr",
@@ -243,7 +249,7 @@ function memberRow(node) {
     name,
     cell(node.state === "sound" ? "healthy" : node.state, toneOf(node)),
     cell(node.coordinators.includes(node.node) ? "coordinator" : role),
-    cell(version ? `${build}, level ${version.level}` : "0.1.0"),
+    cell(version ? `${build}, level ${version.level}${program}` : "0.1.0"),
     lag(node.watermark_behind_ms),
     lag(node.evaluated_behind_ms),
     clock === null

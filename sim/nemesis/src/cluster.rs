@@ -5,6 +5,7 @@
 //! log. A seat is the place of one node; when its node is replaced, another node on another machine
 //! has it. How a cluster begins is the affair of [`Cluster::begin`] and `Cluster::arguments` alone.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -105,6 +106,8 @@ struct Places {
     /// The newest numbers. None is ever used again.
     last_node: u32,
     last_host: Host,
+    /// The nodes that start as the second build.
+    deployed: BTreeSet<u32>,
 }
 
 /// What a cluster is made of.
@@ -160,6 +163,7 @@ impl Cluster {
                 residents: Vec::new(),
                 last_node: nodes,
                 last_host: 0,
+                deployed: BTreeSet::new(),
             }),
             processes: (0..nodes).map(|_| SlowMutex::default()).collect(),
         };
@@ -201,7 +205,12 @@ impl Cluster {
         ];
         arguments.extend(self.arguments(resident));
         arguments.extend_from_slice(&self.serve);
-        let mut variables = Vec::new();
+        let mut variables = Vec::from_iter(
+            self.places()
+                .deployed
+                .contains(&node)
+                .then(|| ("PLIMSOLL_BUILD_NAME", "second".into())),
+        );
         if let Some((shim, library)) = &self.shim {
             variables.push(("LD_PRELOAD", library.clone()));
             variables.extend(
@@ -240,6 +249,14 @@ impl Cluster {
     /// The process of a seat. Others wait for it until this is dropped.
     pub(crate) async fn process(&self, seat: usize) -> SlowGuard<'_, Option<Process>> {
         self.processes[seat].lock().await
+    }
+
+    /// Lets a node start as the other of two builds from now on.
+    pub(crate) fn deploy(&self, node: u32) {
+        let deployed = &mut self.places().deployed;
+        if !deployed.remove(&node) {
+            deployed.insert(node);
+        }
     }
 
     /// How many seats there are.

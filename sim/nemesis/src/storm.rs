@@ -142,6 +142,10 @@ impl Storm {
             }
             _ => process.kill().await?,
         }
+        // Groups must be deployed zone by zone, and faults come in any order.
+        if self.groups == 1 {
+            self.cluster.deploy(resident.node);
+        }
         if let Harm::Boot { by_ms, dies } = fault.harm {
             self.cluster.set_clock(resident.host, by_ms)?;
             // It may wait until its clock is right before it serves.

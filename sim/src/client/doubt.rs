@@ -165,6 +165,10 @@ impl Fleet {
         let open = self.open_of(client);
         open.attempts += 1;
         let turns = open.attempts;
+        if open.pursuit == Some(Pursuit::Retry) && turns > self.retries_max {
+            let resolver = self.slots[client].transaction_id(self.settings.wall_start_us + now_us);
+            self.open_of(client).pursuit = Some(Pursuit::Resolve(resolver));
+        }
         let node = self.node_after(client, turns);
         self.send_again(client, node, actions);
         let wait_us = match self.open_of(client).pursuit {

@@ -169,6 +169,8 @@ pub struct Fleet {
     free: Vec<Vec<usize>>,
     next_process: u64,
     next_call: u64,
+    /// After so many retries a client resolves its transaction, which no active build may take.
+    pub(crate) retries_max: usize,
     /// Calls without an answer.
     open: usize,
     /// Requests under way whose calls are over.
@@ -209,6 +211,7 @@ impl Fleet {
             free: vec![Vec::new(); regions],
             next_process: 0,
             next_call: 0,
+            retries_max: usize::MAX,
             open: 0,
             echoes: BTreeMap::new(),
             phase: Phase::Load,

@@ -8,6 +8,7 @@ use plimsoll::codec;
 use plimsoll::key::Value;
 use plimsoll::table::Definition;
 use plimsoll::thunk::{Registry, Thunk, Wrapped, unwrapped};
+use plimsoll::transaction::Outcome;
 use plimsoll::transaction::ThunkId;
 
 use super::words::{Tables, in_words};
@@ -97,11 +98,11 @@ fn told<T: Thunk>(arguments: &Value) -> Result<String, String> {
 }
 
 fn told_output<T: Thunk>(output: &Value) -> Result<String, String> {
-    let decoded: T::Output = codec::decode_value(output).map_err(|error| {
+    let decoded = plimsoll::client::output::<T>(&Outcome::Committed(output.clone())).map_err(|error| {
         format!(
             "the output of thunk {} could not be decoded: {error}",
             ThunkId::of::<T>()
         )
     })?;
-    Ok(in_words(&decoded, output))
+    Ok(in_words(&decoded.expect("it has committed"), output))
 }

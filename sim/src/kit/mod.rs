@@ -93,6 +93,8 @@ pub struct Kit {
     clients: usize,
     load_s: f64,
     kinds: Kinds,
+    /// Those of the build that is deployed.
+    next: Option<Kinds>,
     setup: Vec<Drawn>,
     sources: Rc<Vec<Source>>,
     staging: Staging,
@@ -122,6 +124,7 @@ impl Kit {
             clients: 6,
             load_s: 6.0,
             kinds: Kinds::default(),
+            next: None,
             setup: Vec::new(),
             sources: Rc::new(Vec::new()),
             staging: Staging::default(),
@@ -339,6 +342,25 @@ impl Kit {
         self.asking(weight, Draw::stages(draw))
     }
 
+    /// Rehearses a deploy. The nodes begin with this kit's program, and go to that of `next` and back
+    /// for as long as the load lasts: one by one or all at once, shut down or killed. Clients of both
+    /// programs call all the time, and the test fails if a switch is refused.
+    ///
+    /// The thunks, registered tables, workloads and rules of `next` count, and nothing else of it.
+    /// The load lasts 16 s, unless [`Kit::seconds`] is called after this.
+    #[must_use]
+    pub fn deploying(mut self, next: Self) -> Self {
+        let (own, theirs) = Rc::get_mut(&mut self.sources)
+            .zip(Rc::into_inner(next.sources))
+            .expect("nobody else holds the sources before a run");
+        own.extend(theirs.into_iter().map(|source| Source { build: 1, ..source }));
+        self.invariants.extend(next.invariants);
+        self.at_end.extend(next.at_end);
+        self.sometimes.extend(next.sometimes);
+        (self.next, self.load_s) = (Some(next.kinds), self.load_s.max(16.0));
+        self
+    }
+
     /// Sets the options of staged transactions. A transaction that is stale in all of its runs
     /// counts as aborted.
     #[must_use]
@@ -351,7 +373,7 @@ impl Kit {
         assert!(weight > 0, "a workload of weight 0 is never asked");
         let weight = u64::from(weight);
         let sources = Rc::get_mut(&mut self.sources).expect("nobody else holds the sources before a run");
-        sources.push(Source { weight, draw });
+        sources.push(Source { weight, draw, build: 0 });
         self
     }
 
@@ -531,6 +553,10 @@ impl Kit {
         let mut scenario = scenario.unwrap_or_else(|error| panic!("the kit cannot be run: {error}"));
         scenario.world.groups.clone_from(&self.groups);
         scenario.faults = self.faults.clone();
+        if self.next.is_some() {
+            // Handles find the nodes of the active build.
+            scenario.world.client = crate::scenario::ClientKind::Library;
+        }
         scenario.swarm.clone_from(&self.swarm);
         for adjust in &self.adjust {
             adjust(&mut scenario);

@@ -99,6 +99,11 @@ impl Prepared {
         });
     }
 
+    /// Lets the first switch declare the tables before the set-up.
+    pub(super) fn await_switch(&mut self) {
+        self.due_us = PATIENCE_US;
+    }
+
     fn is_preparing(&self) -> bool {
         !self.waiting.is_empty() && self.refused.is_none()
     }
@@ -148,6 +153,12 @@ impl Prepared {
 
 impl Clients for Prepared {
     fn start(&mut self, actions: &mut Vec<Action>) {
+        if self.is_preparing() && self.due_us > 0 {
+            return actions.push(Action::WakeAt {
+                client: STEWARD,
+                time_us: self.due_us,
+            });
+        }
         self.noting(actions, |prepared, actions| prepared.go_on(0, actions));
     }
 

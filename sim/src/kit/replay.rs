@@ -13,6 +13,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use plimsoll::client::admit;
 use plimsoll::groups::{GroupId, Layout, Route};
@@ -21,7 +22,9 @@ use plimsoll::key::{Key, Value};
 use plimsoll::limits::OUTCOME_WINDOW;
 use plimsoll::thunk::{Effects, Registry, View as _, unwrapped};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll::transaction::Transaction;
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
+use plimsoll_core::internal::builds::{self, Build};
 use plimsoll_core::internal::{is_expired_row, stamp};
 use plimsoll_workload::check::ReplicaTrace;
 
@@ -72,7 +75,8 @@ pub(super) struct Changed {
 
 /// What is replayed, and with which thunks.
 pub(super) struct Replay<'a> {
-    pub(super) registry: &'a Registry,
+    /// One for each build.
+    pub(super) registries: &'a [Arc<Registry>],
     pub(super) kinds: &'a Kinds,
     pub(super) seen: &'a Seen,
     pub(super) replicas: &'a [ReplicaTrace],
@@ -156,13 +160,29 @@ impl Replay<'_> {
     }
 
     /// The group whose replicas tell of a transaction; `None` without groups.
-    fn home(&self, id: TransactionId) -> Option<GroupId> {
+    fn home(&self, at: Timestamp, id: TransactionId) -> Option<GroupId> {
         let (layout, Submitted::Thunk { thunk, arguments }) = (self.layout?, self.seen.submitted.get(&id)?) else {
             return Some(GroupId::FIRST);
         };
-        let mut transaction = admit(self.registry, id, thunk.clone(), arguments.clone()).ok()?;
-        layout.mark(&mut transaction);
+        let transaction = self.admitted((at, id), thunk, arguments).ok()?;
         Some(Route::of(&transaction, layout.map()).home)
+    }
+
+    /// The transaction as its coordinator has logged it.
+    fn admitted(
+        &self,
+        (at, id): (Timestamp, TransactionId),
+        thunk: &ThunkId,
+        arguments: &Value,
+    ) -> Result<Transaction, String> {
+        if let Some(noted) = self.seen.records.get(&at) {
+            return Ok(noted.clone());
+        }
+        let mut transaction =
+            admit(&self.registries[0], id, thunk.clone(), arguments.clone()).map_err(|error| error.to_string())?;
+        stamp(&mut transaction, plimsoll::thunk::Level::CURRENT);
+        self.layout.inspect(|layout| _ = layout.mark(&mut transaction));
+        Ok(transaction)
     }
 
     fn unplaced(&self, records: &BTreeMap<Timestamp, TransactionId>) -> usize {
@@ -183,7 +203,7 @@ impl Replay<'_> {
             for (id, reply) in &self.seen.replies {
                 let Reply::Committed { at, .. } = reply else { continue };
                 let is_there =
-                    evaluated.get(at) == Some(id) || self.home(*id).is_some_and(|home| home != replica.group);
+                    evaluated.get(at) == Some(id) || self.home(*at, *id).is_some_and(|home| home != replica.group);
                 if at.hlc > replica.start && at.hlc <= replica.end && !is_there && misplaced.len() < NAMED_MAX {
                     misplaced.push(format!(
                         "a client was told that {} took effect, but {} evaluated {} at that timestamp",
@@ -214,13 +234,17 @@ impl Replay<'_> {
                 return;
             }
             Some(Submitted::Thunk { thunk, arguments }) => {
-                let admitted = admit(self.registry, id, thunk.clone(), arguments.clone());
-                let evaluated = admitted.map_err(|error| error.to_string()).and_then(|mut transaction| {
-                    stamp(&mut transaction, plimsoll::thunk::Level::CURRENT);
-                    if let Some(layout) = self.layout {
-                        layout.mark(&mut transaction);
+                let evaluated = self.admitted((at, id), thunk, arguments).and_then(|transaction| {
+                    let build = Build::of(&transaction);
+                    let is_call = !transaction.footprint.may_write(&builds::Active::key());
+                    if build.is_some() && is_call && build != builds::active_in(replayed).map(|active| active.build) {
+                        return Err("its build was not active (R-1)".to_owned());
                     }
-                    let evaluated = self.registry.evaluate(
+                    let registry = self
+                        .registries
+                        .iter()
+                        .find(|registry| builds::build_of(registry) == build);
+                    let evaluated = registry.unwrap_or(&self.registries[0]).evaluate(
                         &transaction,
                         at,
                         &Watched {

@@ -21,6 +21,7 @@ use super::memory::Memory;
 use super::seen::{Seen, Sight, Submitted, entries_of, everything};
 use super::timetable::Departure;
 use crate::client::{Ask, Ending, Event, Next, Noted, Reply, Script, Scripts, StagedScript, Turn, new_id};
+use plimsoll_core::internal::builds::{Called, build_of};
 
 /// How long a client rests that has nothing to submit, in microseconds.
 const REST_US: u64 = 50_000;
@@ -56,6 +57,8 @@ impl Drawn {
 pub(super) struct Source {
     pub(super) weight: u64,
     pub(super) draw: Draw,
+    /// The build whose clients these are.
+    pub(super) build: usize,
 }
 
 /// Draws a transaction for a client with this memory, if there is one for it.
@@ -76,6 +79,18 @@ pub(super) enum Draw {
 pub(super) struct Setting {
     pub(super) registry: Arc<Registry>,
     pub(super) staging: Staging,
+    pub(super) kinds: Kinds,
+}
+
+impl Setting {
+    /// Gives arguments their names, as a handle does for a node of another build.
+    pub(super) fn name(&self, thunk: &ThunkId, arguments: &mut Value) {
+        if build_of(&self.registry).is_some()
+            && let Some(named) = Called(&self.registry, thunk, arguments).by_name()
+        {
+            *arguments = named;
+        }
+    }
 }
 
 impl Draw {
@@ -98,9 +113,9 @@ impl Draw {
 /// The clients' scripts.
 pub(super) struct KitScripts {
     pub(super) sources: Rc<Vec<Source>>,
-    pub(super) kinds: Rc<Kinds>,
+
     pub(super) seen: Rc<RefCell<Seen>>,
-    pub(super) setting: Setting,
+    pub(super) builds: Vec<Rc<Setting>>,
     /// The only transactions that are still to begin; `None` if clients draw freely.
     pub(super) timetable: Option<Vec<Departure>>,
 }
@@ -124,27 +139,32 @@ impl KitScripts {
             source,
             random: random.clone(),
         };
-        let script = self.script(&self.sources[source].draw, client, random)?;
+        let script = self.script(&self.sources[source], client, random)?;
         self.seen.borrow_mut().departures.push(departure);
         Some(script)
     }
 
-    fn script(&self, draw: &Draw, client: usize, random: &mut Stream) -> Option<Box<dyn Script>> {
-        let (kinds, seen) = (Rc::clone(&self.kinds), Rc::clone(&self.seen));
+    fn script(
+        &self,
+        Source { draw, build, .. }: &Source,
+        client: usize,
+        random: &mut Stream,
+    ) -> Option<Box<dyn Script>> {
+        let (setting, seen) = (Rc::clone(&self.builds[*build]), Rc::clone(&self.seen));
         let stages = match draw {
             Draw::Thunk(draw) => {
                 let drawn = draw(random, &Memory::new(&self.seen.borrow(), client))?;
                 if !drawn.finds_keys {
-                    let drawn = drawn.wrapped(&self.setting.registry);
-                    return Some(Box::new(Submission { drawn, kinds, seen }));
+                    let drawn = drawn.wrapped(&setting.registry);
+                    return Some(Box::new(Submission { drawn, setting, seen }));
                 }
-                let (id, staging) = (new_id(random), self.setting.staging.clone());
-                let (registry, called) = (&self.setting.registry, (drawn.thunk, drawn.arguments));
+                let (id, staging) = (new_id(random), setting.staging.clone());
+                let (registry, called) = (&setting.registry, (drawn.thunk, drawn.arguments));
                 StagedScript::alone(drawn.name, registry, id, staging, called)
             }
-            Draw::Stages(draw) => draw(random, &self.setting),
+            Draw::Stages(draw) => draw(random, &setting),
         };
-        Some(Box::new(InStages { stages, kinds, seen }))
+        Some(Box::new(InStages { stages, setting, seen }))
     }
 }
 
@@ -195,7 +215,7 @@ pub(super) const FINAL_READ: &str = "the strict read at the end";
 /// One transaction of the user.
 struct Submission {
     drawn: Drawn,
-    kinds: Rc<Kinds>,
+    setting: Rc<Setting>,
     seen: Rc<RefCell<Seen>>,
 }
 
@@ -217,14 +237,17 @@ impl Script for Submission {
     fn next(&mut self, event: Event) -> Result<Next, String> {
         let (id, reply) = match event {
             Event::Begin => {
-                let Drawn { thunk, arguments, .. } = self.drawn.clone();
+                let Drawn {
+                    thunk, mut arguments, ..
+                } = self.drawn.clone();
+                self.setting.name(&thunk, &mut arguments);
                 return Ok(Next::Ask(Ask::Submit { thunk, arguments }));
             }
             Event::Replied { id, reply } => (id, reply),
         };
         if let Reply::Committed { output, .. } = &reply {
             let (thunk, _) = unwrapped(&self.drawn.thunk, &self.drawn.arguments);
-            self.kinds.output(&thunk, output)?;
+            self.setting.kinds.output(&thunk, output)?;
         }
         let end = reply.end();
         let id = id.expect("the one request is a submission");
@@ -236,7 +259,7 @@ impl Script for Submission {
 /// One staged transaction of the user. The result of each of its submissions is noted.
 struct InStages {
     stages: StagedScript,
-    kinds: Rc<Kinds>,
+    setting: Rc<Setting>,
     seen: Rc<RefCell<Seen>>,
 }
 
@@ -262,11 +285,15 @@ impl Script for InStages {
                 (reply, seen.submitted.get(id))
             {
                 let (thunk, _) = unwrapped(thunk, arguments);
-                self.kinds.output(&thunk, output)?;
+                self.setting.kinds.output(&thunk, output)?;
             }
             seen.replies.insert(*id, reply.clone());
         }
-        self.stages.next(event)
+        let mut next = self.stages.next(event)?;
+        if let Next::Ask(Ask::Submit { thunk, arguments } | Ask::Find { thunk, arguments, .. }) = &mut next {
+            self.setting.name(thunk, arguments);
+        }
+        Ok(next)
     }
 
     fn runs(&self) -> u32 {

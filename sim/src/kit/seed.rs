@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use plimsoll::id::{NodeId, TransactionId};
+use plimsoll::thunk::{is_submitted_by_nodes, unwrapped};
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_workload::check::{self, Checks, Verdict, Violation};
@@ -14,6 +15,7 @@ use plimsoll_workload::random::Seed;
 
 use super::Kit;
 use super::invariant::{Invariants, guarded};
+use super::kinds::Kinds;
 use super::prepared::Prepared;
 use super::replay::{Outcomes, Replay};
 use super::scripts::{FINAL_READ, KitScripts, Setting};
@@ -28,6 +30,7 @@ use crate::run::judge::{fail_if_any, judge_by};
 use crate::run::{faults, settings};
 use crate::scenario::{Problem, Scenario};
 use crate::world::{Content, World};
+use plimsoll_core::internal::builds::{Active, set_build};
 
 /// The result of one run.
 #[derive(Default)]
@@ -89,32 +92,59 @@ impl Kit {
         timetable: Option<&[Departure]>,
     ) -> Result<SeedRun, Vec<Problem>> {
         let topology = scenario.check()?;
-        let mut registry = self.kinds.registry();
-        if let Some(layout) = topology.layout() {
-            layout.divide(&mut registry);
-        }
-        let registry = Arc::new(registry);
+        let setting = |(kinds, number): (&Kinds, u64)| {
+            let mut registry = kinds.registry();
+            topology.layout().inspect(|layout| layout.divide(&mut registry));
+            if self.next.is_some() {
+                set_build(&mut registry, number);
+            }
+            Rc::new(Setting {
+                registry: Arc::new(registry),
+                staging: self.staging.clone(),
+                kinds: kinds.clone(),
+            })
+        };
+        let builds = Vec::from_iter([&self.kinds].into_iter().chain(&self.next).zip(0..).map(setting));
+        let registries = Vec::from_iter(builds.iter().map(|build| Arc::clone(&build.registry)));
         let seen = Rc::new(RefCell::new(Seen::default()));
         let scripts = KitScripts {
             sources: Rc::clone(&self.sources),
-            kinds: Rc::new(self.kinds.clone()),
+
             seen: Rc::clone(&seen),
             timetable: timetable.map(<[_]>::to_vec),
-            setting: Setting {
-                registry: Arc::clone(&registry),
-                staging: self.staging.clone(),
-            },
+            builds: builds.clone(),
         };
-        let fleet = Fleet::new(settings(scenario, &topology, Seed(seed)), scripts);
+        let mut fleet = Fleet::new(settings(scenario, &topology, Seed(seed)), scripts);
+        if self.next.is_some() {
+            fleet.retries_max = 3;
+        }
         let members = scenario.first_members().len();
         let random = Seed(seed).stream("kit.setup");
-        let setup: Vec<_> = self
+        let mut setup: Vec<_> = self
             .setup
             .iter()
-            .map(|drawn| drawn.clone().wrapped(&registry))
+            .map(|drawn| drawn.clone().wrapped(&registries[0]))
             .collect();
-        let clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, random);
-        let mut world = World::new(scenario, Seed(seed), clients, &registry)?;
+        // A switch declares the tables.
+        setup.retain(|drawn| {
+            self.next.is_none()
+                || registries[0]
+                    .tables()
+                    .all(|table| table.thunk() != unwrapped(&drawn.thunk, &drawn.arguments).0)
+        });
+        setup
+            .iter_mut()
+            .for_each(|drawn| builds[0].name(&drawn.thunk, &mut drawn.arguments));
+        let mut clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, random);
+        self.next.as_ref().inspect(|_| clients.await_switch());
+        let mut world = World::new(scenario, Seed(seed), clients, &registries[0])?;
+        if let Ok(both) = registries.clone().try_into() {
+            world.deploy_in_turns(
+                both,
+                !scenario.faults.crash.is_empty(),
+                Seed(seed).stream("kit.deploys"),
+            );
+        }
         let jobs = world.note_jobs();
         let mut ends = Vec::new();
         let mut on_end = |node, content: &Content| ends.push(sight_of(node, content));
@@ -125,11 +155,20 @@ impl Kit {
         let unanswered = fleet.final_reads_unanswered();
         let recorder = fleet.into_recorder();
         let mut seen = seen.borrow_mut();
-        let job_ids: Vec<_> = jobs.borrow().keys().copied().collect();
-        for (id, Transaction { thunk, arguments, .. }) in jobs.take() {
-            seen.submitted.insert(id, Submitted::Thunk { thunk, arguments });
+        seen.records = jobs.take();
+        let own = seen.records.values().filter(|one| is_submitted_by_nodes(one)).cloned();
+        let own = BTreeMap::from_iter(own.map(
+            |Transaction {
+                 id, thunk, arguments, ..
+             }| (id, Submitted::Thunk { thunk, arguments }),
+        ));
+        let job_ids: Vec<_> = own.keys().copied().collect();
+        seen.submitted.extend(own);
+        let mut checks = Checks::new(check::Workload::Mixed).without("strict-serializability");
+        if self.next.is_some() {
+            // Restarts come on top of the faults that a cluster must survive without a pause.
+            checks = checks.without("liveness");
         }
-        let checks = Checks::new(check::Workload::Mixed).without("strict-serializability");
         let mut verdicts: Vec<(String, Verdict)> = judge_by(checks, scenario, &run, &recorder, unanswered, &[])
             .into_iter()
             .map(|(name, verdict)| (name.to_owned(), verdict))
@@ -139,7 +178,7 @@ impl Kit {
         seen.sights.extend(ends);
         seen.sights.sort_by_key(|sight| sight.at);
         let replay = Replay {
-            registry: &registry,
+            registries: &registries,
             kinds: &self.kinds,
             seen: &seen,
             replicas: &run.replicas,
@@ -148,6 +187,11 @@ impl Kit {
         let (outcomes, by_invariant) = self.judge(&replay);
         verdicts.extend(of_replay(&outcomes));
         verdicts.push(("jobs".to_owned(), of_jobs(&job_ids, &replay, &outcomes)));
+        verdicts.extend(
+            self.next
+                .as_ref()
+                .map(|_| ("deploy".to_owned(), of_switches(&seen, &outcomes))),
+        );
         verdicts.extend(by_invariant);
         let planned = faults_of(scenario, f64::INFINITY);
         let has_failed = verdicts.iter().any(|(_, verdict)| verdict.is_fail());
@@ -244,4 +288,17 @@ fn sight_of(node: NodeId, content: &Content) -> Sight {
         at: content.at,
         entries: content.entries.iter().cloned().collect(),
     }
+}
+
+/// Fails if the tables of a build were refused.
+fn of_switches(seen: &Seen, outcomes: &Outcomes) -> Verdict {
+    let switches = seen
+        .records
+        .values()
+        .filter(|one| one.footprint.may_write(&Active::key()));
+    let refusals = switches.filter_map(|switch| match &outcomes.outcomes.get(&switch.id)?.1 {
+        Outcome::Aborted(Abort::Refused(why)) => Some(format!("a switch was refused: {why}")),
+        _ => None,
+    });
+    fail_if_any("switch-refused", refusals.take(1).collect(), 0)
 }

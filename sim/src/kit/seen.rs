@@ -8,6 +8,7 @@ use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::protocol::{Query, Scan};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::ThunkId;
+use plimsoll::transaction::Transaction;
 
 use super::state::Entries;
 use super::timetable::Departure;
@@ -27,6 +28,8 @@ pub(super) struct Seen {
     pub(super) replies: BTreeMap<TransactionId, Reply>,
     /// The snapshots that clients have read.
     pub(super) sights: Vec<Sight>,
+    /// The records that nodes have made or marked. Two records of one id may differ.
+    pub(super) records: BTreeMap<Timestamp, Transaction>,
     /// Where the last transaction of the set-up took effect. Invariants hold from there on.
     pub(super) prepared: Option<Timestamp>,
 }

@@ -5,6 +5,7 @@ use plimsoll::id::TransactionId;
 use plimsoll::thunk::Thunk;
 use plimsoll::thunk::unwrapped;
 use plimsoll::time::Timestamp;
+use plimsoll::transaction::Outcome;
 use plimsoll::transaction::ThunkId;
 
 use super::seen::{Seen, Submitted};
@@ -64,13 +65,17 @@ impl<'a> Told<'a> {
             return None;
         };
         let (thunk, arguments) = unwrapped(thunk, arguments);
-        (thunk == ThunkId::of::<T>()).then(|| Call {
+        // Clients of another build may give arguments that this type lacks.
+        let submitted = (thunk == ThunkId::of::<T>()).then(|| codec::decode_value(&arguments).ok())??;
+        Some(Call {
             id,
-            submitted: codec::decode_value(&arguments).expect("a client encoded it as this type"),
+            submitted,
             end: match self.seen.replies.get(&id) {
                 Some(Reply::Committed { at, output }) => CallEnd::Committed {
                     at: *at,
-                    output: codec::decode_value(output).expect("its client has decoded it as this type"),
+                    output: plimsoll::client::output::<T>(&Outcome::Committed(output.clone()))
+                        .ok()?
+                        .ok()?,
                 },
                 Some(Reply::Aborted(abort) | Reply::Stale { abort, .. }) => CallEnd::Nothing(abort.to_string()),
                 Some(Reply::Refused(why)) => CallEnd::Nothing(why.clone()),

@@ -14,7 +14,7 @@ use crate::port::Clients;
 impl<C: Clients> World<C> {
     /// The machines of the last epoch's members. The run does not wait for nodes that have left,
     /// have not joined yet, or have lost their disk.
-    fn members(&self) -> impl Iterator<Item = &Host> {
+    pub(super) fn members(&self) -> impl Iterator<Item = &Host> {
         let sound = self.hosts.iter().filter(|host| host.is_counted_on());
         let memberships = sound.filter_map(Host::membership);
         let last = memberships.max_by_key(|membership| membership.epoch);

@@ -12,6 +12,7 @@
 
 mod caller;
 mod crash;
+mod deploys;
 mod durability;
 mod ending;
 mod event;
@@ -106,6 +107,7 @@ pub struct World<C> {
     keeps_journals: Option<bool>,
     /// Whether nodes that report ready are checked.
     is_probed: bool,
+    operator: Option<deploys::Operator>,
 }
 
 /// The phase of the run.
@@ -185,6 +187,7 @@ impl<C: Clients> World<C> {
             phase: Phase::Load,
             keeps_journals: None,
             is_probed: false,
+            operator: None,
         })
     }
 
@@ -414,6 +417,7 @@ impl<C: Clients> World<C> {
                         host.reach_all(time_us, &mut self.outside);
                     }
                 }
+                self.operate(time_us);
                 if self.is_probed {
                     self.hosts
                         .iter_mut()
@@ -458,7 +462,7 @@ impl<C: Clients> World<C> {
                 let others = self
                     .hosts
                     .iter()
-                    .filter(|host| self.hosts[node].has_new_code() && host.is_counted_on());
+                    .filter(|host| self.operator.is_none() && self.hosts[node].has_new_code() && host.is_counted_on());
                 let mut inherited: Results = others.flat_map(Host::results).collect();
                 if !self.keeps_journals.unwrap_or(self.hosts[node].keeps_journal()) {
                     self.hosts[node].lose_journal();

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use plimsoll::driver::SpeculationBug;
 use plimsoll::groups::Given;
-use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId, TransactionId};
+use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId};
 use plimsoll::protocol::Bug;
 use plimsoll::protocol::config::Membership;
 use plimsoll::protocol::frame::Frame;
@@ -15,6 +15,7 @@ use plimsoll::protocol::invariants::Watcher;
 use plimsoll::protocol::message::{HostMessage, Message};
 use plimsoll::thunk::Level;
 use plimsoll::time::Hlc;
+use plimsoll::time::Timestamp;
 use plimsoll::transaction::Transaction;
 use plimsoll_workload::random::Seed;
 
@@ -37,8 +38,8 @@ use crate::topology::Topology;
 #[cfg(test)]
 pub(super) type Distort = Box<dyn Fn(usize, &mut plimsoll::protocol::Evaluated)>;
 
-/// Transactions by their ids, shared with the owner of a world.
-pub(crate) type Noted = Rc<RefCell<BTreeMap<TransactionId, Transaction>>>;
+/// Transactions by their timestamps, shared with the owner of a world.
+pub(crate) type Noted = Rc<RefCell<BTreeMap<Timestamp, Transaction>>>;
 
 /// Everything outside the nodes.
 pub(super) struct Outside {
@@ -72,7 +73,7 @@ pub(super) struct Outside {
     /// Changes the results of evaluation, by the node's place: for replicas with faults.
     #[cfg(test)]
     pub(super) distort: Option<Distort>,
-    /// Where to note the transactions that nodes submit for the schedule.
+    /// Where to note the transactions that nodes submit by themselves, or mark with a build.
     pub(super) of_schedule: Option<Noted>,
     /// How many times each kind of fault has happened to a machine.
     pub(super) faults: FaultCounts,

@@ -29,14 +29,17 @@ fn needed(request: &Request) -> Role {
         Request::Trace(_) | Request::Code | Request::Health => Role::Reader,
         Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups => Role::Reader,
         Request::Results(..) => Role::Node,
-        Request::Submit { .. } => Role::Writer,
+        Request::Builds => Role::Reader,
+        Request::Typed(call) if call.dry_run.is_some() => Role::Reader,
+        Request::Submit { .. } | Request::Typed(_) => Role::Writer,
         Request::Change(_) | Request::Resume(_) => Role::Admin,
     }
 }
 
 /// Whether a role may ask this. The role of a node is not above those of clients: a node may ask
 /// what nodes tell each other, and gets data only through the protocol and from the journals of its
-/// peers.
+/// peers. Sessions take the calls that a member
+/// relays as those of its client.
 pub(crate) fn is_allowed(role: Role, request: &Request) -> bool {
     match role {
         _ if matches!(request, Request::Results(..)) => role == Role::Node,
@@ -61,7 +64,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::Submit { .. } | Request::DryRun { .. } | Request::Status(_) | Request::Change(_) => Ok(()),
             Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
             Request::Trace(_) | Request::Code | Request::Health | Request::Process | Request::Results(..) => Ok(()),
-            Request::Layout | Request::Groups | Request::Resume(_) => Ok(()),
+            Request::Layout | Request::Groups | Request::Resume(_) | Request::Typed(_) | Request::Builds => Ok(()),
         };
     }
     let needed = needed(request);

@@ -3,4 +3,5 @@
 pub(crate) mod allowed;
 pub(crate) mod directory;
 pub(crate) mod remote;
+mod typing;
 pub(crate) mod wire;

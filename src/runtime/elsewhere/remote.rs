@@ -17,6 +17,7 @@ use tokio::task::{AbortHandle, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::Directory;
+use super::typing::Typing;
 use super::wire::{Request, Response, decode, encode};
 use crate::driver::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
 use crate::groups::Layout;
@@ -28,6 +29,8 @@ use crate::protocol::{Refusal, Reply};
 use crate::runtime::mail::code::Code;
 
 use crate::runtime::mail::calls::Caller;
+use crate::runtime::mail::calls::Origin;
+use crate::thunk::Registry;
 
 /// How many calls go to the connection at once.
 const CALLS_AT_ONCE: usize = 1_024;
@@ -125,6 +128,7 @@ pub(crate) struct Remote {
     /// How many calls are under way at this node.
     calls: AtomicUsize,
     connection: Mutex<Connecting>,
+    typing: Typing,
     /// The last connection on which the node has shown that it belongs to the cluster.
     checked: watch::Sender<Option<ClientConnection>>,
 }
@@ -188,6 +192,7 @@ impl Remote {
             endpoint,
             address: watch::Sender::new(address),
             connection: Mutex::default(),
+            typing: Typing::default(),
             checked: watch::Sender::default(),
         })
     }
@@ -317,6 +322,7 @@ impl Remote {
                 .on_layout(layout.ok_or_else(|| unreachable("it did not report its groups".to_owned()))?);
         }
         self.connection.lock().await.was_there = true;
+        self.typing.reset();
         self.checked.send_replace(Some(connection.clone()));
         self.common.changed.notify_waiters();
         Ok(())
@@ -384,12 +390,20 @@ impl Remote {
 
     /// Sends calls in one write. While there is no connection, each waits for one in a task.
     fn send_all(self: &Arc<Self>, calls: impl Iterator<Item = (Caller, Call)>) {
+        let (connection, registry) = (self.checked(), self.common.code.as_ref().map(|code| code.current()));
+        if connection.is_none() {
+            self.typing.reset();
+        }
         let requests = calls.filter_map(|(caller, call)| {
-            let (request, ticket) = Request::of(call)?;
-            let call = UnderWay::begin(self, &request, (caller, ticket));
+            let (mut request, ticket) = Request::of(call)?;
+            let mut call = UnderWay::begin(self, &request, (caller, ticket));
+            if let Some(registry) = &registry {
+                request = self.typing.typed(request, registry, None);
+            }
+            call.is_typed = matches!(request, Request::Typed(_));
             Some((request, call))
         });
-        if let Some(connection) = self.checked() {
+        if let Some(connection) = connection {
             let encoded = |(request, call): (Request, UnderWay)| {
                 let is_read = request.is_read();
                 let on_answer = move |reply| {
@@ -410,6 +424,31 @@ impl Remote {
                 return;
             }
             drop(tokio::spawn(together.count()));
+        }
+    }
+
+    /// Makes the call of a member that does not run the active build. Returns `None` if its outcome
+    /// is not known.
+    pub(crate) async fn relay(
+        self: &Arc<Self>,
+        request: Request,
+        registry: &Registry,
+        origin: &Origin,
+    ) -> Option<Answer> {
+        let (_counted, request) = (Counted::begin(self), self.typing.typed(request, registry, Some(origin)));
+        tokio::select! {
+            response = self.request(&request) => self.answer_of_typed(response, request.is_read(), true),
+            () = self.falls_silent() => None,
+        }
+    }
+
+    fn answer_of_typed(&self, response: Result<Response, NoResponse>, is_read: bool, is_typed: bool) -> Option<Answer> {
+        match response {
+            // With this refusal a handle asks again at once, and holds nothing against the node.
+            Ok(response) if is_typed && self.typing.learns_from(&response) => {
+                Some(Answer::Reply(Reply::Refused(Refusal::ClockExhausted)))
+            }
+            response => self.answer_of(response, is_read),
         }
     }
 
@@ -435,6 +474,7 @@ impl Remote {
             _ if is_snapshot_read => refused(self.stopped()),
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
             | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_) | Response::Layout(_))
+            | Ok(Response::OtherSignature | Response::Builds(_))
             | Err(NoResponse::Unknown) => None,
         }
     }
@@ -555,6 +595,7 @@ struct UnderWay {
     ticket: Option<Ticket>,
     caller: Caller,
     is_snapshot_read: bool,
+    is_typed: bool,
 }
 
 /// Counts a call as under way while this value exists.
@@ -562,12 +603,9 @@ struct Counted(Arc<Remote>);
 
 impl UnderWay {
     fn begin(remote: &Arc<Remote>, request: &Request, (caller, ticket): (Caller, Option<Ticket>)) -> Self {
-        remote.calls.fetch_add(1, Ordering::Relaxed);
-        if remote.common.calls.fetch_add(1, Ordering::SeqCst) == 0 {
-            remote.common.changed.notify_waiters();
-        }
         Self {
-            counted: Counted(Arc::clone(remote)),
+            counted: Counted::begin(remote),
+            is_typed: false,
             ticket,
             caller,
             is_snapshot_read: matches!(request, Request::Read { .. } | Request::DryRun { .. }),
@@ -576,12 +614,25 @@ impl UnderWay {
 
     /// If the result is unknown, the caller is dropped without an answer, which tells it so.
     fn end(self, response: Result<Response, NoResponse>) {
-        let answer = self.counted.0.answer_of(response, self.is_snapshot_read);
+        let answer = self
+            .counted
+            .0
+            .answer_of_typed(response, self.is_snapshot_read, self.is_typed);
         // Before the caller wakes up: it may have another transaction at once.
         drop((self.counted, self.ticket));
         if let Some(answer) = answer {
             self.caller.send(answer);
         }
+    }
+}
+
+impl Counted {
+    fn begin(remote: &Arc<Remote>) -> Self {
+        remote.calls.fetch_add(1, Ordering::Relaxed);
+        if remote.common.calls.fetch_add(1, Ordering::SeqCst) == 0 {
+            remote.common.changed.notify_waiters();
+        }
+        Self(Arc::clone(remote))
     }
 }
 

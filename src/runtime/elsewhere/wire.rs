@@ -12,12 +12,14 @@ use crate::codec::{decode_plain, decode_value, encode_plain, without_annex};
 use crate::driver::{Answer, Call, CodeStatus, GroupLoad, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
 use crate::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
 use crate::id::{GenesisId, GroupId, NodeId, TransactionId};
+use crate::key::Key;
 use crate::key::Value;
 use crate::protocol::{Change, Query, ReadMode, Reply, Trace};
 use crate::runtime::process::ProcessStatus;
 use crate::thunk::{Registry, Resolve};
 use crate::time::Hlc;
 use crate::transaction::{ThunkId, Transaction};
+use plimsoll_core::internal::builds::Rollout;
 
 /// A request to a node. A release that does not know a variant answers that it is malformed, so
 /// new ones are added at the end.
@@ -65,6 +67,24 @@ pub(crate) enum Request {
     /// Asks for the load of each group.
     Groups,
     Resume([GroupId; 2]),
+    Typed(Box<Typed>),
+    /// Asks for the builds of the members.
+    Builds,
+}
+
+/// A transaction or dry run of a program's thunk, from a caller that may run another build.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) struct Typed {
+    /// `None` for a transaction.
+    pub(crate) dry_run: Option<ReadMode>,
+    pub(crate) id: TransactionId,
+    pub(crate) thunk: ThunkId,
+    pub(crate) arguments: Value,
+    /// That of the caller's type, by which the arguments are in position; `None` if they have
+    /// names.
+    pub(crate) signature: Option<u64>,
+    /// If a member relays it for a client with a scope: the name, keys and thunks of that.
+    pub(crate) client: Option<(String, Vec<Key>, Vec<String>)>,
 }
 
 impl Request {
@@ -81,6 +101,7 @@ impl Request {
                 | Self::Health
                 | Self::Process
                 | Self::Layout
+                | Self::Builds
         )
     }
 
@@ -122,6 +143,7 @@ impl Request {
     /// Whether the request changes nothing, and every node would answer it with as much data.
     pub(crate) fn is_read(&self) -> bool {
         matches!(self, Self::Read { .. } | Self::DryRun { .. } | Self::Changes(_))
+            || matches!(self, Self::Typed(call) if call.dry_run.is_some())
     }
 }
 
@@ -156,6 +178,9 @@ pub(crate) enum Response {
     /// The encoded layout; `None` without groups.
     Layout(Option<Value>),
     Groups(Vec<GroupLoad>),
+    /// The node's thunk has another signature, so it needs the arguments by name.
+    OtherSignature,
+    Builds(Rollout),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.

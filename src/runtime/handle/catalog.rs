@@ -271,7 +271,7 @@ impl Plimsoll {
 
     /// Reads all rows with this program's type. Returns whether any needs an alias or a conversion,
     /// or the first ones that it would misread.
-    async fn check_rows(&self, table: &Definition) -> Result<Result<bool, Vec<String>>, ReadError> {
+    pub(super) async fn check_rows(&self, table: &Definition) -> Result<Result<bool, Vec<String>>, ReadError> {
         let (mut rest, mut is_outdated, mut problems) = (range_of(table.name()), false, Vec::new());
         while problems.is_empty()
             && let rows @ [.., (last, _)] = &self.scan(rest.clone(), CHECKED_AT_ONCE).await?[..]

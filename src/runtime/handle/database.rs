@@ -261,7 +261,7 @@ impl Plimsoll {
             transaction.footprint = Footprint::default();
         }
         let (id, bytes) = (transaction.id, transaction.arguments.as_bytes().len());
-        let submit = |replica: &Calls| replica.submit(|| transaction.clone());
+        let submit = |replica: &Calls| self.scoped(replica).submit(|| transaction.clone());
         let settled = |_: &Calls, answer| match answer {
             Answer::Settled(settlement, _) => Ok(settlement),
             _ => Err(Miss::Unknown(None)),
@@ -304,7 +304,7 @@ impl Plimsoll {
         take: impl Fn(&Calls, Answer) -> Option<Result<A, SnapshotError>>,
     ) -> Result<A, ReadError> {
         check_runtime()?;
-        let send = |replica: &Calls| replica.send(call(replica));
+        let send = |replica: &Calls| self.scoped(replica).send(call(replica));
         let found = |replica: &Calls, answer| {
             take(replica, answer)
                 .ok_or(Miss::Unknown(None))?

@@ -1,5 +1,6 @@
 //! Handles for one client, which may touch a part of the database only.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::database::Plimsoll;
@@ -10,6 +11,7 @@ use crate::net::Caller;
 use crate::protocol::{Query, Refusal};
 use crate::role::Client;
 use crate::runtime::elsewhere::allowed;
+use crate::runtime::mail::calls::{Calls, Origin};
 use crate::transaction::{Settlement, Transaction};
 
 impl Plimsoll {
@@ -66,6 +68,12 @@ impl Plimsoll {
     #[doc(hidden)]
     pub fn budget(&self) -> Budget {
         self.shared.budget.get().copied().unwrap_or_default()
+    }
+
+    pub(super) fn scoped<'a>(&self, replica: &'a Calls) -> Cow<'a, Calls> {
+        self.client.clone().map_or(Cow::Borrowed(replica), |client| {
+            Cow::Owned(replica.of_origin(Origin::Limited(client)))
+        })
     }
 
     fn check(&self, check: impl FnOnce(&Caller) -> Result<(), Refusal>) -> Result<(), Refusal> {

@@ -7,6 +7,7 @@ pub(crate) mod error;
 mod groups;
 pub(super) mod key_types;
 mod limited;
+pub(crate) mod plan;
 mod race;
 mod read;
 mod register;

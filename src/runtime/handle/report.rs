@@ -15,6 +15,7 @@ use crate::runtime::elsewhere::wire::{Answered, Request, Response};
 use crate::runtime::mail::calls::NotTaken;
 use crate::runtime::process::ProcessStatus;
 use crate::time::Hlc;
+use plimsoll_core::internal::builds::Rollout;
 
 /// How long a node's process may take to answer. It does so without its replica.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,6 +34,45 @@ pub struct NodeReport {
     pub code: Option<CodeStatus>,
     /// Its memory, and the last backup that it knows of.
     pub process: Option<ProcessStatus>,
+    /// Its build, and the active one.
+    pub build: Option<BuildStatus>,
+}
+
+/// The build of a node, and what it knows of the others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BuildStatus {
+    /// The id of its build.
+    pub own: String,
+    /// That of the active build; `None` before the first switch.
+    pub active: Option<String>,
+    /// The fewest members of the active build that run in any group.
+    pub evaluators: usize,
+    /// What an operator should know, and do.
+    pub warning: Option<String>,
+}
+
+impl BuildStatus {
+    fn of(rollout: &Rollout) -> Option<Self> {
+        let active = rollout.active.as_ref().map(|active| active.build.to_string());
+        let warning = match &active {
+            Some(build) if rollout.evaluators == 0 => Some(format!(
+                "no running member of the cluster, or of one of its groups, has the active build {build}, so calls are \
+                 refused; start one with it, or give most members one other build"
+            )),
+            Some(build) if rollout.is_minority => Some(format!(
+                "only a minority has the active build {build}, so one failure can stop evaluation; give all nodes the \
+                 same executable or, if they are compiled separately, the same `--build-name`"
+            )),
+            _ => None,
+        };
+        Some(Self {
+            own: rollout.own?.to_string(),
+            active,
+            evaluators: rollout.evaluators,
+            warning,
+        })
+    }
 }
 
 impl Plimsoll {
@@ -53,11 +93,12 @@ impl Plimsoll {
             let response = timeout_at(until, self.request(node, request)).await;
             response.unwrap_or_else(|_| Err(format!("timed out after {} ms", within.as_millis())))
         };
-        let (status, health, code, process) = tokio::join!(
+        let (status, health, code, process, build) = tokio::join!(
             ask(Request::Inspect),
             ask(Request::Health),
             ask(Request::Code),
-            ask(Request::Process)
+            ask(Request::Process),
+            ask(Request::Builds)
         );
         let mut status = match status? {
             Response::Inspected(status) => *status,
@@ -70,12 +111,14 @@ impl Plimsoll {
             health: None,
             code: None,
             process: None,
+            build: None,
         };
-        for response in [health, code, process] {
+        for response in [health, code, process, build] {
             match response? {
                 Response::Health(health) => report.health = Some(*health),
                 Response::Code(code) => report.code = Some(*code),
                 Response::Process(process) => report.process = Some(process),
+                Response::Builds(rollout) => report.build = BuildStatus::of(&rollout),
                 _ => {}
             }
         }
@@ -95,6 +138,46 @@ impl Plimsoll {
             .into_iter()
             .flatten()
             .collect()
+    }
+
+    /// The same for their builds. The replicas of an embedded database have none.
+    #[doc(hidden)]
+    pub async fn builds_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, BuildStatus> {
+        let all = self.rollouts_of(nodes.into_iter().collect()).await;
+        all.iter()
+            .filter_map(|(node, rollout)| Some((*node, BuildStatus::of(rollout)?)))
+            .collect()
+    }
+
+    pub(super) async fn rollouts_of(&self, nodes: Vec<NodeId>) -> Vec<(NodeId, Rollout)> {
+        let ask = async |node| match timeout(PROCESS_TIMEOUT, self.request(node, Request::Builds)).await {
+            Ok(Ok(Response::Builds(rollout))) => Some((node, rollout)),
+            _ => None,
+        };
+        join_all(nodes.into_iter().map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    /// The latest version of a thunk that can be called here, during a deploy too.
+    #[doc(hidden)]
+    pub fn latest_version(&self, name: &str) -> Option<u32> {
+        let (registry, rollout) = (self.registry(), self.shared.code.rollout());
+        let followed = rollout
+            .active
+            .as_ref()
+            .filter(|active| Some(active.build) != rollout.own);
+        let versions = registry.ids().filter(|thunk| thunk.name == name);
+        versions
+            .max_by_key(|thunk| {
+                (
+                    followed.is_some_and(|active| active.find(thunk).is_some()),
+                    thunk.version,
+                )
+            })
+            .map(|thunk| thunk.version)
     }
 
     /// Tells the nodes that a backup can restore the database up to this moment, so that their
@@ -126,6 +209,7 @@ impl Plimsoll {
             Request::Inspect => Call::Inspect,
             Request::Health => Call::Health,
             Request::Code => Call::Code,
+            Request::Builds => return Ok(Response::Builds(self.shared.code.rollout().clone())),
             Request::BackedUp(upto) => {
                 Arc::clone(process).on_backup(upto, self.shared.now_ms()).await;
                 return Ok(Response::Process(process.status()));

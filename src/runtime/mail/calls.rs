@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::driver::{self, Answer, Call, ClientShare, Gate, Intent, LocalReader, NotLetIn, Page, Ticket};
 use crate::id::NodeId;
+use crate::net;
 use crate::net::{AnswerBytes, Duty};
 use crate::protocol::{Query, ReadMode, Refusal, Reply};
 use crate::time::Hlc;
@@ -23,6 +24,20 @@ const CALLS_MAX: usize = 4_096;
 /// Encodes an answer for a client elsewhere.
 pub(crate) type Respond = Arc<dyn Fn(Answer) -> AnswerBytes + Send + Sync>;
 
+/// Passes calls on to another node, and its answers back.
+pub(crate) type Relay = Box<dyn Fn(NodeId, Caller, Call) + Send>;
+
+/// For whom a call is made, as far as the node to which it is relayed must know that.
+#[derive(Clone, Default)]
+pub(crate) enum Origin {
+    #[default]
+    Unlimited,
+    /// A client with a scope. Another build may compute another footprint, so it checks again.
+    Limited(Arc<net::Caller>),
+    /// It has been relayed once already.
+    Peer,
+}
+
 /// Who waits for an answer.
 enum Waiter {
     Task(oneshot::Sender<Answer>),
@@ -33,6 +48,7 @@ enum Waiter {
 /// Where the answer to a call goes.
 pub(crate) struct Caller {
     waiter: Waiter,
+    pub(crate) origin: Origin,
     /// The share of the client elsewhere for which the call is made.
     share: Option<Arc<ClientShare>>,
     /// The gate of the replica, which counts refusals.
@@ -100,6 +116,7 @@ pub(crate) struct Calls {
     /// The share of the client for which calls are made, see [`Calls::of_client`].
     share: Option<Arc<ClientShare>>,
     reader: ReaderHere,
+    origin: Origin,
 }
 
 /// Where a starting replica of this process puts a reader, which reads the replica without a call.
@@ -116,6 +133,7 @@ impl Calls {
             gate,
             share: None,
             reader: Arc::default(),
+            origin: Origin::default(),
         };
         (way, calls)
     }
@@ -125,6 +143,10 @@ impl Calls {
     pub(crate) fn of_client(&self, share: Arc<ClientShare>) -> Self {
         let share = Some(share);
         Self { share, ..self.clone() }
+    }
+
+    pub(crate) fn of_origin(&self, origin: Origin) -> Self {
+        Self { origin, ..self.clone() }
     }
 
     /// Where the replica puts the reader that reads it without a call.
@@ -209,7 +231,12 @@ impl Calls {
 
     fn caller_for(&self, waiter: Waiter) -> Caller {
         let (share, gate) = (self.share.clone(), Arc::clone(&self.gate));
-        Caller { waiter, share, gate }
+        Caller {
+            waiter,
+            origin: self.origin.clone(),
+            share,
+            gate,
+        }
     }
 
     /// Hands over a call. Returns the receiver of its answer; that closes without an answer if the

@@ -1,32 +1,45 @@
 //! The thunks that a process has. More can be added while it runs.
 
 use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Mutex, MutexGuard};
 
 use crate::groups::Layout;
 use crate::thunk::{Registry, RegistryError, Thunk};
+use plimsoll_core::internal::builds::Rollout;
 
 /// The registry of the replicas and handles of one database in this process.
-pub(crate) struct Code(RwLock<Arc<Registry>>);
+pub(crate) struct Code {
+    registry: RwLock<Arc<Registry>>,
+    /// What the node's driver knows of builds.
+    pub(crate) rollout: Arc<Mutex<Rollout>>,
+}
 
 impl Code {
     pub(crate) fn new(registry: Registry) -> Arc<Self> {
-        Arc::new(Self(RwLock::new(Arc::new(registry))))
+        Arc::new(Self {
+            registry: RwLock::new(Arc::new(registry)),
+            rollout: Arc::default(),
+        })
     }
 
     /// The present registry. It never changes: registering a thunk replaces it by another one.
     pub(crate) fn current(&self) -> Arc<Registry> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.registry.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Notes that the database has groups, which must know the keys of a transaction beforehand.
     pub(crate) fn on_groups(&self, layout: &Arc<Layout>) {
         layout.divide(Arc::make_mut(
-            &mut self.0.write().unwrap_or_else(PoisonError::into_inner),
+            &mut self.registry.write().unwrap_or_else(PoisonError::into_inner),
         ));
     }
 
+    pub(crate) fn rollout(&self) -> MutexGuard<'_, Rollout> {
+        self.rollout.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn register<T: Thunk>(&self) -> Result<(), RegistryError> {
-        let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.registry.write().unwrap_or_else(PoisonError::into_inner);
         let mut registry = Registry::clone(&current);
         registry.register::<T>()?;
         *current = Arc::new(registry);

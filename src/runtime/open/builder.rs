@@ -332,6 +332,7 @@ impl Builder {
                         code: Arc::clone(&code),
                         folder: folder.as_ref().map(|folder| storage::folder_of(folder, id)),
                         inbox,
+                        relay: None,
                         is_held: false,
                     })
                 }
@@ -350,6 +351,7 @@ impl Builder {
                         code: Arc::clone(&code),
                         folder: None,
                         inbox,
+                        relay: None,
                         is_held: false,
                     })
                 }

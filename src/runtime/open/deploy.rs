@@ -26,6 +26,7 @@ use crate::store::disk::Disk;
 use crate::thunk::Registry;
 use crate::time::Hlc;
 use crate::transaction::ThunkId;
+use plimsoll_core::internal::builds::has_switched;
 
 /// How long a node waits for the results of the last members, once a majority has given theirs.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -126,7 +127,10 @@ pub(super) fn to_one(store: &Opened, members: &[NodeId], registry: &Registry) ->
     if code == before {
         return Ok(None);
     }
-    if !before.has_thunks() {
+    // Behind the first switch each record says which build may run it.
+    let has_switched =
+        has_switched(&store.state) || !store.groups.is_empty() && store.groups.values().all(has_switched);
+    if !before.has_thunks() || has_switched {
         unless_full(code.save(&*store.disk))?;
         return Ok(None);
     }

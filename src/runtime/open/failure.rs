@@ -175,4 +175,12 @@ pub enum OpenError {
         /// The least one for so many replicas.
         least: usize,
     },
+    /// The build for which the node is to stand in has no such id.
+    #[error("cannot stand in for {id:?}: {why}")]
+    Build {
+        /// What was given.
+        id: String,
+        /// What an id is like.
+        why: &'static str,
+    },
 }

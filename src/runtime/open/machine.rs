@@ -1,5 +1,8 @@
 //! How much of its machine a process uses by default, and what identifies its boot and its build.
 
+use std::fs::File;
+use std::io::{self, Read};
+use std::sync::OnceLock;
 use std::thread::available_parallelism;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -8,6 +11,7 @@ use super::failure::OpenError;
 use crate::driver::Budget;
 use crate::limits::MEMORY_BYTES_MIN;
 use crate::replica::StateOptions;
+use plimsoll_core::internal::builds;
 
 /// The budget where the machine does not report its memory.
 const UNKNOWN_BYTES: usize = 2 << 30;
@@ -35,6 +39,27 @@ pub(super) fn build() -> u64 {
     let file = std::env::current_exe().and_then(std::fs::metadata).ok();
     let described = file.map(|file| format!("{} {:?}", file.len(), file.modified().ok()));
     xxh3_64(described.unwrap_or_default().as_bytes())
+}
+
+/// A hash of the running executable, which is the same for all copies of it.
+pub(crate) fn program() -> u64 {
+    static HASH: OnceLock<u64> = OnceLock::new();
+    *HASH.get_or_init(|| {
+        hash_executable().unwrap_or_else(|error| {
+tracing::warn!(%error, "cannot read the executable, so this node may count as a build of its own; name the build");
+build() })
+    })
+}
+
+fn hash_executable() -> io::Result<u64> {
+    // A deploy may have put another file under its name.
+    let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
+    let (mut hash, mut piece) = (0, Vec::new());
+    while (&file).take(1 << 20).read_to_end(&mut piece)? > 0 {
+        hash = builds::hash(&piece, hash);
+        piece.clear();
+    }
+    Ok(hash)
 }
 
 /// What a program has said about the memory of all its replicas.

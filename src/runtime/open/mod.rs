@@ -17,6 +17,7 @@ mod neighbours;
 pub(crate) mod node;
 pub(crate) mod rebuild;
 mod recovery;
+mod relay;
 pub(crate) mod repair;
 mod serving;
 mod sessions;

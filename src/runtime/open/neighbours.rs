@@ -176,7 +176,7 @@ impl Neighbours {
         self.remote(node)?.request(request).await.ok()
     }
 
-    fn remote(&self, node: NodeId) -> Option<Arc<Remote>> {
+    pub(super) fn remote(&self, node: NodeId) -> Option<Arc<Remote>> {
         let (address, endpoint) = (self.directory().addresses().remove(&node)?, self.endpoint()?);
         let new = || Remote::new(node, endpoint, address.clone(), Arc::default());
         let remote = Arc::clone(lock(&self.remotes).as_mut()?.entry(node).or_insert_with(new));

@@ -17,6 +17,7 @@ use super::folders;
 use super::founding::{Founded, Founders};
 use super::group_folders::{self, Moving};
 use super::neighbours::{Connected, Neighbours, Tasks};
+use super::relay;
 use super::serving::Served;
 use super::tables;
 use super::thunks::Thunks;
@@ -37,6 +38,7 @@ use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
 use crate::table::Definition;
 use crate::thunk::{Level, Registry, Thunk, ThunkList};
+use plimsoll_core::internal::builds::{self, Build};
 
 /// How long to wait for an address that is in use. A node of this process that was shut down frees
 /// its address soon, but not at once.
@@ -54,6 +56,8 @@ pub struct NodeBuilder {
     advertise: Option<Address>,
     peers: BTreeMap<NodeId, Address>,
     members: Option<Vec<NodeId>>,
+    build_name: Option<String>,
+    stand_in: Option<String>,
     commit: &'static str,
     profile: Profile,
     deadline: Duration,
@@ -81,6 +85,8 @@ impl NodeBuilder {
             advertise: None,
             peers: BTreeMap::new(),
             members: None,
+            build_name: None,
+            stand_in: None,
             commit: "",
             profile: Profile::lan(),
             deadline: DEADLINE,
@@ -142,6 +148,22 @@ impl NodeBuilder {
         self
     }
 
+    /// Names this build of the program, in place of the hash of its executable. Use it if the nodes
+    /// run the same source but are compiled separately, or only one of them would evaluate. Code
+    /// that behaves differently must have another name: a commit id suits.
+    pub fn build_name(mut self, name: impl Into<String>) -> Self {
+        self.build_name = Some(name.into());
+        self
+    }
+
+    /// Lets this node run the transactions of the build with this id, if their results are lost and
+    /// that build cannot be started any more. Where the code differs, an outcome may differ from
+    /// what its caller was told.
+    pub fn stand_in(mut self, build: impl Into<String>) -> Self {
+        self.stand_in = Some(build.into());
+        self
+    }
+
     /// Registers a thunk beside those that are registered. If it cannot be registered,
     /// [`NodeBuilder::open`] returns the error.
     pub fn thunk<T: Thunk>(mut self) -> Self {
@@ -157,7 +179,8 @@ impl NodeBuilder {
     }
 
     /// Registers a table. Opening fails on an unsafe change, and the catalog takes the
-    /// definition once every member has it.
+    /// definition when the
+    /// cluster switches to this build.
     /// Its indexes are then built and its migrations run in the background: see
     /// [`table_ready`](Plimsoll::table_ready).
     pub fn table(mut self, table: impl Into<Definition>) -> Self {
@@ -252,7 +275,17 @@ impl NodeBuilder {
         };
         let folder = self.folder.take().ok_or(OpenError::NoFolder)?;
         self.profile.validate()?;
-        let code = Code::new(self.thunks.into_registry()?);
+        let stand_in = self
+            .stand_in
+            .map(|id| id.parse().map_err(|why| OpenError::Build { id, why }))
+            .transpose()?;
+        let mut registry = self.thunks.into_registry()?;
+        let program = match self.build_name.filter(|name| !name.is_empty()) {
+            Some(name) => builds::hash(name.as_bytes(), 0),
+            None => blocking(machine::program).await,
+        };
+        builds::set_build(&mut registry, program);
+        let code = Code::new(registry);
         let (budget, options) = self.memory.of_each(1)?;
         let bounds = self.bounds.within(budget.in_flight_bytes());
         let event_loop = EventLoop::start(own)?;
@@ -305,6 +338,7 @@ impl NodeBuilder {
             options,
             evaluation_threads: self.evaluation_threads,
             commit: self.commit,
+            stand_in,
             served: Arc::clone(&served),
             shared: Arc::downgrade(&shared),
             tasks: Arc::downgrade(&tasks),
@@ -348,6 +382,7 @@ struct Starting {
     options: StateOptions,
     evaluation_threads: usize,
     commit: &'static str,
+    stand_in: Option<Build>,
     served: Arc<Served>,
     shared: Weak<Shared>,
     tasks: Weak<Tasks>,
@@ -426,6 +461,7 @@ impl Starting {
         let gate = Arc::clone(&inbox.gate);
         let mut driver = Driver::new(config, shape.clone(), Some(restart), Policy::default(), gate);
         driver.set_commit(self.commit);
+        builds::show(&mut driver, Arc::clone(&served.code.rollout), self.stand_in);
         served.on_started(genesis, opened.notes.journal());
         let moving = Moving {
             folder: self.folder.clone(),
@@ -441,6 +477,7 @@ impl Starting {
             worker: worker.within(self.budget),
             evaluation_threads: self.evaluation_threads,
             transport: served.neighbours.peers(),
+            relay: Some(relay::of(&served)),
             clocks: served.clocks,
             code: Arc::clone(&served.code),
             folder: Some(self.folder),

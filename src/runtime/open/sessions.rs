@@ -5,6 +5,7 @@
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,20 +18,25 @@ use super::shares::{Client, Door, Shares};
 use crate::driver::{Answer, Call, Intent, NotLetIn, Ticket};
 use crate::executor::Changes;
 use crate::id::{NodeId, TransactionId};
+use crate::key::Key;
 use crate::key::Value;
 use crate::net::{AnswerBytes, Caller, Duty, Endpoint, Later, Service, weight};
 use crate::protocol::message::Message;
 use crate::protocol::{Refusal, Reply};
 use crate::replica::Genesis;
+use crate::role::{self, Scope};
 use crate::runtime::elsewhere::allowed::{
     ADMINISTRATION, check, check_confined, check_found, check_transaction, confined,
 };
+use crate::runtime::elsewhere::wire::Typed;
 use crate::runtime::elsewhere::wire::{Answered, Request, Response, admit, decode, encode};
+use crate::runtime::mail::calls::Origin;
 use crate::runtime::mail::calls::{Calls, NotTaken, Respond};
 use crate::runtime::mail::inbox::Event;
 use crate::thunk::Registry;
 use crate::time::Now;
 use crate::transaction::{ThunkId, Transaction};
+use plimsoll_core::internal::builds::{Active, Called};
 
 /// How long a client waits here for changes of a range, or for other silent nodes, before the
 /// answer is that there are none. The client itself waits longer before it gives up on the node.
@@ -68,7 +74,7 @@ fn service(served: Arc<Served>) -> Service {
     };
     let shares = Shares::default();
     Service::for_batches(take, move |caller, reads_annex| {
-        let session = Session::new(Arc::clone(&served), shares.of(&caller), caller, reads_annex);
+        let session = Session::new(Arc::clone(&served), shares.of(&caller), (caller, false), reads_annex);
         Box::new(move |batch| {
             let arrival = session.arrival();
             let take = |(bytes, duty)| session.take(&arrival, bytes, duty);
@@ -84,6 +90,8 @@ struct Session {
     client: Arc<Client>,
     calls: Calls,
     reads_annex: bool,
+    /// Whether the client has shown that it knows the refusals of this release.
+    is_typed: Arc<AtomicBool>,
     respond: Respond,
     /// The same for transactions that are [`confined`].
     respond_confined: Respond,
@@ -93,6 +101,7 @@ struct Session {
 struct Arrival {
     registry: Arc<Registry>,
     now: Now,
+    active: Option<Arc<Active>>,
 }
 
 fn encoded(Answered { mut response, held }: Answered, reads_annex: bool) -> AnswerBytes {
@@ -118,8 +127,32 @@ async fn by_size<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Sen
 }
 
 impl Session {
-    fn new(served: Arc<Served>, client: Arc<Client>, caller: Caller, reads_annex: bool) -> Arc<Self> {
-        let calls = served.replica.calls.of_client(Arc::clone(&client.share));
+    fn new(
+        served: Arc<Served>,
+        client: Arc<Client>,
+        (caller, is_relayed): (Caller, bool),
+        reads_annex: bool,
+    ) -> Arc<Self> {
+        let origin = match caller.client() {
+            _ if is_relayed => Origin::Peer,
+            Some(client) if client.scope != Scope::default() => Origin::Limited(Arc::new(caller.clone())),
+            _ => Origin::Unlimited,
+        };
+        let calls = served
+            .replica
+            .calls
+            .of_client(Arc::clone(&client.share))
+            .of_origin(origin);
+        let (is_typed, node) = (Arc::<AtomicBool>::default(), calls.node);
+        let knows = Arc::clone(&is_typed);
+        let respond: Respond = Arc::new(move |mut answer| {
+            if let Answer::Reply(Reply::Refused(refusal @ Refusal::IndexBuilding { .. })) = &mut answer
+                && !knows.load(Ordering::Relaxed)
+            {
+                *refusal = Refusal::Behind { node };
+            }
+            encoded(answer.into(), reads_annex)
+        });
         let (counting, limited) = (calls.clone(), caller.clone());
         let kept_to_scope = move |answer| match answer {
             Answer::Settled(settlement, held) => match check_confined(&limited, &settlement) {
@@ -134,13 +167,15 @@ impl Session {
             client,
             calls,
             reads_annex,
-            respond: Arc::new(move |answer| encoded(answer.into(), reads_annex)),
-            respond_confined: Arc::new(move |answer| encoded(kept_to_scope(answer).into(), reads_annex)),
+            is_typed,
+            respond: Arc::clone(&respond),
+            respond_confined: Arc::new(move |answer| respond(kept_to_scope(answer))),
         })
     }
 
     fn arrival(&self) -> Arrival {
         Arrival {
+            active: self.served.code.rollout().active.clone(),
             registry: self.served.code.current(),
             now: self.served.clocks.now(),
         }
@@ -148,10 +183,89 @@ impl Session {
 
     /// Answers a request or passes it on. Returns the rest of the work if that has to wait.
     fn take(self: &Arc<Self>, arrival: &Arrival, bytes: Bytes, duty: Duty) -> Option<Later> {
-        let request = match decode(&bytes) {
-            Ok(request) => self.rejection(&request).map_or(Ok(request), Err),
-            Err(error) => Err(Response::Malformed(error)),
+        let request = match (decode(&bytes), &self.caller) {
+            (Ok(Request::Typed(mut call)), Caller::Node(peer))
+                if self.served.code.rollout().members.contains_key(peer) =>
+            {
+                let Some(session) = self.relayed(call.client.take()) else {
+                    return self.dispatch(arrival, Err(Response::Stopped.into()), duty);
+                };
+                return session.dispatch(arrival, session.translated(arrival, Request::Typed(call)), duty);
+            }
+            (Ok(request), _) => self
+                .rejection(&request)
+                .map_or_else(|| self.translated(arrival, request), |response| Err(response.into())),
+            (Err(error), _) => Err(Response::Malformed(error).into()),
         };
+        self.dispatch(arrival, request, duty)
+    }
+
+    /// The session for a call that the member of this one relays. Its clients share its allowance.
+    fn relayed(&self, client: Option<(String, Vec<Key>, Vec<String>)>) -> Option<Arc<Self>> {
+        let caller = match client {
+            Some((name, keys, thunks)) => Caller::Writer(role::Client {
+                name: name.parse().ok()?,
+                scope: Scope { keys, thunks },
+            }),
+            None => self.caller.clone(),
+        };
+        Some(Self::new(
+            Arc::clone(&self.served),
+            Arc::clone(&self.client),
+            (caller, true),
+            true,
+        ))
+    }
+
+    /// The request with its arguments as this build has them. Admission says if that has failed.
+    fn translated(
+        &self,
+        Arrival { registry, active, .. }: &Arrival,
+        mut request: Request,
+    ) -> Result<Request, Box<Response>> {
+        if let (Request::Submit { thunk, arguments, .. } | Request::DryRun { thunk, arguments, .. }, Some(active)) =
+            (&mut request, active)
+            && let Some(arranged) = Called(registry, thunk, arguments).arranged(active)
+        {
+            *arguments = arranged;
+        }
+        let Request::Typed(call) = request else {
+            return Ok(request);
+        };
+        self.is_typed.store(true, Ordering::Relaxed);
+        let Typed {
+            dry_run,
+            id,
+            thunk,
+            arguments,
+            signature,
+            ..
+        } = *call;
+        let called = Called(registry, &thunk, &arguments);
+        let arguments = match signature {
+            Some(_) if called.signature().is_some_and(|own| own != signature) => {
+                return Err(Response::OtherSignature.into());
+            }
+            Some(_) => arguments,
+            None => called.by_position().unwrap_or(arguments),
+        };
+        Ok(match dry_run {
+            Some(mode) => Request::DryRun {
+                mode,
+                id,
+                thunk,
+                arguments,
+            },
+            None => Request::Submit { id, thunk, arguments },
+        })
+    }
+
+    fn dispatch(
+        self: &Arc<Self>,
+        arrival: &Arrival,
+        request: Result<Request, Box<Response>>,
+        duty: Duty,
+    ) -> Option<Later> {
         let call = match request {
             Ok(Request::Submit { id, thunk, arguments }) => return self.enter(arrival, (id, thunk, arguments), duty),
             Ok(Request::Read { mode, query }) => Call::Read { mode, query },
@@ -162,7 +276,7 @@ impl Session {
             Ok(Request::Groups) => Call::Groups,
             Ok(other) => return Some(Box::pin(Arc::clone(self).answer_later(other, duty))),
             Err(response) => {
-                self.respond(duty, response);
+                self.respond(duty, *response);
                 return None;
             }
         };
@@ -213,7 +327,12 @@ impl Session {
         let (id, thunk, arguments) = &sent;
         match self
             .client
-            .enter(&self.calls, (*id, thunk, arguments), self.served.clocks)
+            .enter(
+                &self.calls,
+                (*id, thunk, arguments),
+                &self.served.code.current(),
+                self.served.clocks,
+            )
             .await
         {
             Door::Open(ticket) => {
@@ -276,7 +395,8 @@ impl Session {
         } = &**self;
         let neighbours = &served.neighbours;
         match request {
-            Request::Submit { .. }
+            Request::Typed(_)
+            | Request::Submit { .. }
             | Request::Read { .. }
             | Request::Status(_)
             | Request::Trace(_)
@@ -337,6 +457,7 @@ impl Session {
                 tracing::info!(target: ADMINISTRATION, %role, name, ?groups, "resuming groups");
                 answered(calls.send(Call::Resume(groups))).await
             }
+            Request::Builds => Response::Builds(served.code.rollout().clone()).into(),
             Request::Process => Response::Process(served.process.status()).into(),
             Request::BackedUp(upto) => {
                 if let Some(now_ms) = served.replica.clock.unix_millis() {

@@ -16,8 +16,10 @@ use crate::net::Caller;
 use crate::protocol::Refusal;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::time::Clocks;
+use crate::thunk::Registry;
 use crate::time::Timestamp;
 use crate::transaction::{Content, Settlement, ThunkId};
+use plimsoll_core::internal::builds::Called;
 
 /// How long a transaction waits for admission. After that it is refused: so its caller knows that
 /// nothing has happened, and may ask another node.
@@ -88,6 +90,7 @@ impl Client {
         &self,
         calls: &Calls,
         (id, thunk, arguments): (TransactionId, &ThunkId, &Value),
+        registry: &Registry,
         clocks: Clocks,
     ) -> Door {
         let intent = Intent::of(thunk, arguments);
@@ -100,7 +103,10 @@ impl Client {
             return answer;
         }
         let waiting = async {
-            let content = content_of(thunk, arguments);
+            let content = [
+                Some(content_of(thunk, arguments)),
+                Called(registry, thunk, arguments).content(),
+            ];
             // Without a permit the transaction is submitted, which gives the same outcome.
             let settled = |settlement| {
                 Some(Door::Settled(
@@ -135,7 +141,7 @@ impl Client {
 
 /// Returns the outcome of a transaction that was also submitted at another node, if this replica
 /// has evaluated it.
-async fn end_elsewhere(calls: &Calls, id: TransactionId, content: Content) -> Option<Settlement> {
+async fn end_elsewhere(calls: &Calls, id: TransactionId, content: [Option<Content>; 2]) -> Option<Settlement> {
     let Ok(Answer::Status(status)) = calls.send(Call::End(id)).ok()?.await else {
         return None;
     };
@@ -144,7 +150,7 @@ async fn end_elsewhere(calls: &Calls, id: TransactionId, content: Content) -> Op
             effective,
             outcome,
             content: found,
-        } if found.may_be(content) => Some(Settlement {
+        } if content.iter().flatten().any(|own| found.may_be(*own)) => Some(Settlement {
             // The bound at which the outcome was found: the transaction has no record of its own
             // here.
             record: Timestamp::last_at(status.evaluated),
@@ -171,7 +177,11 @@ mod tests {
         let enter = |number| {
             let (client, calls) = (Arc::clone(&client), calls.clone());
             let (id, thunk) = (TransactionId::from_u128(number), ThunkId::of::<Put>());
-            async move { client.enter(&calls, (id, &thunk, &Value::default()), clocks).await }
+            async move {
+                client
+                    .enter(&calls, (id, &thunk, &Value::default()), &Registry::new(), clocks)
+                    .await
+            }
         };
         let Door::Open(mut first) = enter(0).await else {
             panic!("nothing is under way");

@@ -5,6 +5,7 @@ use std::sync::{PoisonError, Weak};
 use std::time::Duration;
 
 use plimsoll_core::internal::Administer;
+use plimsoll_core::internal::builds::Rollout;
 use tokio::time::{sleep, timeout};
 
 use super::failure::OpenError;
@@ -71,26 +72,31 @@ pub(super) async fn compare_locally(database: &Plimsoll) -> Result<(), OpenError
         .unwrap_or(Ok(()))
 }
 
-/// Declares each table of a node once every member has the same definition of it, and again
-/// whenever the catalog differs, as after a restore or an import.
+/// Declares each table of a node at its start, and again whenever the catalog differs, as after a
+/// restore or an import. Before the first switch, that needs the same definition on every member.
 pub(super) async fn reconcile(shared: Weak<Shared>) {
     let Some(registry) = shared.upgrade().map(|shared| shared.code.current()) else {
         return;
     };
     let mut tables: Vec<_> = registry.tables().map(|table| (table, Declared::Never)).collect();
-    let mut has_woken = false;
-    while (!has_woken || !tables.is_empty())
-        && let Some(database) = shared.upgrade().map(Plimsoll::new)
-    {
+    let mut woken_after = None;
+    while let Some(database) = shared.upgrade().map(Plimsoll::new) {
         if database.shared.have_all_stopped() {
             return;
         }
-        for (table, declared) in &mut tables {
-            reconcile_one(&database, table, declared).await;
+        let Rollout { own, active, .. } = database.shared.code.rollout().clone();
+        // The catalog has the definitions of the active build.
+        if active.as_ref().is_none_or(|active| Some(active.build) == own) {
+            for (table, declared) in &mut tables {
+                reconcile_one(&database, table, declared).await;
+            }
+            let switches = Some(active.map_or(0, |active| active.switches));
+            if woken_after != switches && timeout(READ_WITHIN, wake_jobs(&database)).await == Ok(true) {
+                woken_after = switches;
+            }
         }
-        has_woken = has_woken || timeout(READ_WITHIN, wake_jobs(&database)).await == Ok(true);
         drop(database);
-        sleep(ENTER_AGAIN).await;
+        sleep(if tables.is_empty() { READ_WITHIN } else { ENTER_AGAIN }).await;
     }
 }
 

@@ -19,6 +19,7 @@ use crate::driver::{Driver, Input, LocalReader, LogWriter, MayBeFull, Reader, Wo
 use crate::protocol::LogEntry;
 use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
+use crate::runtime::mail::calls::Relay;
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Inbox;
 use crate::runtime::mail::transport::Transport;
@@ -48,6 +49,8 @@ pub(crate) struct Parts<L, S, T> {
     /// How many threads evaluate at most.
     pub(crate) evaluation_threads: usize,
     pub(crate) transport: T,
+    /// `None` where all replicas run one build.
+    pub(crate) relay: Option<Relay>,
     pub(crate) clocks: Clocks,
     pub(crate) code: Arc<Code>,
     /// The replica's own folder; `None` for a replica in memory.
@@ -133,6 +136,7 @@ where
         clocks: parts.clocks,
         code: parts.code,
         transport: parts.transport,
+        relay: parts.relay,
         writes,
         work,
         questions,
@@ -154,14 +158,16 @@ where
         let _ = questions.send(None);
         let _ = trials.send(None);
         pipeline.end();
-        let works = Some(work_thread).filter(ends);
+        // Only a thunk may never end. Anything else would keep the data directory locked.
+while !ends(&work_thread) && pipeline.turn().is_none() {}
+let works = Some(work_thread).filter(thread::JoinHandle::is_finished);
         if let (None, Some(record), Some(evaluated)) = (&works, pipeline.turn(), evaluated) {
             tracing::error!(node = %id, %record, "stopping while a transaction is still being evaluated; it will not be evaluated at the next start");
             pipeline.give_up(record, evaluated);
         }
-        let others = [read_thread, try_thread].into_iter().chain(helpers);
+        let others = [try_thread].into_iter().chain(helpers);
         let others = others.map(|thread| Some(thread).filter(ends));
-        let threads = [Some(log_thread), works, Some(flush_thread)].into_iter().chain(others);
+        let threads = [Some(log_thread), works, Some(flush_thread), Some(read_thread)].into_iter().chain(others);
         for thread in threads.flatten() {
             // A thread that has panicked has reported that itself.
             let _ = thread.join();

@@ -5,6 +5,7 @@
 //! unbounded, because these must never wait for the loop. A turn takes in all inputs that are
 //! there, and only then hands the resulting writes to the log.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll};
@@ -19,12 +20,14 @@ use super::ticker::Ticker;
 use super::worker::{Asked, Order};
 use crate::driver::{Call, Driver, Effect, Gate, Input, Pipeline, Work, Write};
 use crate::runtime::mail::calls::Caller;
+use crate::runtime::mail::calls::{Origin, Relay};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Event;
 use crate::runtime::mail::transport::Transport;
 use crate::runtime::time::{Clocks, ClusterClock, idle_time};
 use crate::store::versions::Flush;
 use crate::time::{Hlc, Monotonic};
+use plimsoll_core::internal::builds::relay_for;
 
 /// A worker that stays at one record for this long is not asked for the last flush.
 const STUCK: Duration = Duration::from_secs(1);
@@ -51,6 +54,7 @@ pub(super) struct Replica<T> {
     pub(super) clocks: Clocks,
     pub(super) code: Arc<Code>,
     pub(super) transport: T,
+    pub(super) relay: Option<Relay>,
     pub(super) writes: mpsc::Sender<Write>,
     pub(super) work: mpsc::Sender<Order>,
     pub(super) questions: mpsc::Sender<Asked>,
@@ -136,6 +140,7 @@ impl<T: Transport> Replica<T> {
             }
         }
         let is_full = calls.len() == INPUTS_AT_ONCE;
+        self.relay(&mut calls);
         if !calls.is_empty() {
             self.step(Input::Calls(calls));
             if !is_full {
@@ -144,6 +149,21 @@ impl<T: Transport> Replica<T> {
             }
         }
         is_full
+    }
+
+    /// Passes on the calls that need another build than this node's.
+    fn relay(&self, calls: &mut Vec<(Caller, Call)>) {
+        let Some(relay) = self.relay.as_ref().filter(|_| !calls.is_empty()) else {
+            return;
+        };
+        let (now, target) = (self.clocks.now().monotonic, Cell::new(None));
+        let goes = |(caller, call): &mut (Caller, Call)| {
+            target.set(relay_for(&self.driver, call, now));
+            target.get().is_some() && !matches!(caller.origin, Origin::Peer)
+        };
+        for (caller, call) in calls.extract_if(.., goes) {
+            relay(target.get().expect("it was just found"), caller, call);
+        }
     }
 
     /// Carries out the last flushes. It gives up if a thunk keeps the worker from beginning them.

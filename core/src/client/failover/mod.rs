@@ -57,13 +57,20 @@ pub fn is_passing(refusal: &Refusal) -> bool {
             | Refusal::Unreachable { .. }
             | Refusal::Unavailable { .. }
             | Refusal::Behind { .. }
+            | Refusal::IndexBuilding { .. }
     )
 }
 
 /// Keeps the refusal that matters most. A refusal that says only that a node cannot be reached
 /// tells nothing of the other nodes, so it does not replace another one.
 pub fn keep(last: &mut Option<Refusal>, refusal: Refusal) {
-    if last.is_none() || !matches!(refusal, Refusal::NoConnection { .. }) {
+    // During a deploy one node shuts down, or lacks the thunk, while another is about to take the
+    // call.
+    let is_deploy = matches!(
+        last,
+        Some(Refusal::Behind { .. } | Refusal::ClockExhausted | Refusal::IndexBuilding { .. })
+    ) && matches!(refusal, Refusal::Resigned { .. } | Refusal::NotAdmitted { .. });
+    if last.is_none() || !matches!(refusal, Refusal::NoConnection { .. }) && !is_deploy {
         *last = Some(refusal);
     }
 }

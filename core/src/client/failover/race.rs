@@ -350,7 +350,7 @@ impl Race {
                 Err(Failure::Unreadable(error))
             }
             (None, _) if round.stopped == router.count() => Err(self.failure()),
-            _ if has_no_room => {
+            _ if has_no_room || matches!(self.refusal, Some(Refusal::IndexBuilding { .. })) => {
                 let next = PAUSE_MAX.min(2 * self.backoff);
                 Ok(std::mem::replace(&mut self.backoff, next))
             }

@@ -104,6 +104,10 @@ impl Description {
         self.bytes.extend(name.as_bytes());
     }
 
+    pub(super) fn has_names(&self) -> bool {
+        !self.names.is_empty()
+    }
+
     pub(super) fn open(&mut self, tag: Tag) {
         self.bytes.push(tag as u8);
         self.open_maps += usize::from(tag == Tag::OpenMap);

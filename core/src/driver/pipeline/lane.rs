@@ -14,6 +14,7 @@ use crate::handoff::Batch;
 use crate::id::GroupId;
 use crate::key::Key;
 use crate::query::Query;
+use crate::thunk::build::Active;
 use crate::thunk::job::OWN_PREFIX;
 use crate::thunk::{Order, Registry, Wrapped};
 use crate::time::{Hlc, Timestamp};
@@ -181,7 +182,7 @@ impl Lane {
 
     fn role_of(&self, transaction: &Transaction) -> Role {
         // Any transaction may read the catalog without declaring it.
-        let is_own = |key: &Key| key.as_bytes().starts_with(OWN_PREFIX.as_bytes());
+        let is_own = |key: &Key| key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || Active::is_under(key);
         let is_order = || transaction.footprint.writes.iter().any(is_own) || Order::is_given_by(&transaction.thunk);
         match &self.partners {
             Some(partners) => partners.role_of(transaction),

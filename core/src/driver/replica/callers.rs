@@ -50,6 +50,7 @@ pub(super) enum Asker<C> {
     Caller(C),
     /// The run of a job whose keys lie in several groups.
     Job(Box<Attempt>),
+    Switch,
 }
 
 /// One attempt at a run.
@@ -77,6 +78,9 @@ pub(super) enum Waiting<C> {
     Trial(Asker<C>, Option<Box<Trial>>, usize),
     /// The record that raises the level, which has no caller.
     Raise(Level),
+    /// The switch to this node's build, and the decree that voids records of another one.
+    Switch,
+    Void,
     /// The run of a job, or another transaction of the same round.
     Job(Option<Box<Attempt>>),
     /// A request whose caller was sent to another replica.

@@ -60,7 +60,7 @@ impl<C: Caller> Driver<C> {
                 mut transaction,
                 ticket,
             } => {
-                stamp(&mut transaction, self.level());
+                self.stamp(&mut transaction);
                 let request = self.callers.wait(Waiting::Submit(caller, ticket, now.monotonic));
                 return node(Input::Submit { request, transaction });
             }
@@ -113,6 +113,7 @@ impl<C: Caller> Driver<C> {
         let is_all_open = |one| Wrapped::is_open(one) && Wrapped::of_long(one).is_none_or(|one| one.group().is_none());
         self.check_level(call, now)?;
         self.check_current(call)?;
+        self.check_build(call)?;
         match call {
             Call::DryRun { transaction, .. } if self.host.is_divided && Resolve::is(&transaction.thunk) => {
                 not_with_groups("a dry run of a resolve")

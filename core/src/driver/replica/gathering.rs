@@ -111,6 +111,7 @@ impl<C: Caller> Driver<C> {
             (Some(tried), Asker::Job(attempt)) => self
                 .jobs
                 .on_found(*attempt, tried.map(|run| run.found).unwrap_or_default()),
+            (Some(tried), Asker::Switch) => self.builds.on_found(tried.map(|run| run.found)),
             (None, asker) => self.go_on_with(asker, trial, now, effects),
         }
     }
@@ -119,6 +120,7 @@ impl<C: Caller> Driver<C> {
     pub(super) fn end_trial(&mut self, asker: Asker<C>, answer: Answer, now: Now, effects: &mut Vec<Effect<C>>) {
         match asker {
             Asker::Caller(caller) => effects.push(Effect::Answer(caller, answer)),
+            Asker::Switch => self.builds.on_found(None),
             Asker::Job(attempt) => self.jobs.on_not_found(&attempt, answer, now.monotonic),
         }
     }

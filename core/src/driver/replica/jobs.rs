@@ -114,7 +114,8 @@ impl Jobs {
         match attempt.zip(abort) {
             Some((attempt, abort)) if is_own(attempt.run, &abort) => {
                 let is_meant = matches!(abort, Abort::Refused(_) | Abort::Declined { .. } | Abort::Skipped);
-                self.fail(&attempt, &abort, !is_meant && is_kept(&attempt.job));
+                let needs_index = matches!(abort, Abort::Void { .. });
+                self.fail(&attempt, &abort, needs_index || !is_meant && is_kept(&attempt.job));
             }
             _ => self.pause(now),
         }
@@ -169,7 +170,7 @@ fn is_own(run: Run, abort: &Abort) -> bool {
     match abort {
         Abort::Stale { keys, .. } => *keys != [run.id.job_key()],
         Abort::Reserved { .. } | Abort::Expired { .. } | Abort::FromFuture { .. } => false,
-        Abort::Cancelled { .. } | Abort::IdTaken { .. } => false,
+        Abort::Cancelled { .. } | Abort::IdTaken { .. } | Abort::Void { index: None } => false,
         _ => true,
     }
 }
@@ -212,7 +213,13 @@ impl<C: Caller> Driver<C> {
                 && !self.jobs.throttle.admits(now.monotonic)
             {
                 is_holding = true;
-            } else if let Some(job) = job {
+            } else if let Some(mut job) = job {
+                let arranged = self
+                    .builds
+                    .active
+                    .as_ref()
+                    .and_then(|active| self.code.registry.arranged(&job.thunk(), &job.arguments, active));
+                job.arguments = arranged.unwrap_or(job.arguments);
                 let attempt = Attempt {
                     run,
                     job,
@@ -303,7 +310,14 @@ impl<C: Caller> Driver<C> {
         let found = self.nodes().find(|(of, _)| *of == group);
         let (_, node) = found.expect("a schedule is that of a group here");
         let is_member = |coordinator: &&_| group == GroupId::ROOT || node.membership().is_member(**coordinator);
-        let mut coordinators = self.node.membership().coordinators.iter().filter(is_member);
+        // Other members submit only if no coordinator runs the active build.
+        let (root, admits) = (self.node.membership(), |node: &&_| {
+            is_member(node) && !self.follows(**node)
+        });
+        let has_none = self.builds.active.is_some() && !root.coordinators.iter().any(|node| admits(&node));
+        let mut coordinators = if has_none { &root.members } else { &root.coordinators }
+            .iter()
+            .filter(admits);
         let (own, evaluated) = (self.node.id(), node.evaluated());
         let rank = coordinators.position(|coordinator| *coordinator == own);
         let Some(rank) = rank.filter(|_| self.level() >= Level::JOBS) else {
@@ -373,7 +387,7 @@ impl<C: Caller> Driver<C> {
 
     /// Submits a transaction of the driver's own.
     pub(super) fn submit(&mut self, waiting: Waiting<C>, mut transaction: Transaction) {
-        stamp(&mut transaction, self.level());
+        self.stamp(&mut transaction);
         self.jobs.open += usize::from(matches!(waiting, Waiting::Job(_)));
         let request = self.callers.wait(waiting);
         let input = protocol::Input::Submit { request, transaction };

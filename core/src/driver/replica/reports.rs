@@ -14,7 +14,7 @@ use crate::store::TableSizes;
 use crate::time::{Now, Timestamp};
 
 impl<C: Caller> Driver<C> {
-    pub(super) fn status(&self, now: Now) -> ReplicaStatus {
+    pub(crate) fn status(&self, now: Now) -> ReplicaStatus {
         let (node, registry, gate, meters) = (&self.node, &self.code.registry, &self.callers.gate, &self.meters);
         let (is_full, long) = (self.limits.room.is_full(), self.limits.watchdog.long(now.monotonic));
         let membership = node.membership();
@@ -62,6 +62,16 @@ impl<C: Caller> Driver<C> {
         let sizes = meters.table_sizes.lock().unwrap_or_else(PoisonError::into_inner);
         sizes.values().for_each(|of_group| status.tables.join(of_group));
         status.add_groups(&self.host, node, long, now);
+        let by_build = match status.standing {
+            Standing::Serving | Standing::Behind { .. } => self
+                .blocked_by_build(now.monotonic)
+                .or_else(|| self.switching(now.monotonic)),
+            Standing::Learning => self.blocked_by_build(now.monotonic),
+            _ => None,
+        };
+        if let Some(standing) = by_build {
+            status.standing = standing;
+        }
         if let (Standing::Serving, Some(by)) = (&status.standing, self.behind_by(now)) {
             let ms = by.as_millis() as u64;
             status.standing = Standing::Behind { ms };

@@ -34,6 +34,7 @@ impl<C: Caller> Driver<C> {
     ) {
         let ends = !self.host.is_divided || matches!(input, HostInput::Node(protocol::Input::Wake));
         self.tell_host(observer, now, input, ends);
+        self.note_voids(effects);
         if !ends {
             return;
         }
@@ -163,7 +164,7 @@ impl<C: Caller> Driver<C> {
                 _ => self.halt(format!("the node reads for {request:?}, which is no open read")),
             },
             protocol::Effect::Reply { request, reply } => match self.callers.waiting.remove(&request) {
-                Some(Waiting::Submit(caller, ticket, since)) => {
+                Some(Waiting::Submit(caller, ticket, since)) => { let reply = self.builds.unless_void(reply, self.node.id(), since);
                     if let Reply::Settled(_) = &reply {
                         self.meters.transactions.note(now.monotonic.since(since));
                     }
@@ -176,7 +177,8 @@ impl<C: Caller> Driver<C> {
                 Some(Waiting::Trial(asker, ..)) => return self.end_trial(asker, Answer::Reply(reply), now, effects),
                 Some(Waiting::Job(attempt)) => return self.jobs.on_reply(attempt, reply, now.monotonic),
                 Some(Waiting::Abandoned) => return,
-                Some(Waiting::Raise(level)) => return self.on_raised(level, &reply, now),
+                Some(Waiting::Switch) => return self.builds.on_switched(&reply, now.monotonic),
+Some(Waiting::Void) => return self.voids.on_reply(matches!(reply, Reply::Changed { .. }), now.monotonic), Some(Waiting::Raise(level)) => return self.on_raised(level, &reply, now),
                 None => self.halt(format!(
                     "the node answers {request:?}, which is not open, with {reply:?}"
                 )),
@@ -187,11 +189,7 @@ impl<C: Caller> Driver<C> {
             protocol::Effect::AddChunk { bytes } => Effect::Work(Work::AddChunk(bytes)),
             protocol::Effect::Restore { bound } => Effect::Work(Work::Restore(bound)),
             protocol::Effect::DiscardChunks => Effect::Work(Work::DiscardChunks),
-            protocol::Effect::Resigned => {
-                let resigned = self.callers.resigning.take().into_iter().flatten();
-                effects.extend(resigned.map(|caller| Effect::Answer(caller, Answer::Resigned)));
-                return;
-            }
+            protocol::Effect::Resigned => return self.on_resigned(now.monotonic, effects),
             protocol::Effect::Halt { why } => self.halt(why),
             protocol::Effect::Quarantine(divergence) => {
                 let node = self.node.id();

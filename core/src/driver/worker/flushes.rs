@@ -126,7 +126,11 @@ impl<S: ReplicaState> Worker<S> {
 
     fn tidy_journal(&self) {
         let flushed = self.replicas.values().map(Replica::flushed).min();
-        self.shared.pipeline().journal().tidy(flushed.unwrap_or_default());
+        let has_builds = self.state().executor().registry().build().is_some();
+        self.shared
+            .pipeline()
+            .notes()
+            .tidy_journal(flushed.unwrap_or_default(), has_builds);
     }
 
     /// Begins the next of the last flushes, or reports that there is none left.

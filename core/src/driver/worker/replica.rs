@@ -23,6 +23,7 @@ use crate::protocol::{Effect, Input, SyncMark};
 use crate::query::Query;
 use crate::replica::{Recent, ReplicaState};
 use crate::store::{History, StoreError, Versions};
+use crate::thunk::build::Build;
 use crate::thunk::job::Outlook;
 use crate::thunk::marks::copy_of;
 use crate::thunk::{Restoring, View};
@@ -41,6 +42,8 @@ pub(super) struct Replica<S> {
     pub(super) awaits_credit: bool,
     /// The time before which evaluation has stopped, and the thunk that is missing there.
     stands_before: Option<(Hlc, ThunkId)>,
+    /// The record in turn, if it waits for the result of another build.
+    pub(super) awaited: Option<(Timestamp, Build)>,
     is_quarantined: bool,
     /// Reads that wait for a record, each with the time by which its rows must not have expired.
     reads: BTreeMap<ReadId, (Query, Option<Hlc>)>,
@@ -69,6 +72,7 @@ impl<S: ReplicaState> Replica<S> {
             backlog: VecDeque::new(),
             awaits_credit: false,
             stands_before: None,
+            awaited: None,
             is_quarantined: false,
             reads: BTreeMap::new(),
             news: Vec::new(),
@@ -180,7 +184,7 @@ impl<S: ReplicaState> Replica<S> {
             while let Some(at) = run.upcoming() {
                 // A bound covers all records of its time, or none.
                 self.awaits_credit = credit.is_spent() && at.hlc > applied.hlc;
-                let next = (!self.awaits_credit).then(|| next_of(&shared, &mut run, batch.upto));
+                let next = (!self.awaits_credit).then(|| next_of(&shared, &mut run, batch.upto, &mut self.awaited));
                 let Some(computed) = next.flatten() else { break };
                 credit.apply(&mut *shared.write(), &mut run, computed);
                 (applied, *behind, self.has_records) = (at, mark.max(*behind), true);
@@ -297,12 +301,31 @@ impl<S: ReplicaState> Replica<S> {
 
 /// The result of the next record of a batch up to `upto`; `None` if the record waits, or if
 /// evaluation stops. While a helper evaluates the record, the worker does the work of a helper.
-fn next_of<S: ReplicaState>(shared: &Shared<S>, run: &mut BatchRun<'_>, upto: Hlc) -> Option<Computed> {
+fn next_of<S: ReplicaState>(
+    shared: &Shared<S>,
+    run: &mut BatchRun<'_>,
+    upto: Hlc,
+    awaited: &mut Option<(Timestamp, Build)>,
+) -> Option<Computed> {
+    *awaited = None;
     let (group, pipeline, at) = (shared.id, shared.pipeline(), run.upcoming()?);
     // The node of any other group does not hand out a poison transaction (I-31).
     if group == GroupId::ROOT {
+        let (state, transaction) = (shared.read(), &run.upcoming_record()?.transaction);
+        if let Some(build) = state.executor().awaited((at, transaction), pipeline.journal())
+            && state.executor().compute_unevaluated(at, transaction).is_none()
+        {
+            *awaited = Some((at, build));
+            return None;
+        }
         let mut notes = pipeline.notes();
-        if notes.deadly().next().is_some_and(|deadly| run.stop_before(deadly)) {
+        // What has crashed another build does not run here.
+        let is_own = |deadly: &Timestamp| {
+            run.transaction_at(*deadly)
+                .is_some_and(|one| state.executor().registry().foreign(one).is_none())
+        };
+        let deadly = notes.deadly().find(is_own);
+        if deadly.is_some_and(|deadly| run.stop_before(deadly)) {
             return None;
         }
         notes.begin_record((at, group), upto);
@@ -337,6 +360,10 @@ fn next_of<S: ReplicaState>(shared: &Shared<S>, run: &mut BatchRun<'_>, upto: Hl
             let may_adopt = speculation.is_some() && case.is_local();
             case.look_up(transaction, executor);
             let result = case.attempt(transaction, &own, |view| {
+                if let Some(build) = executor.awaited((at, transaction), pipeline.journal()) {
+                    *awaited = Some((at, build));
+                    return None;
+                }
                 pipeline.notes().begin_record((at, group), upto);
                 let known = || may_adopt.then(|| adopt(&own))?;
                 let effects = executor.effects((at, transaction), pipeline.journal(), view, known);

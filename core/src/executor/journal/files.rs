@@ -80,6 +80,39 @@ pub struct JournalPage {
     pub next: Option<JournalCursor>,
 }
 
+/// How far a follower has copied the journal of another replica.
+#[derive(Debug, Default)]
+pub(crate) struct Copied {
+    pub(crate) next: JournalCursor,
+    /// The beginning of a frame.
+    rest: Vec<u8>,
+}
+
+impl Copied {
+    /// Returns the results in the frames that these bytes complete.
+    pub(crate) fn add(&mut self, start: JournalCursor, bytes: &[u8]) -> Vec<(Timestamp, Value)> {
+        if start != self.next {
+            self.rest.clear();
+        }
+        self.next = JournalCursor {
+            offset: start.offset.saturating_add(bytes.len() as u64),
+            ..start
+        };
+        self.rest.extend(bytes);
+        let (mut rest, mut results) = (&self.rest[..], Vec::new());
+        while let Some((&[a, b, c, d, sum @ ..], behind)) = rest.split_first_chunk::<HEAD_BYTES>()
+            && let Some((content, behind)) = behind.split_at_checked(u32::from_le_bytes([a, b, c, d]) as usize)
+        {
+            if xxh3_64(content).to_le_bytes() == sum {
+                results.extend(results_in(content).map(|(at, result)| (at, Value::new(result))));
+            }
+            rest = behind;
+        }
+        self.rest = rest.to_vec();
+        results
+    }
+}
+
 /// What the name of a file says.
 #[derive(Clone, Copy, Debug)]
 struct Name {
@@ -223,8 +256,7 @@ impl Files {
             Stored::InMemory(result) => return Some(result),
             Stored::OnDisk { from, length, sum } => (from, vec![0; length], sum),
         };
-        let mut files = self.sealed.iter().chain(self.current.iter().map(|(kept, _)| kept));
-        let name = files.find(|kept| kept.name.number == from.file)?.name.text();
+        let name = self.all().find(|kept| kept.name.number == from.file)?.name.text();
         let read = self
             .disk
             .open(&name)
@@ -234,6 +266,32 @@ impl Files {
             return None;
         }
         Some(Value::new(bytes))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Kept> {
+        self.sealed.iter().chain(self.current.iter().map(|(kept, _)| kept))
+    }
+
+    pub(super) fn highest(&self) -> Hlc {
+        self.all()
+            .map(|kept| kept.highest)
+            .fold(self.frame_highest.max(self.lost), Hlc::max)
+    }
+
+    /// A result may be larger than a frame of the network, so followers copy the files as bytes.
+    pub(super) fn bytes_from(&self, above: Hlc, from: JournalCursor) -> Option<(JournalCursor, Vec<u8>)> {
+        self.all()
+            .filter(|kept| kept.name.number >= from.file && kept.highest > above)
+            .find_map(|kept| {
+                let (file, offset) = (
+                    kept.name.number,
+                    if kept.name.number == from.file { from.offset } else { 0 },
+                );
+                let left = kept.bytes.checked_sub(offset).filter(|left| *left > 0)?;
+                let mut bytes = vec![0; left.min(FRAME_BYTES as u64) as usize];
+                self.disk.open(&kept.name.text()).ok()?.read(offset, &mut bytes).ok()?;
+                Some((JournalCursor { file, offset }, bytes))
+            })
     }
 
     /// Writes the frame. Returns the highest time of any result that could not be written.
@@ -306,12 +364,15 @@ impl Files {
 
     /// Removes the files at or below `floor`, and the oldest at or below `flushed` if these take
     /// too much space.
-    pub(super) fn remove_old(&mut self, floor: Hlc, flushed: Hlc) {
+    pub(super) fn remove_old(&mut self, floor: Hlc, flushed: Hlc, forgets: &mut dyn FnMut(Hlc)) {
         let flushed_files = self.sealed.iter().filter(|kept| kept.highest <= flushed);
         let mut bytes: u64 = flushed_files.map(|kept| kept.bytes).sum();
         self.sealed.retain(|kept| {
             let is_old = kept.highest <= floor || kept.highest <= flushed && bytes > FLUSHED_BYTES_MAX;
-            bytes -= if is_old { kept.bytes } else { 0 };
+            if is_old {
+                bytes -= kept.bytes;
+                forgets(kept.highest);
+            }
             !is_old || self.is_abandoned || self.disk.remove(&kept.name.text()).is_err()
         });
     }

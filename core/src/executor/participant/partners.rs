@@ -194,7 +194,7 @@ impl Partners {
         let is_order = |key: &Key| key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || Order::is_under(key);
         let has_mark = |wanted| Mark::among(&footprint.reads).any(|mark| mark == wanted);
         let has_keys = || {
-            let mut keys = footprint.reads.iter().chain(&footprint.writes);
+            let mut keys = footprint.unmarked_reads().iter().chain(&footprint.writes);
             keys.any(|key| map.owner(key) == self.group && Mark::of(key) != Some(Mark::Home(self.group)))
                 || footprint
                     .ranges

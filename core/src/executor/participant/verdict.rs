@@ -227,7 +227,10 @@ impl Case {
 
 /// What the group has of the record's footprint.
 fn contribution(Whole { own, footprint, .. }: &Whole<'_>) -> Contribution {
-    let read = footprint.reads.iter().filter(|key| !footprint.may_write(key));
+    let read = footprint
+        .unmarked_reads()
+        .iter()
+        .filter(|key| !footprint.may_write(key));
     let is_single = |key: &&Key| key.is_system() || !footprint.ranges.iter().any(|range| range.contains(key));
     let scans = footprint
         .ranges

@@ -143,7 +143,12 @@ impl View for Whole<'_> {
     }
 
     fn catalog(&self, key: &Key) -> Option<Value> {
-        self.own.get(&copy_of(self.own.group, key)).map(|found| found.value)
+        let kept = if Level::is_under(key) {
+            key
+        } else {
+            &copy_of(self.own.group, key)
+        };
+        self.own.get(kept).map(|found| found.value)
     }
 
     fn get(&self, key: &Key) -> Option<Versioned> {

@@ -18,6 +18,8 @@ use crate::transaction::{Abort, Outcome, Settlement};
 impl Step<'_> {
     pub(super) fn on_input(&mut self, input: Input) {
         match input {
+            // The snapshot that is being installed takes the place of these batches.
+            Input::Evaluated(_) | Input::Settled { .. } if !self.host.is_divided && self.root.handed().is_none() => {}
             // The root group has all keys, so there is nothing to route.
             input if !self.host.is_divided => self.take_at_root(input),
             Input::Receive { from, messages } => self.on_frame(from, messages),
@@ -275,6 +277,6 @@ impl Step<'_> {
 fn is_kept(ended: &Settlement) -> bool {
     !matches!(
         ended.outcome,
-        Outcome::Aborted(Abort::Expired { .. } | Abort::FromFuture { .. } | Abort::IdTaken { .. })
+        Outcome::Aborted(Abort::Expired { .. } | Abort::FromFuture { .. } | Abort::IdTaken { .. } | Abort::Void { .. })
     )
 }

@@ -411,6 +411,11 @@ impl Host {
         std::mem::take(&mut self.issuing.prices)
     }
 
+    /// Whether the process has a replica of this group.
+    pub(crate) fn holds(&self, group: GroupId) -> bool {
+        self.groups[&group].holds()
+    }
+
     fn group_mut(&mut self, group: GroupId) -> &mut Group {
         self.groups.get_mut(&group).expect("the host has a part in the group")
     }

@@ -12,6 +12,7 @@ use super::super::{Change, ChangeError, Doubt, Effect, Refusal, Reply};
 use super::{GroupState, Links, Node, Process, Stop};
 use crate::id::NodeId;
 use crate::names::tracing;
+use crate::thunk::build::{Build, is_switch};
 use crate::thunk::{Wrapped, required};
 use crate::time::{Monotonic, Now, Timestamp};
 use crate::transaction::{ThunkId, Transaction};
@@ -25,7 +26,7 @@ impl Node {
     }
 
     /// The members of all groups, ascending.
-    fn all_members(&self) -> Vec<NodeId> {
+    pub(crate) fn all_members(&self) -> Vec<NodeId> {
         let mut members = self.membership().members.clone();
         members.extend(&self.state.links.peers);
         members.sort_unstable();
@@ -123,13 +124,24 @@ impl GroupState {
         let (code, thunk) = (&process.declarations, &transaction.thunk);
         let may_lack = Wrapped::is(thunk) && !code.is_common(thunk);
         let lacking = may_lack.then(|| code.lacking(thunk, members.iter().copied()));
+        let build = Build::of(transaction);
+        let evaluators = self
+            .present(process, members, now)
+            .filter(move |member| !code.follows(*member, build));
+        if build.is_some() && evaluators.clone().next().is_none() {
+            return Err(Refusal::Behind { node: self.config.id });
+        }
         let verdict = match lacking.filter(|nodes| !nodes.is_empty()) {
             Some(nodes) => {
                 let thunk = thunk.clone();
                 Verdict::Lacking { thunk, nodes }
             }
-            None => code.judge(required(transaction), self.present(process, members, now)),
+            None => code.judge(
+                required(transaction).filter(|thunk| !is_switch(thunk)),
+                evaluators.clone(),
+            ),
         };
+        drop(evaluators);
         match verdict {
             Verdict::Known => Ok(false),
             Verdict::Awaited => Ok(true),
@@ -190,6 +202,7 @@ impl GroupState {
     pub(super) fn check_stands_before(&self, process: &Process, change: &Change) -> Result<(), Refusal> {
         let Change::Skip(record) = *change else { return Ok(()) };
         let stands = match self.has_groups {
+            _ if self.proposes_to_void(record) => true,
             true => self.replica.stops.has(record),
             false => self.stands_before(process).is_some_and(|stop| stop.at == record),
         };
@@ -201,6 +214,7 @@ impl GroupState {
     /// Whether evaluation has gone on, after it had stopped before `record`.
     pub(super) fn has_passed(&self, record: Timestamp) -> bool {
         match self.has_groups {
+            _ if self.voiding(record).is_some() => !self.proposes_to_void(record),
             true => !self.replica.stops.has(record),
             false => self.evaluated() >= record.hlc,
         }

@@ -28,6 +28,8 @@ pub(super) struct History {
     chains: Vec<Chain>,
     /// The nodes of earlier epochs.
     former: BTreeSet<NodeId>,
+    /// The start of the last epoch that lacks a member of the one before.
+    pub(super) last_leave: Hlc,
     /// A decree that was reported only by nodes outside all epochs known here, and these nodes.
     hearsay: Option<(Decree, BTreeSet<NodeId>)>,
 }
@@ -38,6 +40,7 @@ impl History {
         let mut history = Self {
             chains: vec![Chain::of_genesis(config.genesis, genesis)],
             former: BTreeSet::new(),
+            last_leave: Hlc::ZERO,
             hearsay: None,
         };
         let mut membership = genesis.clone();
@@ -63,7 +66,15 @@ impl History {
     pub(super) fn on_installed(&mut self, ended: &Membership, decree: &Decree) {
         self.chains.push(self.chain().followed_by(decree));
         self.former.extend(ended.members.iter().chain(&ended.coordinators));
+        if ended.members.iter().any(|member| !decree.members.contains(member)) {
+            self.last_leave = decree.start;
+        }
         self.hearsay = None;
+    }
+
+    /// Whether a node is or was a member or a coordinator.
+    pub(super) fn knows(&self, node: NodeId, present: &Membership) -> bool {
+        present.is_member(node) || present.is_coordinator(node) || self.former.contains(&node)
     }
 }
 

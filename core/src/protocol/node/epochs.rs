@@ -11,13 +11,16 @@ use super::super::message::{Decided, Message};
 use super::super::pacing::Pacing;
 use super::super::reconfiguration::Progress;
 use super::super::{Batch, Bug, Effect, LogEntry, Refusal, Reply, SyncMark};
+use super::door::History;
 use super::front::HeldBack;
 use super::period::{Appended, Period};
 use super::succession::{Aim, Reached};
 use super::{Agreement, GroupState, Now, Process, Replica, Schedule};
+use crate::handoff::Voiding;
 use crate::id::NodeId;
 use crate::limits::CEILING_AHEAD_MAX;
 use crate::names::tracing;
+use crate::thunk::build::Build;
 use crate::time::{Hlc, HybridClock, Monotonic, Timestamp};
 use crate::transaction::Record;
 
@@ -59,13 +62,22 @@ impl GroupState {
     fn reached(
         period: &Period,
         clock: &HybridClock,
-        (replica, has_groups): (&Replica, bool),
+        (replica, has_groups, history): (&Replica, bool, &History),
         skip: Option<Timestamp>,
     ) -> Reached {
+        let voids =
+            |skip: &Timestamp| Voiding::of_skip(*skip, |node| history.knows(node, period.membership())).is_some();
         Reached {
             positions: period.durable_positions(),
             clock: clock.last().max(period.last_record()).max(period.ended_at()),
             evaluated: match skip.filter(|_| has_groups) {
+                _ if let Some(skip) = skip.filter(voids) => {
+                    if replica.stops.consent == Some(skip) {
+                        skip.hlc.prev()
+                    } else {
+                        Hlc::MAX
+                    }
+                }
                 Some(record) => replica.stops.reached(record),
                 None => replica.evaluation.reached(skip),
             },
@@ -79,7 +91,10 @@ impl GroupState {
                 if !self.membership().is_member(self.config.id) {
                     return;
                 }
-                let (period, replica) = (&self.epochs.period, (&self.replica, self.has_groups));
+                let (period, replica) = (
+                    &self.epochs.period,
+                    (&self.replica, self.has_groups, &self.epochs.history),
+                );
                 let held = |skip| Self::reached(period, &process.clock, replica, skip);
                 let is_new = self.epochs.succession.on_prepare(
                     &process.liveness,
@@ -373,7 +388,10 @@ impl GroupState {
     pub(super) fn on_succession_persisted(&mut self, process: &Process, mark: SyncMark) {
         self.epochs.installing.take_if(|installing| *installing <= mark);
         let mut said = Vec::new();
-        let (period, replica) = (&self.epochs.period, (&self.replica, self.has_groups));
+        let (period, replica) = (
+            &self.epochs.period,
+            (&self.replica, self.has_groups, &self.epochs.history),
+        );
         let reached = |skip| Self::reached(period, &process.clock, replica, skip);
         self.epochs.succession.on_persisted(mark, reached, &mut said);
         self.say_all(said);
@@ -404,12 +422,12 @@ impl GroupState {
             .chain(self.epochs.succession.acceptor().waits_before)
             .chain(self.replica.stop().map(|stop| stop.at))
             .min();
-        let mut stop = None;
+        let (mut stop, marked_upto) = (None, self.runs_marked_upto());
         let stops = |at, record: &Record| {
             if self.has_groups && !self.epochs.skipped.contains(&at) {
                 stop = self.replica.stops.check(at, &record.transaction, &process.declarations);
             }
-            stop.is_some()
+            stop.is_some() || record.hlc > marked_upto && Build::of(&record.transaction).is_some()
         };
         let evaluation = &mut self.replica.evaluation;
         let batch = evaluation.next_batch((limit, waits_before), streams, now, stops);
@@ -492,6 +510,7 @@ impl GroupState {
                 .succeed(&mut process.liveness, &self.config, &membership, now.monotonic);
         self.name_put_out(process, now.monotonic);
         self.epochs.skipped.extend(decree.skipped);
+        self.replica.stops.consent = None;
         self.epochs.decrees.push(decree);
         self.counters.epoch_changes += 1;
         self.traces.begin_epoch();

@@ -138,7 +138,7 @@ impl Node {
         self.hears_at(node, self.state.last_step)
     }
 
-    pub(super) fn hears_at(&self, node: NodeId, now: Monotonic) -> bool {
+    pub(crate) fn hears_at(&self, node: NodeId, now: Monotonic) -> bool {
         let succession = &self.state.epochs.succession;
         succession.is_live(&self.process.liveness, node, now, &self.state.config.profile)
     }

@@ -15,6 +15,7 @@ use super::super::listed;
 use super::{GroupState, Node, Process};
 use crate::id::{NodeId, TransactionId};
 use crate::quorum::majority;
+use crate::thunk::build::Build;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::ThunkId;
 
@@ -83,6 +84,12 @@ pub enum Standing {
     Full,
     /// It is being shut down.
     Resigning,
+    /// It runs the build that most members have, and the cluster has not switched to that yet. The
+    /// nodes of the build before must keep running.
+    Switching {
+        /// Why the switch is refused, if it is.
+        refusal: Option<String>,
+    },
 }
 
 /// The transaction before which evaluation has stopped at a node.
@@ -103,6 +110,11 @@ impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { at, id, thunk, .. } = self;
         match self.is_registered {
+            _ if let Some((build, _)) = Build::of_declared(thunk) => write!(
+                f,
+                "transaction {id} waits for the result of build {build}; start every member, with any build; if that \
+                 does not help, restart one node with build {build} or, at your own risk, with `--stand-in {build}`"
+            ),
             false => write!(
                 f,
                 "transaction {id} needs thunk {thunk}, which is not registered on this node; restart the node with \
@@ -164,6 +176,8 @@ impl fmt::Display for Standing {
             ),
             Self::Full => f.write_str("full: its disk has no space left; free some, or delete rows"),
             Self::Resigning => f.write_str("shutting down"),
+            Self::Switching { refusal: None } => f.write_str("switching to its build; keep the other nodes running"),
+            Self::Switching { refusal: Some(why) } => write!(f, "the switch to its build is refused; roll back: {why}"),
         }
     }
 }

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use super::super::declared::Declarations;
 use super::{GroupState, Node, Process, Stop};
 use crate::groups::Forget;
+use crate::id::Epoch;
+use crate::thunk::build::{Build, is_switch};
 use crate::thunk::{Resolve, required};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Transaction;
@@ -22,6 +24,10 @@ pub(crate) struct Stops {
     pub(super) own: Option<Stop>,
     /// In the root group: those of all groups here, and whether each may have been evaluated here.
     pub(crate) all: BTreeMap<Timestamp, bool>,
+    /// In the root group: the voiding that the driver proposes for the end of an epoch, and the one
+    /// to which it consents.
+    pub(crate) proposed: Option<(Timestamp, Epoch)>,
+    pub(crate) consent: Option<Timestamp>,
 }
 
 impl Stops {
@@ -31,7 +37,10 @@ impl Stops {
         if Resolve::is(&transaction.thunk) || Forget::of(transaction).is_some() {
             return None;
         }
-        let lacking = required(transaction).find(|thunk| !code.has(thunk));
+        if code.is_foreign(Build::of(transaction)) {
+            return None;
+        }
+        let lacking = required(transaction).find(|thunk| !code.has(thunk) && !is_switch(thunk));
         let is_registered = lacking.is_none();
         let thunk = lacking.or_else(|| self.deadly.contains(&at).then(|| transaction.submitted_thunk()))?;
         Some(Stop {

@@ -17,6 +17,8 @@ pub(crate) trait Maintenance: Any + Send + Sync {
     /// Whether a raw write to this key would bypass an index.
     fn guards(&self, key: &Key) -> bool;
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<(), Abort>;
+    /// Declares the table as a part of a switch, unless the catalog has this definition.
+    fn switch(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort>;
 }
 
 impl Registry {

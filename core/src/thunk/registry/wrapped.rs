@@ -2,6 +2,7 @@
 
 use super::{FootprintError, Registry, UnknownThunk};
 use crate::key::{Key, KeyRange};
+use crate::thunk::build::Build;
 use crate::thunk::cost::{Effects, Metered};
 use crate::thunk::evaluation::{Access, system_key};
 use crate::thunk::invocation::Invocation;
@@ -83,6 +84,7 @@ impl Wrapped {
             rules: Self::rules(&transaction.arguments),
             cost: guarded.cost(),
             run: wrapped.keys.run(),
+            is_marked: Build::of(transaction).is_some(),
         };
         let mut effects = registry.invoke(&invocation, &access, view)?;
         let abort = match &effects.outcome {

@@ -6,6 +6,7 @@ use plimsoll::id::GroupId;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::protocol::host::News;
 use plimsoll::protocol::node::Counters;
+use plimsoll::protocol::node::Standing;
 use plimsoll::protocol::{Query, Scan};
 use plimsoll::replica::{DiskState, ReplicaState};
 use plimsoll::time::Hlc;
@@ -16,6 +17,7 @@ use super::super::caller::Caller;
 use super::super::event::content_of;
 use super::super::outcome::Rule;
 use super::Host;
+use plimsoll_core::internal::builds::{self, Rollout};
 
 /// What one replica has evaluated. While no node runs, some of it may be lost.
 #[derive(Clone, Default)]
@@ -43,6 +45,12 @@ impl Trail {
 }
 
 impl Host {
+    /// What its node shows an operator; `None` if it does not answer.
+    pub(in crate::world) fn inspect(&self, time_us: u64) -> Option<(Standing, Rollout)> {
+        let driver = self.driver().next().filter(|_| self.is_up(time_us))?;
+        Some(builds::inspect(driver, self.clock.now(time_us)))
+    }
+
     /// The driver that runs here, if one does.
     pub(super) fn driver(&self) -> impl Iterator<Item = &Driver<Caller>> {
         self.running.iter().map(|running| &running.driver)
@@ -72,9 +80,13 @@ impl Host {
             id: settlement.id,
             outcome_hash: content_of(&(settlement.effective, &settlement.outcome)),
         };
+        // A void record leaves no trace, like one that a decree has cut off.
+        let counts = |settlement: &&Settlement| !matches!(settlement.outcome, Outcome::Aborted(Abort::Void { .. }));
         if let Report::Evaluated(evaluated, _) = report {
             let trail = self.trails.entry(GroupId::ROOT).or_default();
-            trail.evaluated.extend(evaluated.settlements.iter().map(noted));
+            trail
+                .evaluated
+                .extend(evaluated.settlements.iter().filter(counts).map(noted));
         }
         let Report::Groups(news) = report else { return };
         for (group, news) in news {
@@ -87,6 +99,7 @@ impl Host {
             // A record that deletes contributions ends as skipped, and is no transaction.
             for settlement in settlements
                 .iter()
+                .filter(counts)
                 .filter(|one| one.outcome != Outcome::Aborted(Abort::Skipped))
             {
                 // A transaction may end before its turn.

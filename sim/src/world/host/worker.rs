@@ -23,6 +23,7 @@ use super::super::storage::{Bounds, snapshots_in};
 use super::replicas::Trail;
 use super::{Caller, Host};
 use crate::cost::bytes_ns;
+use plimsoll_core::internal::builds::Build;
 
 /// Work in transit to the worker or from it.
 #[derive(Default)]
@@ -113,14 +114,12 @@ pub(super) fn batches_in(work: &Work) -> Vec<(GroupId, &Batch)> {
     }
 }
 
-/// Notes the transactions of a batch that nodes have submitted by themselves.
+/// Notes the transactions of a batch that nodes have submitted by themselves, or have marked.
 fn note_own(batch: &Batch, noted: Option<&Noted>) {
     if let Some(noted) = noted {
-        let all = batch.records.iter().map(|(_, record)| &record.transaction);
-        noted.borrow_mut().extend(
-            all.filter(|one| is_submitted_by_nodes(one))
-                .map(|one| (one.id, one.clone())),
-        );
+        let all = batch.records.iter().map(|(at, record)| (*at, &record.transaction));
+        let own = all.filter(|(_, one)| is_submitted_by_nodes(one) || Build::of(one).is_some());
+        noted.borrow_mut().extend(own.map(|(at, one)| (at, one.clone())));
     }
 }
 

@@ -70,7 +70,10 @@ impl Storage {
         self.flushing = None;
         self.pruning = None;
         let notes = self.notes.open(
-            states.values().map(DiskState::flushed).min().unwrap_or_default(),
+            (
+                states.values().map(DiskState::flushed).min().unwrap_or_default(),
+                recovered.ceiling(),
+            ),
             inherited,
         );
         notes.complete(&mut recovered);

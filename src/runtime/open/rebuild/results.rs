@@ -13,6 +13,7 @@ use crate::store::StoreError;
 use crate::thunk::{Effects, Registry, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Outcome, ThunkId, Transaction};
+use plimsoll_core::internal::builds;
 
 /// Where the effects of records come from.
 pub(super) struct Results<'a> {
@@ -22,6 +23,7 @@ pub(super) struct Results<'a> {
     own: BTreeMap<Timestamp, Value>,
     others: BTreeMap<Timestamp, Value>,
     edited: BTreeSet<ThunkId>,
+    before: Deployed,
     unjournalled_upto: Hlc,
 }
 
@@ -48,6 +50,7 @@ impl<'a> Results<'a> {
             own,
             others,
             edited: code.edited_since(&before),
+            before,
             unjournalled_upto: sources.unjournalled_upto(),
         })
     }
@@ -60,7 +63,9 @@ impl<'a> Results<'a> {
 
     /// Whether this program lacks the thunk as it was.
     pub(super) fn is_changed(&self, transaction: &Transaction) -> bool {
-        lacking(self.registry, transaction).is_some() || self.edited.contains(&transaction.submitted_thunk())
+        lacking(self.registry, transaction).is_some()
+            || builds::is_foreign(&self.before, transaction)
+            || self.edited.contains(&transaction.submitted_thunk())
     }
 
     pub(super) fn journalled(&self, at: Timestamp) -> Option<Effects> {
@@ -85,6 +90,14 @@ impl<'a> Results<'a> {
         match journalled.and_then(Journal::effects_of) {
             _ if self.sources.is_skipped(at) => Ok(skipped),
             Some(effects) => Ok(effects),
+            None if let Some(void) = builds::void(
+                (at, transaction),
+                view,
+                self.sources.all().iter().map(|source| &source.recovered),
+            ) =>
+            {
+                Ok(void)
+            }
             None if is_changed && at.hlc <= self.unjournalled_upto => Err(self.sources.kept().fault(format!(
                 "its log has a transaction of thunk {thunk} whose result is in none of the given directories; give \
                  the directories of all members, or rebuild with a program that has the thunk as it was"

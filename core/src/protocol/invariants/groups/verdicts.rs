@@ -11,7 +11,13 @@ use crate::transaction::{Abort, Outcome, Settlement};
 fn was_run(settlement: &Settlement) -> bool {
     let is_unrun = matches!(
         settlement.outcome,
-        Outcome::Aborted(Abort::Skipped | Abort::Expired { .. } | Abort::FromFuture { .. } | Abort::IdTaken { .. })
+        Outcome::Aborted(
+            Abort::Skipped
+                | Abort::Expired { .. }
+                | Abort::FromFuture { .. }
+                | Abort::IdTaken { .. }
+                | Abort::Void { .. }
+        )
     );
     settlement.effective == settlement.record && !is_unrun
 }

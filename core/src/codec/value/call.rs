@@ -1,0 +1,118 @@
+//! Arguments and outputs that pass from one build of a program to another.
+
+use serde::Serialize;
+use serde::de::value::{MapAccessDeserializer, StrDeserializer};
+use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::annex::Annexed;
+use super::decode_value;
+use super::description::Tag;
+use super::fault::Fault;
+use super::named::Unknown;
+use super::parsed::{Draft, Parsed};
+use super::read::ValueReader;
+use super::row::{decode_row, encode_row};
+use super::tree::Tree;
+use crate::codec::DecodeError;
+use crate::key::Value;
+
+/// The value with the names of its fields and variants; `None` if it cannot be read by them.
+pub(crate) fn by_name<T: Serialize + DeserializeOwned>(value: &T) -> Option<Value> {
+    let named = encode_row(value, &[], 1).ok()?.value;
+    Annexed::of(named.as_bytes()).is_some().then_some(named)
+}
+
+/// The same, but a number or a text keeps its plain bytes.
+pub(crate) fn output_by_name<T: Serialize + DeserializeOwned>(value: &T) -> Option<Value> {
+    let draft = Draft::write(None, &|writer| value.serialize(writer)).ok()?;
+    draft.description.has_names().then(|| by_name(value))?
+}
+
+/// Decodes an output, and skips the fields that a later build has added.
+pub(crate) fn decode_output<T: DeserializeOwned>(output: &Value) -> Result<T, DecodeError> {
+    decode_value(output).or_else(|error| {
+        decode_row(output, Unknown::Survey)
+            .map(|(output, _)| output)
+            .map_err(|_| error)
+    })
+}
+
+/// The names of the fields of a struct that was encoded by name, in their order.
+pub(crate) fn names_in(named: &Value) -> Option<Vec<String>> {
+    let Tree::Map(Tag::Struct, fields) = Parsed::of(named)?.tree else {
+        return None;
+    };
+    fields.iter().map(|(name, _)| name.name().map(str::to_owned)).collect()
+}
+
+/// Reads a plain struct that had these fields when it was written. The shape shows whether their
+/// types are still the same.
+pub(crate) fn decode_as_named<T: DeserializeOwned>(plain: &Value, names: &[String]) -> Option<T> {
+    let mut reader = ValueReader::new(plain.as_bytes(), true);
+    let decoded = T::deserialize(MapAccessDeserializer::new(Fields(names.iter(), &mut reader))).ok()?;
+    (reader.left() == 0 && reader.is_of_shape()).then_some(decoded)
+}
+
+struct Fields<'a, 'de>(std::slice::Iter<'a, String>, &'a mut ValueReader<'de>);
+
+impl<'de> MapAccess<'de> for Fields<'_, 'de> {
+    type Error = Fault;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Fault> {
+        self.0
+            .next()
+            .map(|name| seed.deserialize(StrDeserializer::new(name)))
+            .transpose()
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Fault> {
+        seed.deserialize(&mut *self.1)
+    }
+}
+
+/// A hash that stays when fields are moved, widened, or added with an empty default. It is stored.
+pub(crate) fn hash_by_name<T: Serialize>(value: &T) -> Option<u64> {
+    hash_of_draft(&Draft::write(None, &|writer| value.serialize(writer)).ok()?)
+}
+
+fn hash_of_draft(draft: &Draft) -> Option<u64> {
+    Some(hash(&draft.reader(None).tree().ok()?))
+}
+
+/// It is 0 for zero, `false`, `None` and whatever is empty.
+fn hash(tree: &Tree<'_>) -> u64 {
+    let bytes = |bytes: &[u8]| {
+        if bytes.is_empty() {
+            0
+        } else {
+            xxh3_64_with_seed(bytes, 0)
+        }
+    };
+    let number = |number: u128| if number == 0 { 0 } else { bytes(&number.to_le_bytes()) };
+    let pair = |first: u64, second: u64| xxh3_64_with_seed(&second.to_le_bytes(), first);
+    match tree {
+        Tree::Unit | Tree::None => 0,
+        Tree::Byte(value) => number((*value).into()),
+        Tree::SignedByte(value) => number(*value as u128),
+        Tree::Unsigned(value) => number(*value),
+        Tree::Signed(value) => number(*value as u128),
+        Tree::Bool(value) => number((*value).into()),
+        Tree::Char(value) => number((*value).into()),
+        Tree::Float32(bits) => number(f64::from(f32::from_bits(*bits)).to_bits().into()),
+        Tree::Float64(bits) => number((*bits).into()),
+        Tree::Text(text) => bytes(text.as_bytes()),
+        Tree::Bytes(value) => bytes(value),
+        Tree::Some(content) => match (&**content, hash(content)) {
+            (Tree::Some(_), hash) | (_, hash @ 0) => pair(1, hash),
+            (_, hash) => hash,
+        },
+        Tree::Variant(name, _, content) => pair(bytes(name.as_bytes()), hash(content)),
+        Tree::List(_, elements) => elements.iter().map(hash).fold(0, pair),
+        Tree::Map(tag, entries) => {
+            let entries = entries.iter().map(|(key, value)| (hash(key), hash(value)));
+            let counted = entries.filter(|(_, value)| *value != 0 || *tag != Tag::Struct);
+            counted.map(|(key, value)| pair(key, value)).fold(0, u64::wrapping_add)
+        }
+    }
+}

@@ -1,0 +1,373 @@
+//! Which build a driver takes for the active one: it marks calls, switches, and reports.
+//!
+//! All of this is advice. A wrong mark makes a call void, and a switch checks the one before it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bincode::{Decode, Encode};
+
+use super::callers::{Asker, Waiting};
+use super::jobs::id_of_bytes;
+use super::{Driver, Effect};
+use crate::driver::call::{Call, Caller};
+use crate::driver::code::Applied;
+use crate::driver::inquiry::encoded;
+use crate::executor::content_of;
+use crate::id::{GroupId, NodeId};
+use crate::protocol::host::HostInput;
+use crate::protocol::node::{Node, Standing};
+use crate::protocol::{Doubt, Input, Refusal, Reply};
+use crate::quorum::majority;
+use crate::thunk::build::{self, Active, Build, Marked};
+use crate::thunk::job::MAINTENANCE_PREFIX;
+use crate::thunk::stamp::stamp;
+use crate::thunk::{Level, is_of_program};
+use crate::time::{Monotonic, Now};
+use crate::transaction::{Abort, Footprint, Outcome, Settlement, Transaction};
+
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// How much later each further node of a build tries to switch.
+const STAGGER: Duration = Duration::from_millis(300);
+/// The rows that stand in the way of a switch may be corrected.
+const REFUSED_FOR: Duration = Duration::from_secs(2);
+
+/// What a node knows of the builds in its cluster.
+#[derive(Clone, Debug, Default, Encode, Decode)]
+pub struct Rollout {
+    /// Its own build.
+    pub own: Option<Build>,
+    /// `None` before the first switch.
+    pub active: Option<Arc<Active>>,
+    /// What each member has declared last.
+    pub members: BTreeMap<NodeId, Option<Build>>,
+    /// The fewest members of the active build that run in any group.
+    pub evaluators: usize,
+    /// Whether in some group no majority has the active build, running or not.
+    pub is_minority: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Builds {
+    pub(super) applied: Applied,
+    /// The last switch that was applied here, or of which a peer has told.
+    pub(super) active: Option<Arc<Active>>,
+    /// How many switches this node has declared as applied.
+    declared: u32,
+    look_at: Monotonic,
+    /// When to submit the switch to this build; `None` unless one is due.
+    switch_at: Option<Monotonic>,
+    /// Whether a switch or its dry run is under way, and the keys that the dry run has found.
+    pub(super) is_switching: bool,
+    found: Option<Footprint>,
+    refusal: Option<String>,
+    /// When this node last had others issue its calls.
+    forwarded_at: Option<Monotonic>,
+    pub(super) shown: Arc<Mutex<Rollout>>,
+}
+
+impl Builds {
+    pub(super) fn wake_at(&self) -> Monotonic {
+        self.switch_at.map_or(Monotonic::NEVER, |_| self.look_at)
+    }
+
+    pub(super) fn switches(&self) -> u32 {
+        self.active.as_ref().map_or(0, |active| active.switches)
+    }
+
+    pub(super) fn build(&self) -> Option<Build> {
+        self.active.as_ref().map(|active| active.build)
+    }
+
+    pub(super) fn learn(&mut self, active: Arc<Active>) {
+        if active.switches > self.switches() {
+            tracing::info!(build = %active.build, switches = active.switches, "this build is active");
+            (self.active, self.refusal, self.look_at) = (Some(active), None, Monotonic(0));
+        }
+    }
+
+    /// Takes the end of a switch's dry run.
+    pub(super) fn on_found(&mut self, found: Option<Footprint>) {
+        self.look_at = found.as_ref().map_or(self.look_at, |_| Monotonic(0));
+        (self.is_switching, self.found) = (false, found);
+    }
+
+    pub(super) fn on_switched(&mut self, reply: &Reply, now: Monotonic) {
+        let mut pause = LOOK_EVERY;
+        match reply {
+            Reply::Settled(Settlement {
+                outcome: Outcome::Aborted(abort),
+                ..
+            }) => match abort {
+                Abort::Stale { .. } | Abort::Undeclared { .. } | Abort::KeyMissed { .. } | Abort::Void { .. } => {}
+                abort => {
+                    pause = REFUSED_FOR;
+                    if self.refusal.replace(abort.to_string()).is_none() {
+                        tracing::error!(why = %abort, "the switch to this build is refused");
+                    }
+                }
+            },
+            Reply::Settled(_) => pause = STAGGER,
+            _ => {}
+        }
+        (self.is_switching, self.switch_at) = (false, Some(now.plus(pause)));
+    }
+
+    /// The reply to a call that was made at `since`. If it was void, its handle submits it again.
+    pub(super) fn unless_void(&self, reply: Reply, node: NodeId, since: Monotonic) -> Reply {
+        match reply {
+            Reply::Settled(Settlement {
+                outcome: Outcome::Aborted(Abort::Void { index }),
+                ..
+            }) => match index {
+                // A second coordinator may yet issue it.
+                _ if self.forwarded_at >= Some(since) => Reply::Unknown(Doubt::Behind { node }),
+                Some(index) => Reply::Refused(Refusal::IndexBuilding { index }),
+                None => Reply::Refused(Refusal::Behind { node }),
+            },
+            reply => reply,
+        }
+    }
+}
+
+impl<C: Caller> Driver<C> {
+    /// Shows the builds to other threads, and names the one for which this process may stand in.
+    pub(crate) fn show_builds(&mut self, shown: Arc<Mutex<Rollout>>, stand_in: Option<Build>) {
+        (self.builds.shown, self.voids.stand_in) = (shown, stand_in);
+    }
+
+    /// Whether a node runs another build than the active one.
+    pub(super) fn follows(&self, node: NodeId) -> bool {
+        self.node.follows(node, self.builds.build())
+    }
+
+    /// The nodes of the groups that own keys.
+    pub(super) fn owners(&self) -> impl Iterator<Item = (GroupId, &Node)> {
+        self.nodes().skip(self.host.is_divided.into())
+    }
+
+    /// Those of these nodes that are heard and run `build`.
+    pub(super) fn running(&self, build: Build, nodes: &[NodeId], now: Monotonic) -> impl Iterator<Item = NodeId> {
+        nodes
+            .iter()
+            .copied()
+            .filter(move |node| self.node.build_of(*node) == Some(build) && self.node.hears_at(*node, now))
+    }
+
+    /// Puts a transaction under the rules of the cluster's level, and names the build that runs it.
+    pub(super) fn stamp(&self, transaction: &mut Transaction) {
+        stamp(transaction, self.level());
+        Marked::take(&mut transaction.footprint);
+        let registry = &self.code.registry;
+        if (self.builds.active.is_some() && is_of_program(transaction) || build::is_switch(&transaction.thunk))
+            && let Some(build) = registry.build().or(self.builds.build())
+        {
+            let Transaction {
+                thunk,
+                arguments,
+                footprint,
+                ..
+            } = transaction;
+            let content = registry
+                .content_by_name(thunk, arguments)
+                .unwrap_or_else(|| content_of(thunk, arguments));
+            Marked { build, content }.put(footprint);
+        }
+    }
+
+    /// Refuses what only the active build may admit.
+    pub(super) fn check_build(&self, call: &Call) -> Result<(), Refusal> {
+        let (Call::Submit { transaction, .. } | Call::DryRun { transaction, .. }) = call else {
+            return Ok(());
+        };
+        let node = self.node.id();
+        if !self.follows(node) || !is_of_program(transaction) {
+            return Ok(());
+        }
+        match transaction.submitted_thunk() {
+            thunk if thunk.name.starts_with(MAINTENANCE_PREFIX) => {
+                let nodes = self
+                    .node
+                    .all_members()
+                    .into_iter()
+                    .filter(|member| !self.follows(*member))
+                    .collect();
+                Err(Refusal::Lacking { thunk, nodes })
+            }
+            _ => Err(Refusal::Behind { node }),
+        }
+    }
+
+    /// The member to which a shell may pass a call that this one would refuse for its build.
+    pub(crate) fn relay_for(&self, call: &Call, now: Monotonic) -> Option<NodeId> {
+        let Err(Refusal::Behind { .. }) = self.check_build(call) else {
+            return None;
+        };
+        self.node.check_serves().ok()?;
+        let membership = self.node.membership();
+        let members = self.running(self.builds.build()?, &membership.members, now);
+        members.min_by_key(|member| (!membership.is_coordinator(*member), self.node.distance(*member)))
+    }
+
+    /// What the node declares to its peers.
+    pub(super) fn declaration(&self) -> HostInput {
+        let registry = &self.code.registry;
+        let build = registry.build().map(|build| build.declared(self.builds.declared));
+        let mut thunks = Vec::from_iter(registry.ids().cloned().chain(build));
+        thunks.sort();
+        HostInput::Node(Input::Declare { thunks })
+    }
+
+    /// Takes what the worker has found.
+    pub(super) fn on_applied(&mut self) {
+        let Some(applied) = self.code.findings.take_applied() else {
+            return;
+        };
+        if applied.active != self.builds.applied.active {
+            applied
+                .active
+                .values()
+                .for_each(|active| self.builds.learn(Arc::clone(active)));
+            self.builds.look_at = Monotonic(0);
+        }
+        self.builds.applied = applied;
+    }
+
+    pub(super) fn tend_builds(&mut self, now: Now, effects: &mut Vec<Effect<C>>) {
+        let Some(own) = self.code.registry.build() else { return };
+        if !self.node.membership().is_coordinator(self.node.id()) {
+            self.builds.forwarded_at = Some(now.monotonic);
+        }
+        self.follow(now, effects);
+        if now.monotonic < self.builds.look_at {
+            return;
+        }
+        self.builds.look_at = now.monotonic.plus(LOOK_EVERY);
+        let applied = |(group, _)| {
+            self.builds
+                .applied
+                .active
+                .get(&group)
+                .map_or(0, |active| active.switches)
+        };
+        let applied = self.owners().filter(|(_, node)| node.is_member()).map(applied).min();
+        let applied = applied.unwrap_or(self.builds.switches());
+        if std::mem::replace(&mut self.builds.declared, applied) != applied {
+            self.inputs.push(self.declaration());
+        }
+        self.tend_switch(own, now, effects);
+        self.tend_voids(now, effects);
+        self.tell_active(now, effects);
+        *self.builds.shown.lock().unwrap_or_else(PoisonError::into_inner) = self.rollout(now.monotonic);
+    }
+
+    /// Whether this build should take over. A member of which nothing is known counts for the
+    /// other.
+    fn is_due(&self, own: Build, now: Monotonic) -> bool {
+        if self.builds.build() == Some(own) || !self.node.is_member() || self.level() < Level::SCHEMAS {
+            return false;
+        }
+        let (members, active) = (self.node.all_members(), self.builds.build());
+        let count = |build| {
+            members
+                .iter()
+                .filter(|member| self.node.build_of(**member).or(active) == Some(build))
+                .count()
+        };
+        let outnumbers = match active {
+            Some(active) => count(own) > count(active),
+            None => count(own) >= majority(members.len()) && self.code.registry.has_program(),
+        };
+        outnumbers
+            && self
+                .owners()
+                .all(|(_, node)| self.running(own, &node.membership().members, now).next().is_some())
+    }
+
+    fn tend_switch(&mut self, own: Build, now: Now, effects: &mut Vec<Effect<C>>) {
+        let found = self.builds.found.take();
+        if !self.is_due(own, now.monotonic) {
+            self.builds.switch_at = None;
+            return;
+        }
+        let before = self
+            .running(own, &self.node.membership().members, now.monotonic)
+            .filter(|node| *node < self.node.id())
+            .count();
+        let due_at = *self
+            .builds
+            .switch_at
+            .get_or_insert(now.monotonic.plus(STAGGER * before as u32));
+        if self.builds.is_switching || now.monotonic < due_at || !self.node.is_settled_in(now.monotonic) {
+            return;
+        }
+        self.builds.is_switching = true;
+        let thunks = self.code.registry.described(self.builds.active.as_deref());
+        let unique = [self.node.id().number().into(), now.wall.0, own.bits()].map(u64::to_le_bytes);
+        let mut switch = Transaction {
+            id: id_of_bytes(unique.as_flattened(), self.node.time(now).unix_millis()),
+            thunk: build::switch(),
+            arguments: encoded(&Active {
+                build: own,
+                switches: self.builds.switches() + 1,
+                thunks,
+            }),
+            footprint: Footprint::new(),
+        };
+        if self.host.is_divided && found.is_none() {
+            return self.begin_trial(Asker::Switch, (self.node.watermark(), switch), now, effects);
+        }
+        switch.footprint = found.unwrap_or_default().write(Active::key());
+        self.submit(Waiting::Switch, switch);
+    }
+
+    /// Why the next node of a deploy must not be stopped yet, if so.
+    pub(super) fn switching(&self, now: Monotonic) -> Option<Standing> {
+        let (own, active) = (self.code.registry.build()?, self.builds.active.as_ref()?);
+        let is_live = |member: &&NodeId| self.node.hears_at(**member, now);
+        let lags = |member: &&NodeId| self.node.switches_of(**member) < Some(active.switches);
+        let is_unconfirmed = |(_, node): (_, &Node)| {
+            let members = &node.membership().members;
+            members.len() - members.iter().filter(lags).count() < majority(members.len())
+                && members.iter().filter(lags).any(|one| is_live(&one))
+        };
+        let is_switching = match own == active.build {
+            // Nothing before the first switch needs a build.
+            true => active.switches > 1 && self.owners().any(is_unconfirmed),
+            false => self.is_due(own, now) || self.node.awaits_builds(now),
+        };
+        is_switching.then(|| Standing::Switching {
+            refusal: self.builds.refusal.clone(),
+        })
+    }
+
+    pub(crate) fn rollout(&self, now: Monotonic) -> Rollout {
+        let groups = || self.owners().map(|(_, node)| &node.membership().members);
+        let evaluating = |members: &[NodeId]| {
+            members
+                .iter()
+                .copied()
+                .filter(|member| !self.follows(*member))
+                .collect::<Vec<_>>()
+        };
+        let live = |members: &Vec<NodeId>| {
+            evaluating(members)
+                .iter()
+                .filter(|member| self.node.hears_at(**member, now))
+                .count()
+        };
+        Rollout {
+            own: self.code.registry.build(),
+            active: self.builds.active.clone(),
+            members: self
+                .node
+                .all_members()
+                .into_iter()
+                .map(|member| (member, self.node.build_of(member)))
+                .collect(),
+            evaluators: groups().map(live).min().unwrap_or_default(),
+            is_minority: groups().any(|members| evaluating(members).len() < majority(members.len())),
+        }
+    }
+}

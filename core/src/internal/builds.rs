@@ -1,0 +1,120 @@
+//! What the shells need for rolling out a program.
+
+use std::sync::{Arc, Mutex};
+
+use crate::driver::{Call, Caller, Driver};
+use crate::handoff::Voiding;
+use crate::id::NodeId;
+use crate::key::Value;
+use crate::protocol::Recovered;
+use crate::protocol::node::{Standing, Stop};
+use crate::replica::{Deployed, ReplicaState};
+use crate::thunk::{self, Effects, Registry, View};
+use crate::time::{Monotonic, Now, Timestamp};
+use crate::transaction::{Content, ThunkId, Transaction};
+
+pub use crate::driver::replica::Rollout;
+pub use crate::thunk::build::{Active, Build, Described};
+
+/// Adds bytes to the hash of a program. Tests optimise this crate, and their executables are large.
+#[inline(never)]
+pub fn hash(bytes: &[u8], before: u64) -> u64 {
+    xxhash_rust::xxh3::xxh3_64_with_seed(bytes, before)
+}
+
+/// Makes a registry that of one build of the program with this hash.
+pub fn set_build(registry: &mut Registry, program: u64) {
+    registry.set_build(program);
+}
+
+/// The build of a registry.
+pub fn build_of(registry: &Registry) -> Option<Build> {
+    registry.build()
+}
+
+/// What a switch to this registry would store of its thunks.
+pub fn described(registry: &Registry) -> Vec<Described> {
+    registry.described(None)
+}
+
+/// A call as it is submitted, in or out of the wrapper, and the program that has its thunk.
+#[derive(Clone, Copy, Debug)]
+pub struct Called<'a>(pub &'a Registry, pub &'a ThunkId, pub &'a Value);
+
+impl Called<'_> {
+    /// Equal signatures mean equal types. It is `None` for a thunk that is not the program's, and
+    /// `Some(None)` for a type that cannot be compared.
+    pub fn signature(self) -> Option<Option<u64>> {
+        self.0.signature(self.1, self.2)
+    }
+
+    /// The arguments with their names, which any build reads.
+    pub fn by_name(self) -> Option<Value> {
+        self.0.by_name(self.1, self.2)
+    }
+
+    /// The other way round; `None` if this program cannot read them.
+    pub fn by_position(self) -> Option<Value> {
+        self.0.by_position(self.1, self.2)
+    }
+
+    /// The arguments of a client of 0.2.0 as this program has them; `None` if they stay.
+    pub fn arranged(self, active: &Active) -> Option<Value> {
+        self.0.arranged(self.1, self.2, active)
+    }
+
+    /// The content of its id behind the first switch, if that is another one than before.
+    pub fn content(self) -> Option<Content> {
+        self.0.content_by_name(self.1, self.2)
+    }
+}
+
+/// Has a driver keep `shown` up to date, and names the build for which it may stand in.
+pub fn show<C: Caller>(driver: &mut Driver<C>, shown: Arc<Mutex<Rollout>>, stand_in: Option<Build>) {
+    driver.show_builds(shown, stand_in);
+}
+
+/// The member to which a call should go, because the driver's node does not run the active build.
+pub fn relay_for<C: Caller>(driver: &Driver<C>, call: &Call, now: Monotonic) -> Option<NodeId> {
+    driver.relay_for(call, now)
+}
+
+/// What an operator sees of a node.
+pub fn inspect<C: Caller>(driver: &Driver<C>, now: Now) -> (Standing, Rollout) {
+    (driver.status(now).standing, driver.rollout(now.monotonic))
+}
+
+/// The build for which a blocked node waits.
+pub fn awaited(stop: &Stop) -> Option<Build> {
+    Build::of_declared(&stop.thunk).map(|(build, _)| build)
+}
+
+/// The last switch in a state.
+pub fn active_in(view: &dyn View) -> Option<Active> {
+    Active::of(&view.catalog(&Active::key())?)
+}
+
+/// The effects of a record if it is void: over this state, or by a decree in one of these logs.
+pub fn void<'a>(
+    (at, transaction): (Timestamp, &Transaction),
+    view: &dyn View,
+    logs: impl IntoIterator<Item = &'a Recovered>,
+) -> Option<Effects> {
+    let decrees = logs
+        .into_iter()
+        .flat_map(Recovered::decrees)
+        .filter(|decree| at.hlc <= decree.start);
+    let mut voidings = decrees.filter_map(|decree| Voiding::of_skip(decree.skipped?, |node| node == at.node));
+    let is_voided = Build::of(transaction).is_some_and(|build| voidings.any(|voiding| voiding.covers(at, build)));
+    (is_voided || thunk::is_void(transaction, active_in(view).map(|active| active.build))).then(Effects::void)
+}
+
+/// Whether a replica has applied a switch.
+pub fn has_switched(state: &impl ReplicaState) -> bool {
+    state.executor().active.is_some()
+}
+
+/// Whether a replica with this code has taken a record's result from others.
+pub fn is_foreign(code: &Deployed, transaction: &Transaction) -> bool {
+    Build::of(transaction).is_some_and(|build| build.bits() != code.build)
+}

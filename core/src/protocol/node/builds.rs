@@ -1,0 +1,104 @@
+//! What a node knows of builds, and its part in voiding the records that none of them can run. The
+//! driver decides, because it has the journal.
+
+use super::{GroupState, Node};
+use crate::handoff::Voiding;
+use crate::id::NodeId;
+use crate::thunk::build::Build;
+use crate::time::{Hlc, Monotonic, Timestamp};
+
+impl Node {
+    /// The build that a node has declared last.
+    pub(crate) fn build_of(&self, node: NodeId) -> Option<Build> {
+        Some(self.process.declarations.build_of(node)?.0)
+    }
+
+    /// How many switches it has declared as applied.
+    pub(crate) fn switches_of(&self, node: NodeId) -> Option<u32> {
+        Some(self.process.declarations.build_of(node)?.1)
+    }
+
+    /// What decrees have voided since `after`, each with the start of its epoch.
+    pub(crate) fn voidings(&self, after: Hlc) -> impl Iterator<Item = (Voiding, Hlc)> {
+        let later = self
+            .state
+            .epochs
+            .decrees
+            .iter()
+            .filter(move |decree| decree.start > after);
+        later.filter_map(|decree| Some((self.state.voiding(decree.skipped?)?, decree.start)))
+    }
+
+    /// Whether a node has left the members since this time. It may have run what none of them has.
+    pub(crate) fn has_lost_member_since(&self, time: Hlc) -> bool {
+        self.state.epochs.history.last_leave >= time
+    }
+
+    pub(crate) fn follows(&self, node: NodeId, build: Option<Build>) -> bool {
+        self.process.declarations.follows(node, build)
+    }
+
+    /// Whether a member is heard whose build is not known yet.
+    pub(crate) fn awaits_builds(&self, now: Monotonic) -> bool {
+        self.process.declarations.awaits(
+            self.all_members()
+                .into_iter()
+                .filter(|member| self.hears_at(*member, now)),
+        )
+    }
+
+    /// Lets the skip that stands for a voiding be requested, or ends that request.
+    pub(crate) fn propose_voiding(&mut self, voiding: Option<Voiding>) {
+        self.state.replica.stops.proposed = voiding.map(|voiding| (voiding.to_skip(), self.membership().epoch));
+    }
+
+    /// The voiding for which this node has promised to wait.
+    pub(crate) fn voiding_asked(&self) -> Option<Voiding> {
+        self.state.voiding(self.may_skip()?)
+    }
+
+    pub(crate) fn consent_to(&mut self, voiding: Option<Voiding>) {
+        self.state.replica.stops.consent = voiding.map(Voiding::to_skip);
+    }
+
+    /// Goes on from a snapshot, because no journal has the result for which evaluation waits.
+    pub(crate) fn leap_over(&mut self, at: Hlc) {
+        self.state.replica.evaluation.on_stuck();
+        self.state.on_forgotten(at);
+    }
+
+    /// Counts the starts of this node.
+    pub(crate) fn run(&self) -> u64 {
+        self.state.run_number(&self.process)
+    }
+
+    /// The one-way delay to a peer, if it was measured.
+    pub(crate) fn distance(&self, peer: NodeId) -> Option<std::time::Duration> {
+        self.process.time.one_way(peer)
+    }
+
+    /// Whether what a peer has sent beside the protocol may be believed.
+    pub(crate) fn trusts(&self, peer: NodeId) -> bool {
+        self.is_introduced() && !self.process.identity.peers.is_refused(peer)
+    }
+}
+
+impl GroupState {
+    pub(crate) fn voiding(&self, skip: Timestamp) -> Option<Voiding> {
+        Voiding::of_skip(skip, |node| self.epochs.history.knows(node, self.membership()))
+    }
+
+    /// A proposal holds for one epoch, because each attempt interrupts the cluster.
+    pub(super) fn proposes_to_void(&self, skip: Timestamp) -> bool {
+        self.replica.stops.proposed == Some((skip, self.membership().epoch))
+    }
+
+    /// How far this node may run marked records. No decree asks a learner whether it has run one,
+    /// so it stays behind the members.
+    pub(super) fn runs_marked_upto(&self) -> Hlc {
+        match self.has_groups || self.epochs.history.knows(self.config.id, self.membership()) {
+            true => Hlc::MAX,
+            false => self.others_evaluated().max().unwrap_or_default(),
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Builds of a program: the mark by which a record names the one that runs it, and the one that the
+//! state names as active. See `docs/internals/protocol.md#builds`.
+
+use std::fmt;
+use std::str::FromStr;
+
+use bincode::{Decode, Encode};
+
+use crate::codec;
+use crate::key::{Key, Value};
+use crate::transaction::{Content, Footprint, ThunkId, Transaction};
+
+/// A mark sorts behind every other key of the system, so it is always the last read.
+const MARK: [u8; 3] = [0xff; 3];
+const BUILD_BYTES: usize = 6;
+const DECLARED: &str = "plimsoll.build.";
+const SWITCH: &str = "plimsoll.switch";
+/// It lies among the keys of levels, which every group keeps and no backup holds.
+const ACTIVE: &[u8] = b"\xff\xfflevel.build";
+
+/// Identifies an executable together with what it registers.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub struct Build([u8; BUILD_BYTES]);
+
+impl Build {
+    pub(crate) fn of_hash(hash: u64) -> Self {
+        let [_, _, bytes @ ..] = hash.to_be_bytes();
+        Self(bytes)
+    }
+
+    pub(crate) fn bits(self) -> u64 {
+        self.0.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte))
+    }
+
+    /// The build whose code a record needs.
+    pub fn of(transaction: &Transaction) -> Option<Self> {
+        let build = Marked::of(&transaction.footprint)?.build;
+        (!super::skipped::Skipped::is(&transaction.thunk)).then_some(build)
+    }
+
+    /// What a node of this build declares among its thunks once it has applied so many switches.
+    /// Declarations of 0.2.0 have no other room for it.
+    pub(crate) fn declared(self, switches: u32) -> ThunkId {
+        ThunkId {
+            name: format!("{DECLARED}{self}").into(),
+            version: switches,
+        }
+    }
+
+    pub(crate) fn of_declared(thunk: &ThunkId) -> Option<(Self, u32)> {
+        Some((thunk.name.strip_prefix(DECLARED)?.parse().ok()?, thunk.version))
+    }
+}
+
+impl fmt::Display for Build {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:012x}", self.bits())
+    }
+}
+
+impl fmt::Debug for Build {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl FromStr for Build {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let is_id = text.len() == 2 * BUILD_BYTES && !text.starts_with('+');
+        let bits = u64::from_str_radix(text, 16).ok().filter(|_| is_id);
+        bits.map(Self::of_hash)
+            .ok_or("the id of a build has 12 hexadecimal digits; see `plimsoll status`")
+    }
+}
+
+/// What the node that admits a call adds to its footprint.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Marked {
+    pub(crate) build: Build,
+    /// It is the same under every build, and a follower could not compute it.
+    pub(crate) content: Content,
+}
+
+impl Marked {
+    pub(crate) fn of(footprint: &Footprint) -> Option<Self> {
+        let (build, content) = footprint
+            .reads
+            .last()?
+            .as_bytes()
+            .strip_prefix(&MARK)?
+            .split_first_chunk()?;
+        Some(Self {
+            build: Build(*build),
+            content: Content::from_bits(u32::from_be_bytes(content.try_into().ok()?)),
+        })
+    }
+
+    /// Takes the mark off, and whatever a client's guards have put in its place.
+    pub(crate) fn take(footprint: &mut Footprint) -> Option<Self> {
+        let mark = Self::of(footprint);
+        while footprint
+            .reads
+            .pop_if(|key| key.as_bytes().starts_with(&MARK))
+            .is_some()
+        {}
+        mark
+    }
+
+    pub(crate) fn put(self, footprint: &mut Footprint) {
+        footprint.reads.push(Key::new(
+            [&MARK[..], &self.build.0, &self.content.bits().to_be_bytes()].concat(),
+        ));
+    }
+}
+
+impl Footprint {
+    /// The reads without the mark of a build, which belongs to no group and counts for no limit.
+    pub(crate) fn unmarked_reads(&self) -> &[Key] {
+        &self.reads[..self.reads.len() - usize::from(Marked::of(self).is_some())]
+    }
+}
+
+/// What the last switch has stored.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Active {
+    /// The build that runs calls.
+    pub build: Build,
+    /// How many switches there have been.
+    pub switches: u32,
+    /// The program's own thunks in that build, ascending.
+    pub thunks: Vec<Described>,
+}
+
+/// What other builds need to know of a thunk.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Described {
+    /// Its name and version.
+    pub thunk: ThunkId,
+    /// The hash of its source.
+    pub body_hash: Option<u64>,
+    /// Arguments by name, with every option set.
+    pub sample: Option<Value>,
+    /// The names of its arguments in the first build that had it. Clients and jobs of 0.2.0 give
+    /// arguments by position.
+    pub first_names: Option<Vec<String>>,
+}
+
+impl Active {
+    /// The key under which it is stored.
+    pub fn key() -> Key {
+        Key::new(ACTIVE)
+    }
+
+    pub(crate) fn is_under(key: &Key) -> bool {
+        key.as_bytes() == ACTIVE
+    }
+
+    /// Decodes the stored value, which is also the argument of a switch.
+    pub fn of(value: &Value) -> Option<Self> {
+        codec::decode_plain(value.as_bytes()).ok()
+    }
+
+    /// The description of a thunk, if the build has it.
+    pub fn find(&self, thunk: &ThunkId) -> Option<&Described> {
+        self.thunks
+            .binary_search_by(|one| one.thunk.cmp(thunk))
+            .ok()
+            .map(|index| &self.thunks[index])
+    }
+}
+
+/// The thunk of a switch. No registry lists it, so no client can submit it.
+pub(crate) fn switch() -> ThunkId {
+    ThunkId {
+        name: SWITCH.into(),
+        version: 1,
+    }
+}
+
+pub(crate) fn is_switch(thunk: &ThunkId) -> bool {
+    thunk.name == SWITCH
+}

@@ -1,0 +1,148 @@
+//! What a deploy of this program would do to a running cluster.
+
+use std::collections::BTreeMap;
+
+use plimsoll_core::internal::builds::{self, Active};
+
+use super::database::Plimsoll;
+use super::error::ReadError;
+use crate::key::Direction;
+use crate::query::{ReadMode, Scan};
+use crate::schedule::JOBS;
+use crate::table::Definition;
+use crate::table::catalog::TABLES;
+use crate::thunk::{FootprintError, RESERVED_PREFIX, Registry};
+use crate::transaction::ThunkId;
+
+const JOBS_AT_ONCE: usize = 1_000;
+
+/// The differences between a program and the cluster to which it may be deployed, in words.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeployPlan {
+    /// Thunks, tables and indexes that are added, edited or removed. An edit of a function that a
+    /// thunk calls is not among them, but is deployed like any other.
+    pub changes: Vec<String>,
+    /// Callers that would be refused, and jobs that would wait for a later build.
+    pub stranded: Vec<String>,
+    /// Migrations and conversions, which a rollback does not undo.
+    pub one_way: Vec<String>,
+    /// Why the switch would be refused, or a table would not get ready.
+    pub refusals: Vec<String>,
+}
+
+impl Plimsoll {
+    /// Compares the thunks and tables of this handle with those of the cluster's active build, and
+    /// changes nothing. It reads all jobs, and the rows of each table whose definition differs.
+    ///
+    /// # Errors
+    /// The catalog, the schedule or a table cannot be read.
+    pub async fn deploy_plan(&self) -> Result<DeployPlan, ReadError> {
+        let (registry, mut plan) = (self.registry(), DeployPlan::default());
+        self.plan_jobs(&registry, &mut plan).await?;
+        let known = self
+            .rollouts_of(self.asked_nodes())
+            .await
+            .into_iter()
+            .filter_map(|(_, rollout)| rollout.active);
+        match known.max_by_key(|active| active.switches) {
+            Some(active) => plan.compare_thunks(&registry, &active),
+            None => plan
+                .changes
+                .push("no build is active, so thunks are not compared; edit none in a running cluster".to_owned()),
+        }
+        for table in registry.tables() {
+            self.plan_table(table, &mut plan).await?;
+        }
+        Ok(plan)
+    }
+
+    async fn plan_jobs(&self, registry: &Registry, plan: &mut DeployPlan) -> Result<(), ReadError> {
+        let (mut rest, mut stranded) = (JOBS.all(), BTreeMap::<_, u64>::new());
+        while let jobs @ [.., (last, _)] = &self
+            .rows(ReadMode::Strict, JOBS, Scan::forward(rest.clone(), JOBS_AT_ONCE))
+            .await?[..]
+        {
+            for (_, job) in jobs.iter().filter(|(_, job)| !job.name.starts_with(RESERVED_PREFIX)) {
+                let thunk = ThunkId {
+                    name: job.name.as_str().into(),
+                    version: job.version,
+                };
+                if registry.footprint(&thunk, &job.arguments).is_err() {
+                    *stranded.entry(thunk).or_default() += 1;
+                }
+            }
+            rest = rest.beyond(&JOBS.key(*last), Direction::Forward);
+        }
+        plan.stranded.extend(
+            stranded
+                .iter()
+                .map(|(thunk, count)| format!("jobs of thunk {thunk} stay queued: {count}")),
+        );
+        Ok(())
+    }
+
+    async fn plan_table(&self, table: &Definition, plan: &mut DeployPlan) -> Result<(), ReadError> {
+        let (name, stored) = (table.name(), self.row(ReadMode::Strict, TABLES, table.name()).await?);
+        if stored.as_ref().is_some_and(|stored| table.is_entered_as(stored)) {
+            return Ok(());
+        }
+        plan.changes.push(format!(
+            "table {name} is {}",
+            if stored.is_some() { "changed" } else { "added" }
+        ));
+        let (after, before) = match table.applied_to(stored.clone()) {
+            Ok(after) => (after, stored.unwrap_or_default()),
+            Err(why) => {
+                plan.refusals.push(why);
+                return Ok(());
+            }
+        };
+        let built = after.indexes.iter().filter(|index| !index.is_ready);
+        plan.changes
+            .extend(built.map(|index| format!("index {} is built, and calls that use it wait until then", index.name)));
+        let dropped = before
+            .indexes
+            .iter()
+            .filter(|index| after.indexes.iter().all(|kept| kept.name != index.name));
+        plan.changes
+            .extend(dropped.map(|index| format!("index {} is dropped", index.name)));
+        let migrations = after.migrations.iter().filter(|migration| !migration.is_done);
+        plan.one_way
+            .extend(migrations.map(|migration| format!("migration {} runs over table {name}", migration.name)));
+        match self.check_rows(table).await? {
+            Ok(converts) if converts || self.own(table).is_one_way(&before) => {
+                plan.one_way.push(format!("the rows of table {name} are converted"))
+            }
+            Ok(_) => {}
+            Err(problems) => plan.refusals.extend(problems),
+        }
+        Ok(())
+    }
+}
+
+impl DeployPlan {
+    fn compare_thunks(&mut self, registry: &Registry, active: &Active) {
+        for own in builds::described(registry) {
+            let how = match active.find(&own.thunk) {
+                None => "is added",
+                Some(before) if before.sample != own.sample => "has other arguments",
+                Some(before) if before.body_hash != own.body_hash => "is edited",
+                Some(_) => continue,
+            };
+            self.changes.push(format!("thunk {} {how}", own.thunk));
+        }
+        for before in &active.thunks {
+            let thunk = &before.thunk;
+            if !registry.contains(thunk) {
+                self.changes.push(format!("thunk {thunk} is removed"));
+                self.stranded.push(format!("callers of thunk {thunk} are refused"));
+            } else if let Some(Err(FootprintError::Arguments { error, .. })) =
+                before.sample.as_ref().map(|sample| registry.footprint(thunk, sample))
+            {
+                self.stranded
+                    .push(format!("callers of thunk {thunk} may be refused: {error}"));
+            }
+        }
+    }
+}

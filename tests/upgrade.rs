@@ -289,8 +289,6 @@ async fn a_node_is_stopped_by_records_of_unknown_code_and_goes_on_when_that_is_r
     drop(third);
     first.submit(&Deposit { amount: 1 }).await.expect("a majority is there");
 
-    // With no note of its earlier code, it takes no results from the others.
-    fs::remove_file(cluster.folder_of(3).join("code")).expect("it has run with a thunk");
     let third = cluster.open(3, Registry::with_builtins).await;
     let thunk = ThunkId::of::<Deposit>();
     let stopped = until(&third, |status| status.blocked.is_some()).await;

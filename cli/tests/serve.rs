@@ -179,7 +179,7 @@ async fn a_replica_that_fails_ends_the_process_and_says_why() {
     let database = cluster.handle(&[1]).await;
     // The next file cannot be made, be it one of the log or of the versions.
     let folder = cluster.folder().join("data-1");
-    fs::remove_dir_all(&folder).unwrap();
+    fs::rename(&folder, cluster.folder().join("moved")).unwrap();
     fs::write(&folder, "no folder").unwrap();
     let fill = async {
         for number in 0..100 {

@@ -7,7 +7,7 @@ use plimsoll::prelude::*;
 use plimsoll::runtime::{OpenError, TableError};
 use plimsoll::thunk::Registry;
 use tempfile::TempDir;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::loopback::Cluster;
 use crate::programs::{Program, listed};
@@ -98,7 +98,17 @@ impl Site {
     }
 
     pub(crate) async fn ready(&self) -> Result<(), String> {
-        match self.database().table_ready("items").await {
+        let Ok(ready) = timeout(DEADLINE / 2, self.database().table_ready("items")).await else {
+            let standings = Vec::from_iter(
+                self.database()
+                    .replicas()
+                    .await
+                    .into_iter()
+                    .map(|status| status.standing),
+            );
+            panic!("the table is not ready: {standings:?}");
+        };
+        match ready {
             Ok(_) | Err(TableError::NotRegistered(_)) => Ok(()),
             Err(refusal @ TableError::Failed { .. }) => Err(refusal.to_string()),
             Err(error) => panic!("{error}"),

@@ -13,6 +13,7 @@ use super::error::{ReadError, SubmitError};
 use crate::client::NotSubmitted;
 use crate::codec::Annexed;
 use crate::key::{Direction, Key, KeyRange};
+use crate::protocol::node::Standing;
 use crate::protocol::{Query, ReadMode, Refusal, Scan};
 use crate::schedule::FAILURES;
 use crate::table::catalog::{self, TABLES, TableState};
@@ -127,6 +128,19 @@ impl Plimsoll {
                     (stored, Some(own)) => {
                         own.applied_to(stored).map_err(|why| failed(vec![why]))?;
                         looks += 1;
+                        // The catalog stays as it is while the cluster refuses the build of this node.
+                        if !self.shared.own.is_empty()
+                            && let Some(why) =
+                                self.replicas()
+                                    .await
+                                    .into_iter()
+                                    .find_map(|status| match status.standing {
+                                        Standing::Switching { refusal } => refusal,
+                                        _ => None,
+                                    })
+                        {
+                            return Err(failed(vec![why]));
+                        }
                         // Only a declaration shows whether the stored rows stand in its way.
                         if may_check
                             && looks % LOOKS_PER_DECLARATION == 0

@@ -168,6 +168,11 @@ impl Pipeline {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Whether a thread is at the notes.
+    pub(super) fn is_noting(&self) -> bool {
+        self.notes.try_lock().is_err()
+    }
+
     pub(super) fn journal(&self) -> &Journal {
         &self.journal
     }

@@ -93,9 +93,15 @@ impl<C: Clients> World<C> {
                 (trigger, 1_000),
             );
         } else if let Some((_, node, build)) = blocked {
+            // Each new epoch may have voided a record.
+            let epoch_us = self
+                .outside
+                .epochs
+                .last()
+                .map_or(0, |(began_us, _)| time_us.min(*began_us));
             if operator
                 .blocked_since_us
-                .take_if(|since_us| time_us - *since_us >= PATIENCE_US)
+                .take_if(|since_us| time_us - epoch_us.max(*since_us) >= PATIENCE_US)
                 .is_some()
             {
                 let awaited = operator

@@ -64,7 +64,8 @@ impl<C: Caller> Driver<C> {
             let (id, thunk) = transaction.map(|one| (one.id, one.submitted_thunk())).unzip();
             tracing::warn!(node = %self.node.id(), ?id, ?thunk, ?lasts, "a transaction is taking long to evaluate and blocks those that may read its writes");
         }
-        if !is_held_up {
+        // A worker may be held up by the disk, for which the driver must not wait as well.
+        if !is_held_up || self.limits.watchdog.pipeline().is_noting() {
             return;
         }
         let reads = || {

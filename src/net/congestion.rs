@@ -33,17 +33,19 @@ pub(super) struct Patient;
 impl ControllerFactory for Patient {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         Box::new(Tolerant {
-            cubic: cubic(now, mtu),
+            cubic: cubic(now, mtu, WINDOW_BYTES_MIN),
             signs: Signs::default(),
+            route: Route::default(),
+            in_flight: 0,
             mtu,
         })
     }
 }
 
-/// CUBIC in slow start, at the floor.
-fn cubic(now: Instant, mtu: u16) -> Box<dyn Controller> {
+/// CUBIC in slow start.
+fn cubic(now: Instant, mtu: u16, window: u64) -> Box<dyn Controller> {
     let mut config = CubicConfig::default();
-    config.initial_window(WINDOW_BYTES_MIN);
+    config.initial_window(window);
     Arc::new(config).build(now, mtu)
 }
 
@@ -51,6 +53,27 @@ fn cubic(now: Instant, mtu: u16) -> Box<dyn Controller> {
 fn has_queue(round_trip: Duration, shortest: Duration) -> bool {
     round_trip > shortest + shortest / QUEUE_PARTS
 }
+
+/// Tells a queue from a longer route: only a queue gets shorter when less is sent.
+#[derive(Clone, Copy, Default)]
+struct Route {
+    /// The shortest round trip since the route last grew; `None` if it never has.
+    shortest: Option<Duration>,
+    trial: Option<Trial>,
+}
+
+/// What was seen since round trips became long.
+#[derive(Clone, Copy, Default)]
+struct Trial {
+    /// The most bytes in flight, and the round trip with them.
+    flight: u64,
+    round_trip: Duration,
+    /// Since when the window has been at most half of that.
+    halved_at: Option<Instant>,
+}
+
+/// How many round trips a queue gets to drain, and the smoothed round trip to show it.
+const DRAIN_ROUND_TRIPS: u32 = 4;
 
 /// The signs of congestion beside a single loss.
 #[derive(Clone, Copy, Default)]
@@ -70,7 +93,11 @@ impl Signs {
     }
 
     fn is_congested(&self) -> bool {
-        self.has_queue || self.lost * LOSS_PARTS > self.arrived + self.lost
+        self.has_queue || self.is_lossy()
+    }
+
+    fn is_lossy(&self) -> bool {
+        self.lost * LOSS_PARTS > self.arrived + self.lost
     }
 }
 
@@ -78,16 +105,48 @@ impl Signs {
 struct Tolerant {
     cubic: Box<dyn Controller>,
     signs: Signs,
+    route: Route,
+    in_flight: u64,
     mtu: u16,
 }
 
 impl Tolerant {
+    /// Returns whether there is a queue. `shortest` is the shortest round trip of the connection.
+    fn follow_route(&mut self, now: Instant, round_trip: Duration, shortest: Duration) -> bool {
+        let (window, route) = (self.window(), &mut self.route);
+        route.shortest = route.shortest.map(|known| known.min(round_trip));
+        if !has_queue(round_trip, route.shortest.unwrap_or(shortest)) {
+            route.trial = None;
+            return false;
+        }
+        let trial = route.trial.get_or_insert_default();
+        if self.in_flight >= trial.flight {
+            (trial.flight, trial.round_trip) = (self.in_flight, round_trip);
+        }
+        // An overloaded link keeps its queue full at any of these windows.
+        let is_halved = window <= WINDOW_BYTES_MIN.max(trial.flight / 2) && !self.signs.is_lossy();
+        trial.halved_at = is_halved.then(|| trial.halved_at.unwrap_or(now));
+        if trial
+            .halved_at
+            .is_none_or(|since| now < since + DRAIN_ROUND_TRIPS * round_trip)
+        {
+            return true;
+        }
+        let is_queue = round_trip < trial.round_trip - trial.round_trip / (2 * QUEUE_PARTS);
+        if !is_queue {
+            self.cubic = cubic(now, self.mtu, trial.flight.max(WINDOW_BYTES_MIN));
+            route.shortest = Some(round_trip);
+        }
+        route.trial = None;
+        is_queue
+    }
+
     fn on_arrived(&mut self, now: Instant, bytes: u64, has_queue: bool) {
         self.signs.count(bytes, 0);
         self.signs.has_queue = has_queue;
         // The congestion is over. From below the floor, the window would not grow for seconds.
         if self.cubic.window() < WINDOW_BYTES_MIN && !self.signs.is_congested() {
-            self.cubic = cubic(now, self.mtu);
+            self.cubic = cubic(now, self.mtu, WINDOW_BYTES_MIN);
         }
     }
 }
@@ -98,11 +157,13 @@ impl Controller for Tolerant {
     }
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
-        self.on_arrived(now, bytes, has_queue(rtt.get(), rtt.min()));
+        let has_queue = self.follow_route(now, rtt.get(), rtt.min());
+        self.on_arrived(now, bytes, has_queue);
         self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
     }
 
     fn on_end_acks(&mut self, now: Instant, in_flight: u64, app_limited: bool, largest_acked: Option<u64>) {
+        self.in_flight = in_flight;
         self.cubic.on_end_acks(now, in_flight, app_limited, largest_acked);
     }
 
@@ -156,6 +217,8 @@ mod tests {
         let mut controller = Tolerant {
             cubic: Arc::new(config).build(now, 1_200),
             signs: Signs::default(),
+            route: Route::default(),
+            in_flight: 0,
             mtu: 1_200,
         };
         for _ in 0..50 {
@@ -174,6 +237,30 @@ mod tests {
         let later = now + Duration::from_secs(1);
         controller.on_congestion_event(later, later, true, GROWN);
         assert_eq!(controller.window(), WINDOW_BYTES_MIN);
+    }
+
+    /// The window of a sender that fills it, on a link that was 70 ms long and loses stray packets.
+    fn window_with(round_trip_ms: impl Fn(u64) -> u64) -> u64 {
+        let mut controller = after(1, false);
+        let mut now = Instant::now();
+        for _ in 0..100 {
+            controller.in_flight = controller.window();
+            let round_trip = Duration::from_millis(round_trip_ms(controller.in_flight));
+            now += round_trip;
+            let has_queue = controller.follow_route(now, round_trip, Duration::from_millis(70));
+            controller.on_arrived(now, 200 * PACKET_BYTES, has_queue);
+            controller.on_congestion_event(now, now, false, PACKET_BYTES);
+        }
+        controller.window()
+    }
+
+    #[test]
+    fn a_longer_route_keeps_its_window_and_a_slower_one_does_not() {
+        for ms in [95, 300] {
+            assert_eq!(window_with(|_| ms), GROWN, "{ms} ms");
+        }
+        // At 1,000 bytes a millisecond, 70,000 fill the link.
+        assert!((50_000..90_000).contains(&window_with(|flight| 70.max(flight / 1_000))));
     }
 
     #[test]

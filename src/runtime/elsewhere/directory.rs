@@ -53,6 +53,11 @@ impl Directory {
 
     /// Enters the address that a node announces for itself.
     pub(crate) fn announce(&mut self, node: NodeId, address: &Address, since: u64) {
+        // It must outdo the last announcement, also if the clock has gone back.
+        let since = self
+            .entries
+            .get(&node)
+            .map_or(since, |last| since.max(last.since.saturating_add(1)));
         let address = address.to_string();
         self.entries.insert(node, Place { address, since });
     }

@@ -124,6 +124,9 @@ pub(crate) struct Remote {
     node: NodeId,
     endpoint: Arc<Endpoint>,
     address: watch::Sender<Address>,
+    /// The first address, which is never forgotten: a configured name may follow the node when the
+    /// address that it has announced is gone.
+    seed: Address,
     common: Arc<Common>,
     /// How many calls are under way at this node.
     calls: AtomicUsize,
@@ -150,6 +153,8 @@ struct Connecting {
     /// The present connection, or the last one.
     connection: Option<ClientConnection>,
     attempts: usize,
+    /// Whether the last connection was made at the seed, and not at the announced address.
+    prefers_seed: bool,
     /// When the last attempt failed, and why.
     failure: Option<(Instant, Refusal)>,
     /// Whether there was ever a connection: a node that was there may come back.
@@ -190,7 +195,8 @@ impl Remote {
             calls: AtomicUsize::new(0),
             node,
             endpoint,
-            address: watch::Sender::new(address),
+            address: watch::Sender::new(address.clone()),
+            seed: address,
             connection: Mutex::default(),
             typing: Typing::default(),
             checked: watch::Sender::default(),
@@ -342,30 +348,50 @@ impl Remote {
             return Err(why.clone());
         }
         current.attempts += 1;
-        let attempts = current.attempts;
-        let address = self.address.borrow().clone();
+        let mut addresses = vec![self.address.borrow().clone(), self.seed.clone()];
+        addresses.dedup();
+        if current.prefers_seed {
+            addresses.reverse();
+        }
+        let mut refusals = Vec::new();
+        for address in &addresses {
+            match self.connect_at(address, &mut current).await {
+                Ok(connection) => {
+                    current.prefers_seed = addresses.len() > 1 && *address == self.seed;
+                    (current.connection, current.failure) = (Some(connection.clone()), None);
+                    return Ok(connection);
+                }
+                Err(refusal) => refusals.push(refusal),
+            }
+        }
+        let is_final = refusals.iter().all(|one| matches!(one, Refusal::NoConnection { .. }));
+        let reasons = refusals.into_iter().map(|refusal| match refusal {
+            Refusal::Unreachable { reason, .. } => reason,
+            refusal => refusal.to_string(),
+        });
+        let reason = Vec::from_iter(reasons).join("; ");
+        Err(current.fail(match is_final {
+            true => Refusal::NoConnection { node, reason },
+            false => Refusal::Unreachable { node, reason },
+        }))
+    }
+
+    async fn connect_at(&self, address: &Address, current: &mut Connecting) -> Result<ClientConnection, Refusal> {
+        let (node, attempts) = (self.node, current.attempts);
         let attempt = async {
             let local = self.endpoint.local_address()?;
             let address = address.resolve(local, attempts).await?;
             std::io::Result::Ok(ClientConnection::open(&self.endpoint, node, address).await)
         };
         let reason = match timeout(CONNECT_PATIENCE, attempt).await {
-            Ok(Ok(Ok(connection))) => {
-                current.connection = Some(connection.clone());
-                current.failure = None;
-                return Ok(connection);
-            }
-            Ok(Ok(Err(error))) => {
-                let refusal = current.refusal(node, &error);
-                return Err(current.fail(refusal));
-            }
+            Ok(Ok(opened)) => return opened.map_err(|error| current.refusal(node, &error)),
             Ok(Err(error)) => format!("{address}: {error}"),
             Err(_) => format!(
                 "{address} did not answer within {CONNECT_PATIENCE:?}; check that {node} is running there and that \
                  UDP is not blocked"
             ),
         };
-        Err(current.fail(Refusal::Unreachable { node, reason }))
+        Err(Refusal::Unreachable { node, reason })
     }
 
     /// Carries calls to the node until all senders are gone.

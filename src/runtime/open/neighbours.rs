@@ -89,6 +89,7 @@ pub(super) struct Neighbours {
     folder: PathBuf,
     peers: Arc<Peers>,
     directory: Mutex<Directory>,
+    configured: BTreeMap<NodeId, Address>,
     /// For requests; `None` once the node's handle is gone.
     remotes: Mutex<Option<BTreeMap<NodeId, Arc<Remote>>>>,
     /// A weak reference: the endpoint serves these neighbours, and must close when its owner drops
@@ -122,6 +123,7 @@ impl Neighbours {
             folder: folder.to_owned(),
             peers: Arc::new(peers),
             directory: Mutex::new(directory),
+            configured: configured.clone(),
             remotes: Mutex::new(Some(BTreeMap::new())),
             endpoint: Arc::downgrade(endpoint),
         })
@@ -141,6 +143,8 @@ impl Neighbours {
         {
             self.peers.set_address(node, address);
         }
+        // The next start must announce itself above this one.
+        self.save(&self.directory());
         Arc::clone(&self.peers)
     }
 
@@ -165,6 +169,10 @@ impl Neighbours {
                 self.peers.set_address(node, address);
             }
         }
+        self.save(&directory);
+    }
+
+    fn save(&self, directory: &Directory) {
         if let Err(error) = directory.save(&self.folder) {
             let folder = self.folder.display();
             tracing::warn!(%folder, %error, "cannot save the peer addresses, so they will be forgotten at a restart");
@@ -178,7 +186,14 @@ impl Neighbours {
 
     pub(super) fn remote(&self, node: NodeId) -> Option<Arc<Remote>> {
         let (address, endpoint) = (self.directory().addresses().remove(&node)?, self.endpoint()?);
-        let new = || Remote::new(node, endpoint, address.clone(), Arc::default());
+        let new = || {
+            Remote::new(
+                node,
+                endpoint,
+                self.configured.get(&node).unwrap_or(&address).clone(),
+                Arc::default(),
+            )
+        };
         let remote = Arc::clone(lock(&self.remotes).as_mut()?.entry(node).or_insert_with(new));
         remote.set_address(address);
         Some(remote)

@@ -180,6 +180,13 @@ impl Coverage {
             .fold(self.last_begun, Hlc::max)
     }
 
+    /// Leaves out a damaged object, and with it all that needs it.
+    pub(crate) fn forget(&mut self, name: &str) {
+        self.changes.retain(|span| Some(*span) != span_of(name));
+        self.bases
+            .retain(|begun, _| base_of(name).is_none_or(|(damaged, _)| damaged != *begun));
+    }
+
     /// The base, and the earlier ones that have its unchanged values; `None` if one is missing.
     fn chain(&self, begun: Hlc) -> Option<Vec<Base>> {
         let (mut chain, mut next) = (Vec::new(), Some(begun));

@@ -51,9 +51,11 @@ mod base;
 mod changes;
 mod coverage;
 mod error;
+mod plan;
 mod progress;
 mod restore;
 mod take;
+mod target;
 mod tasks;
 mod upkeep;
 

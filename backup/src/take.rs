@@ -16,7 +16,7 @@ use crate::base::write_base;
 use crate::changes::{changes_of_all, write_changes};
 use crate::coverage::{Coverage, names_of};
 use crate::error::BackupError;
-use crate::restore::RESTORING;
+use crate::target::RESTORING;
 
 /// The object that says to which cluster an archive belongs.
 const CLUSTER: &str = "cluster";

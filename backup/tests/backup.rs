@@ -20,11 +20,13 @@ use object_store::{
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::VALUE_BYTES_MAX;
+use plimsoll::protocol::{Query, ReadMode};
 use plimsoll::runtime::{SubmitError, Watch};
-use plimsoll::thunk::{Delete, Increment, Put, Resolution};
+use plimsoll::thunk::{Delete, Increment, Put, Resolution, Restoring};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
 use plimsoll_backup::{Archive, Backup, BackupError, Keep};
+use plimsoll_core::internal::{Administer, Erase, FENCED};
 use tokio::time::{sleep, timeout};
 
 const KEYS: u64 = 300;
@@ -253,45 +255,97 @@ async fn a_backup_that_fails_at_any_write_leaves_the_earlier_ones_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_restore_goes_on_and_takes_no_other_moment() {
-    let (shop, (store, archive)) = (database().await, memory());
-    let entries = (0..100).map(|number| (key(number), Value::new(vec![1; 400_000])));
-    for entry in entries {
-        shop.submit(&Put { entries: vec![entry] }).await.unwrap();
-    }
-    let first = archive.backup(&shop).await.unwrap().upto;
-    let objects = store.list(None).try_collect::<Vec<_>>().await.unwrap();
-    shop.submit(&Delete { keys: vec![key(0)] }).await.unwrap();
+async fn a_damaged_backup_writes_nothing_and_names_the_last_whole_moment() {
+    let (shop, (store, archive), mut random) = (database().await, memory(), 1);
+    write(&shop, &mut random, 20).await;
+    let (first, whole) = (archive.backup(&shop).await.unwrap().upto, state(&shop).await);
+    write(&shop, &mut random, 20).await;
     archive.backup(&shop).await.unwrap();
-
-    // The last entries cannot be read, so the restore ends in the middle.
-    let parts = objects.into_iter().map(|object| object.location);
-    let last = parts
-        .filter(|path| path.filename().unwrap().starts_with("0000"))
-        .max()
+    let names = store
+        .list(None)
+        .map_ok(|object| object.location.to_string())
+        .try_collect::<Vec<_>>()
+        .await
         .unwrap();
-    let whole = store.get(&last).await.unwrap().bytes().await.unwrap();
-    store.put(&last, whole.slice(1..).into()).await.unwrap();
-    let again = database().await;
-    let damaged = archive.restore(&again, Some(first)).await.unwrap_err();
-    assert!(matches!(damaged, BackupError::Damaged { .. }), "{damaged}");
-    assert!(again.get(key(0)).await.unwrap().is_some());
-    store.put(&last, whole.into()).await.unwrap();
+    damage(&store, names.iter().rfind(|name| name.ends_with("/000000")).unwrap()).await;
 
-    let refused = |error: BackupError| matches!(error, BackupError::NotEmpty(_));
-    assert!(refused(archive.backup(&again).await.unwrap_err()));
-    assert!(refused(archive.restore(&again, Some(first.prev())).await.unwrap_err()));
-    assert!(refused(memory().1.restore(&again, None).await.unwrap_err()));
-    assert_eq!(archive.restore(&again, None).await.unwrap().at, first);
-    assert_eq!(state(&again).await, {
-        let mut whole = state(&shop).await;
-        whole.insert(key(0), Value::new(vec![1; 400_000]));
-        whole
-    });
+    let again = database().await;
+    let refused = archive.restore(&again, None).await.unwrap_err();
     assert!(
-        refused(archive.restore(&again, None).await.unwrap_err()),
-        "it has data now"
+        matches!(refused, BackupError::Incomplete { last, .. } if last == first),
+        "{refused}"
     );
+    assert!(state(&again).await.is_empty());
+    archive.restore(&again, Some(first)).await.unwrap();
+    assert!(state(&again).await == whole);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_restore_keeps_clients_out_until_another_has_started_over() {
+    let (shop, (_, archive)) = (database().await, memory());
+    write(&shop, &mut 1, 50).await;
+    archive.backup(&shop).await.unwrap();
+    for groups in [1, 3] {
+        let folder = tempfile::tempdir().unwrap();
+        let open = async || {
+            Plimsoll::builder()
+                .groups(groups)
+                .folder(folder.path())
+                .deadline(Duration::from_secs(8))
+                .open()
+                .await
+                .unwrap()
+        };
+        let (again, fence) = (open().await, Value::new(format!("{FENCED}of another archive")));
+        let load = Administer::Restore(fence.clone(), vec![("left".into(), Some("over".into()))]);
+        again.submit(&Restoring { since_ms: 0 }).await.unwrap();
+        again.submit(&Administer::Fence(fence.clone())).await.unwrap();
+        again.submit(&load).await.unwrap();
+        again.shutdown().await;
+
+        let (again, add) = (
+            open().await,
+            Increment {
+                key: "stock".into(),
+                amount: 5,
+            },
+        );
+        let local = again.read(ReadMode::Snapshot, Query::keys(["left".into()]));
+        let (strict, local, added) = tokio::join!(again.get("left"), local, again.submit(&add));
+        assert!(
+            strict.is_err() && local.is_err() && added.is_err(),
+            "{strict:?} {local:?} {added:?}"
+        );
+        assert!(matches!(archive.backup(&again).await, Err(BackupError::NotEmpty(_))));
+
+        archive.restore(&again, None).await.unwrap();
+        // The first restore only seemed dead.
+        again.submit(&load).await.unwrap_err();
+        again.submit(&Erase(fence.clone())).await.unwrap_err();
+        again.submit(&Administer::Fence(fence)).await.unwrap_err();
+        assert!(state(&again).await == state(&shop).await);
+        assert!(matches!(
+            archive.restore(&again, None).await,
+            Err(BackupError::NotEmpty(_))
+        ));
+        again.submit(&add).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unfenced_restore_of_another_archive_is_never_erased() {
+    let (shop, (_, archive)) = (database().await, memory());
+    archive.backup(&shop).await.unwrap();
+    shop.submit(&Administer::Load(vec![(
+        Restoring::UNFINISHED.into(),
+        Some("1.0 2.0".into()),
+    )]))
+    .await
+    .unwrap();
+    assert!(matches!(
+        archive.restore(&shop, None).await,
+        Err(BackupError::NotEmpty(_))
+    ));
 }
 
 #[tokio::test(flavor = "multi_thread")]

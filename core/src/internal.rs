@@ -4,6 +4,7 @@
 //! one may change in any release, which is why those crates depend on the core's exact version.
 
 use crate::executor::{Computed, Participant, SerialExecutor};
+use crate::id::{GroupId, NodeId};
 use crate::key::{Key, Value};
 use crate::protocol::{Recovered, Refusal};
 use crate::replica::Identity;
@@ -12,16 +13,20 @@ use crate::store::{StoreError, Versions};
 use crate::table::Definition;
 use crate::table::catalog::TableState;
 use crate::table::declaration::Declare;
-use crate::thunk::{Effects, Level, Registry, Thunk, View};
+use crate::thunk::{Effects, Level, Registry, Restoring, Thunk, View, is_fenced_out, restore};
+use crate::time::Hlc;
 use crate::time::Timestamp;
 use crate::transaction::{ThunkId, Transaction};
 
 pub mod builds;
 
 pub use crate::codec::value::annex::{annex_at, is_expired_row, plain_at};
+pub use crate::replica::inspection::{Depth, Inspection, missing, open_verified};
+pub use crate::replica::repair::{lost, repair_versions};
 pub use crate::store::disk::stray::{is_empty_directory, is_stray_file};
 pub use crate::thunk::administer::Administer;
 pub use crate::thunk::marks::is_protected;
+pub use crate::thunk::restore::{Erase, FENCED};
 pub use crate::thunk::stamp::stamp;
 
 /// The level with this number.
@@ -50,7 +55,7 @@ pub fn registry_at(registry: Registry, level: Level) -> Registry {
 #[cfg(feature = "planted")]
 pub fn hold<S: crate::replica::ReplicaState>(
     worker: &crate::driver::Worker<S>,
-    group: crate::id::GroupId,
+    group: GroupId,
     batch: &crate::handoff::Batch,
 ) -> bool {
     worker.hold_in(group, batch)
@@ -134,4 +139,37 @@ impl OwnTable<'_> {
     pub fn check_row(self, key: &Key, value: &Value) -> Result<bool, String> {
         self.table.check_row((key, value), false, 1)
     }
+}
+
+/// The first hole above a bound that these logs together have in a group: the bound up to which
+/// every stream of an ended epoch is whole, and the coordinator of the first one that is not.
+///
+/// Only a decree says how far a stream reaches, so what the last epoch lacks cannot be known.
+pub fn first_hole<'a>(logs: impl Iterator<Item = &'a Recovered>, group: GroupId, above: Hlc) -> Option<(Hlc, NodeId)> {
+    let logs = Vec::from_iter(logs.map(|log| log.of(group)));
+    let decrees = || logs.iter().flat_map(|log| log.decrees());
+    let cuts = decrees().flat_map(|decree| {
+        decree
+            .cut
+            .iter()
+            .map(move |(node, cut)| (decree.ends(), *node, decree.start.min(*cut)))
+    });
+    let holes = cuts.filter_map(|(epoch, node, cut)| {
+        let starts = decrees()
+            .filter(|decree| decree.epoch == epoch)
+            .map(|decree| decree.start);
+        let held = logs
+            .iter()
+            .map(|log| log.stream(epoch, node).1)
+            .chain(starts)
+            .fold(above, Hlc::max);
+        (held < cut).then_some((held, node))
+    });
+    holes.min()
+}
+
+/// The effects of a record that has met the fence of a restore, if it has. No journal has those.
+pub fn fenced_out(transaction: &Transaction, view: &dyn View) -> Option<Effects> {
+    let marker = view.catalog(&Restoring::UNFINISHED.into())?;
+    (restore::is_fence(&marker) && is_fenced_out(transaction)).then(Effects::void)
 }

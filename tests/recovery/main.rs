@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
+mod damage;
 mod health;
 mod majority;
 mod memory;

@@ -1,15 +1,25 @@
 //! A new cluster from the one node that is left.
 
 use std::fs;
+use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll::id::NodeId;
+use plimsoll::client;
+use plimsoll::id::{NodeId, StorageId, TransactionId};
 use plimsoll::prelude::*;
+use plimsoll::protocol::LogEntry;
+use plimsoll::protocol::decree::Decree;
+use plimsoll::replica::{Genesis, Identity};
 use plimsoll::runtime::OpenError;
-use plimsoll::thunk::Registry;
+use plimsoll::store::Log;
+use plimsoll::store::disk::FolderDisk;
+use plimsoll::store::segments::{SegmentLog, SegmentOptions};
+use plimsoll::thunk::{Put, Registry};
+use plimsoll::time::Hlc;
+use plimsoll::transaction::{Record, ThunkId};
 use tokio::time::{sleep, timeout};
 
-use super::{count, fill, node, three};
+use super::{count, fill, key, node, three};
 use crate::loopback::{Cluster, PATIENCE};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,4 +59,73 @@ async fn the_survivor_keeps_what_only_its_log_holds_and_the_old_members_stay_out
     assert_eq!(nodes[0].members().await.unwrap().members, [NodeId::new(1)]);
     drop(nodes);
     assert_eq!(count(&node(&cluster, 1).await, "").await, 1_001);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_behind_a_hole_in_the_log_is_replayed() {
+    let (own, other) = (NodeId::new(1), NodeId::new(2));
+    let at = |ms: u64| Hlc::from_unix_millis(1_800_000_000_000 + ms);
+    let put = |epoch, coordinator, ms| {
+        let id = TransactionId::from_parts(at(ms).unix_millis(), [0; 10]);
+        let put = Put {
+            entries: vec![(key("row/", ms as usize), "x".into())],
+        };
+        let transaction = client::admit(
+            &Registry::with_builtins(),
+            id,
+            ThunkId::of::<Put>(),
+            client::arguments(&put).unwrap(),
+        )
+        .unwrap();
+        LogEntry::Records {
+            epoch,
+            coordinator,
+            records: vec![Arc::new(Record {
+                hlc: at(ms),
+                transaction,
+            })],
+        }
+    };
+    for (cut, replayed_and_left_out) in [(1, (3, 0)), (5, (1, 2))] {
+        let cluster = Cluster::begun("hole", 3, 3, Plimsoll::cluster());
+        let folder = cluster.folder.join("node-1");
+        let (disk, storage) = (Arc::new(FolderDisk::open(&folder).unwrap()), StorageId::new(1));
+        let first = Genesis::load(&*disk).unwrap().unwrap().first;
+        Identity {
+            cluster: cluster.id(),
+            node: own,
+            storage,
+        }
+        .create(&*disk)
+        .unwrap();
+        let decree = Decree {
+            epoch: first.epoch.next(),
+            cut: vec![(own, at(7)), (other, at(cut))],
+            start: at(8),
+            members: first.members.clone(),
+            coordinators: first.coordinators.clone(),
+            placement: first.placement.clone(),
+            skipped: None,
+        };
+        let options = SegmentOptions {
+            segment_bytes: 1 << 20,
+            spares_max: 0,
+        };
+        let (mut log, _) = SegmentLog::open(disk, storage, options, &mut |_, _| {}).unwrap();
+        for entry in [
+            put(first.epoch, other, 1),
+            put(first.epoch, own, 7),
+            LogEntry::Decree(decree),
+            put(first.epoch.next(), other, 9),
+        ] {
+            log.append(entry).unwrap();
+        }
+        log.sync().unwrap();
+        drop(log);
+        let rebuilt = Plimsoll::recover(&folder, Registry::with_builtins(), |_| true)
+            .unwrap()
+            .unwrap();
+        assert_eq!((rebuilt.replayed, rebuilt.left_out), replayed_and_left_out);
+        assert_eq!(count(&node(&cluster, 1).await, "row/").await as u64, rebuilt.replayed);
+    }
 }

@@ -39,7 +39,8 @@ Exit status:
 
 const RESTORE: &str = "\
 The cluster must be new and empty, as `plimsoll init` creates it. If the command is interrupted, run
-it again. The new cluster refuses transaction ids from before the restore as expired.
+it again, for any time: the cluster serves no data until a restore has finished. The new cluster
+refuses transaction ids from before the restore as expired.
 
 Exit status:
   0  the database was restored to that point in time

@@ -87,6 +87,7 @@ pub(crate) fn run(arguments: &RebuildArguments, thunks: Registry) -> Result<Answ
 
 /// Warns unless the directories of a majority were read. Those hold every acknowledged transaction.
 pub(crate) fn warn_of_missing(rebuilt: &Rebuilt) {
+    warn_of_hole(rebuilt);
     for group in &rebuilt.groups_without_majority {
         eprintln!(
             "warning: no majority of group {group} was given; unless it was idle, its last transactions may be \
@@ -101,6 +102,15 @@ pub(crate) fn warn_of_missing(rebuilt: &Rebuilt) {
             "warning: the directories of {:?} were not given; unless the database was idle when it stopped, its last \
              transactions may be missing",
             rebuilt.missing
+        );
+    }
+}
+
+pub(crate) fn warn_of_hole(Rebuilt { at, left_out, .. }: &Rebuilt) {
+    if *left_out > 0 {
+        eprintln!(
+            "warning: the log has a hole after {at}, so {left_out} later transactions are left out; they stay in the \
+             original files"
         );
     }
 }

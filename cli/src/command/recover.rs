@@ -43,6 +43,7 @@ pub(crate) struct RecoverArguments {
 pub(crate) fn run(arguments: &RecoverArguments, thunks: Registry) -> Result<Answer, Failure> {
     let confirm = |rebuilt: &Rebuilt| {
         eprintln!("{}", consequences(rebuilt));
+        super::rebuild::warn_of_hole(rebuilt);
         arguments.yes || is_confirmed()
     };
     let recovered =

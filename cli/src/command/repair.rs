@@ -47,7 +47,7 @@ pub(crate) fn run(arguments: &RepairArguments) -> Result<Answer, Failure> {
         Repair::Dropped(error) => {
             let damage = Damage::of(error);
             let text = format!(
-                "{damage}\nThe damaged versions were dropped, and the log is intact: start the node to rebuild them from it.\n"
+                "{damage}\nThe damaged versions were dropped, and the log is intact: start the node to rebuild them from it.\nTheir files are kept as `damaged-*`; delete those once it is ready.\n"
             );
             Answer::new(text, shown("repaired", Some(&damage)))
         }

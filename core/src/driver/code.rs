@@ -65,6 +65,8 @@ pub(super) struct Applied {
     pub(super) active: BTreeMap<GroupId, Arc<Active>>,
     /// The record of each group that waits for the result of another build.
     pub(super) awaited: BTreeMap<GroupId, (Timestamp, Build)>,
+    /// Whether a restore has fenced any group.
+    pub(super) is_fenced: bool,
 }
 
 impl Findings {

@@ -136,6 +136,9 @@ pub(super) fn part_of<S: ReplicaState>(
 ) -> Option<Result<Values, Unread>> {
     let (state, map) = (shared.group(group)?, shared.layout()?.map());
     let snapshot = Snapshot::new(&state, at);
+    if pager.is_for_client() {
+        snapshot.for_client(query);
+    }
     let part = pager.part(&snapshot, query, |key| map.owner(key) == group && is_readable(key));
     match snapshot.checked(part) {
         Ok(part) => Some(Ok(part)),

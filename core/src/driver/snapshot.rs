@@ -14,7 +14,7 @@ use crate::key::{Direction, Key, KeyRange};
 use crate::query::{Query, Scan};
 use crate::replica::ReplicaState;
 use crate::store::Portion;
-use crate::thunk::{Registry, Resolve, View};
+use crate::thunk::{Registry, Resolve, View, restore};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, Transaction, Versioned};
 
@@ -26,6 +26,8 @@ pub(super) struct Snapshot<'a, S> {
     /// Whether the snapshot lies above the last record that was taken in. Then some of its writes
     /// were evaluated before their turn.
     is_ahead: bool,
+    /// Whether a restore keeps it from being read.
+    heeds_fence: Cell<bool>,
     /// Why the snapshot can no longer be read.
     failure: Cell<Option<SnapshotError>>,
 }
@@ -68,6 +70,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
             at: Timestamp::last_at(at),
             look,
             is_ahead: false,
+            heeds_fence: Cell::new(false),
             failure,
         }
     }
@@ -76,11 +79,25 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         self.is_ahead.then(|| owner.pipeline().ask_schedule(owner.id, read))
     }
 
+    /// Marks it as read for a client. The driver refuses those during a restore, but may have taken
+    /// the call before its replica came to the fence.
+    pub(super) fn for_client(&self, query: &Query) {
+        self.heeds_fence.set(is_of_data(query));
+    }
+
+    fn state(&self, owner: &'a Shared<S>) -> Result<RwLockReadGuard<'a, S>, SnapshotError> {
+        let state = (self.look)(owner)?;
+        match state.executor().is_fenced && self.heeds_fence.get() {
+            true => Err(SnapshotError::Failed),
+            false => Ok(state),
+        }
+    }
+
     fn value(&self, key: &Key) -> Result<Option<Versioned>, SnapshotError> {
         let (owner, at) = (self.shared.owner(key), self.at);
         match self.ahead(owner, |schedule| schedule.written(key, at)).flatten() {
             Some((timestamp, value)) => Ok(value.map(|value| Versioned { timestamp, value })),
-            None => (self.look)(owner)?.get(at.hlc, key),
+            None => self.state(owner)?.get(at.hlc, key),
         }
     }
 
@@ -91,7 +108,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         direction: Direction,
     ) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
         let read = |owner: &'a Shared<S>, range: &KeyRange| {
-            let stored = |rest: &KeyRange| (self.look)(owner)?.scan(self.at.hlc, rest, portion, direction);
+            let stored = |rest: &KeyRange| self.state(owner)?.scan(self.at.hlc, rest, portion, direction);
             match self.ahead(owner, |schedule| schedule.written_within(range, self.at)) {
                 Some(written) if !written.is_empty() => merged(&written, (range, portion, direction), stored),
                 _ => stored(range),
@@ -109,6 +126,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
 
     /// Reads keys and ranges, as far as the pager has room.
     pub(super) fn read(&self, query: &Query, pager: &mut Pager) -> Result<Page, SnapshotError> {
+        self.for_client(query);
         let ((found, end), at) = (pager.read(self, query), self.at.hlc);
         self.checked(Page { at, found, end })
     }
@@ -172,4 +190,8 @@ impl<S: ReplicaState> View for Snapshot<'_, S> {
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
         self.found(|| self.entries(range, portion, direction))
     }
+}
+
+pub(super) fn is_of_data(query: &Query) -> bool {
+    restore::is_data(query.keys.iter(), query.ranges.iter().map(|scan| &scan.range))
 }

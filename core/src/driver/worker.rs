@@ -134,6 +134,7 @@ impl<S: ReplicaState> Worker<S> {
         let found = Applied {
             active: active.collect(),
             awaited: awaited.collect(),
+            is_fenced: self.states().any(|(_, state)| state.executor().is_fenced),
         };
         if found == self.applied {
             return false;

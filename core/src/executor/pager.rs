@@ -61,6 +61,11 @@ impl Pager {
         }
     }
 
+    /// Dry runs see expired rows too.
+    pub(crate) fn is_for_client(&self) -> bool {
+        self.live_at.is_some()
+    }
+
     /// Limits the page to `room` bytes.
     pub(crate) fn within(self, room: usize) -> Self {
         Self { room, ..self }

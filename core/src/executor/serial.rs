@@ -43,6 +43,8 @@ pub struct SerialExecutor<V> {
     /// What the last applied switch has stored. Nothing is evaluated behind one before it is
     /// applied.
     pub(crate) active: Option<Arc<Active>>,
+    /// Whether a restore keeps everyone else out.
+    pub(crate) is_fenced: bool,
 }
 
 /// What a read found.
@@ -150,12 +152,14 @@ impl<V: Versions> SerialExecutor<V> {
             recent: Mutex::default(),
             schedule_changes: 0,
             active: None,
+            is_fenced: false,
         };
         for key in [Restoring::key(), Active::key()] {
             if let Some(mark) = executor.versions.get(&key, executor.applied()) {
                 executor.obey(mark.timestamp, &key, &mark.value);
             }
         }
+        executor.look_for_fence();
         executor
     }
 

@@ -24,7 +24,8 @@ use crate::thunk::build::{Active, Build, Marked};
 use crate::thunk::is_void;
 use crate::thunk::job::OWN_PREFIX;
 use crate::thunk::{
-    Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, Wrapped, expiry, required,
+    Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, Wrapped, expiry, is_fenced_out, required,
+    restore,
 };
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Content, Ended, Outcome, Record, Settlement, ThunkId, Transaction};
@@ -335,6 +336,7 @@ impl<V: Versions> SerialExecutor<V> {
         let prefix = OWN_PREFIX.as_bytes();
         let mut last_keys = writes.keys().rev().map(Key::as_bytes).take_while(|key| *key >= prefix);
         self.schedule_changes += u64::from(last_keys.any(|key| key.starts_with(prefix)));
+        let may_move_fence = writes.keys().any(restore::may_move_fence);
         let recent = self.recent_mut();
         for (key, value) in &writes {
             recent.note(at, key, value.as_ref());
@@ -346,7 +348,14 @@ impl<V: Versions> SerialExecutor<V> {
             self.versions.put(key, at, value);
         }
         self.last = at;
+        if may_move_fence {
+            self.look_for_fence();
+        }
         run.settled.push((settlement, cost));
+    }
+
+    pub(super) fn look_for_fence(&mut self) {
+        self.is_fenced = restore::is_fenced(|key| Some(self.versions.get(key, self.applied())?.value));
     }
 
     /// Gives a key that is about to be written its place in the queue of expiries, instead of the
@@ -466,6 +475,7 @@ impl<V: Versions> SerialExecutor<V> {
 
     fn is_void(&self, transaction: &Transaction) -> bool {
         is_void(transaction, self.active.as_ref().map(|active| active.build))
+            || self.is_fenced && is_fenced_out(transaction)
     }
 
     /// The other build for whose result a record has to wait, if its thunk is to run.

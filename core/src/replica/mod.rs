@@ -8,10 +8,11 @@ mod deployed;
 mod divergence;
 mod genesis;
 mod identity;
+pub(crate) mod inspection;
 mod log;
 mod notes;
 mod partition;
-mod repair;
+pub(crate) mod repair;
 mod seed;
 mod state;
 

@@ -6,23 +6,22 @@
 //! been counted with. Such a node comes back as a new one, which its peers fill, and never speaks
 //! for the old one. See `docs/internals/storage.md#corruption`. Tests: `tests/store/repair.rs`.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::identity::Identity;
-use super::log::ReplicaLog;
-use super::state::DiskState;
-use crate::protocol::LogEntry;
+use super::inspection::{Depth, Inspection, check_versions, names};
+use super::state::PREFIX;
+use crate::id::GroupId;
+use crate::store::StoreError;
 use crate::store::disk::Disk;
-use crate::store::segments::{SegmentLog, SegmentOptions};
-use crate::store::{History, StoreError};
+use crate::store::segments::SegmentOptions;
+use crate::time::Hlc;
 
 /// The result of a check of a replica's stores.
 #[derive(Clone, Debug)]
 pub enum Repair {
     /// Nothing is damaged.
     Sound,
-    /// The versions were damaged and are deleted. The log is whole: the node continues as the same
+    /// The versions were damaged and are set aside. The log is whole: the node continues as the same
     /// member, and evaluates everything in the log again.
     Dropped(StoreError),
     /// The node has lost something that it has acknowledged or voted with. Nothing was deleted.
@@ -34,8 +33,7 @@ pub enum Repair {
 /// Checks everything in the stores on `disk`, and repairs what can be repaired. No node may have
 /// them open.
 ///
-/// `groups` are the disks with the versions of its groups, if it has any. If any versions are
-/// deleted, all are: a group needs the contributions of the others once more.
+/// `groups` are the disks with the versions of its groups, if it has any. If any versions are set aside, all are: a group needs the contributions of the others once more.
 ///
 /// *Cost*: reads every byte that is in use.
 ///
@@ -48,40 +46,60 @@ pub fn repair(
     segments: SegmentOptions,
     cache_bytes: usize,
 ) -> Result<Repair, StoreError> {
-    let lost = |error| match error {
-        StoreError::Damaged { .. } => Ok(Repair::Replace(error)),
-        error => Err(error),
-    };
-    let identity = match Identity::load(&**disk) {
-        Ok(Some(identity)) => identity,
+    // An inspection appends to no log, and reads each block once.
+    let _ = (segments, cache_bytes);
+    let inspection = match Inspection::of(disk) {
+        Ok(Some(inspection)) => inspection,
         Ok(None) => return Ok(Repair::Sound),
         Err(error) => return lost(error),
     };
-    let opened = SegmentLog::<LogEntry>::open(Arc::clone(disk), identity.storage, segments, &mut |_, _| {});
-    let replayed = opened.and_then(|(log, _)| ReplicaLog::open(log, usize::MAX, &mut |_| {}));
-    let recovered = match replayed {
-        Ok((_, recovered)) => recovered,
-        Err(error) => return lost(error),
-    };
-    let all = || groups.iter().chain([disk]);
-    match all().try_for_each(|disk| verify_versions(disk, cache_bytes).map_err(|error| (disk, error))) {
-        Ok(()) => Ok(Repair::Sound),
-        Err((damaged, error @ StoreError::Damaged { .. })) if recovered.is_whole() => {
-            // The damaged ones go last, so that a repair that was interrupted is done again.
-            let others = all().filter(|disk| !Arc::ptr_eq(disk, damaged));
-            others
-                .chain([damaged])
-                .try_for_each(|disk| DiskState::discard_versions(&**disk))?;
-            Ok(Repair::Dropped(error))
-        }
-        Err((_, error)) => lost(error),
+    let checked = groups
+        .iter()
+        .try_for_each(|disk| check_versions(disk, Hlc::ZERO, Depth::Blocks));
+    let checked = checked.and_then(|()| inspection.check(GroupId::ROOT, disk, Depth::Blocks));
+    repair_versions(&inspection, groups.iter().chain([disk]), checked)
+}
+
+/// What follows from damage that cannot be repaired.
+///
+/// # Errors
+///
+/// The error is no damage.
+pub fn lost(error: StoreError) -> Result<Repair, StoreError> {
+    match error {
+        StoreError::Damaged { .. } => Ok(Repair::Replace(error)),
+        error => Err(error),
     }
 }
 
-/// Reads all versions and all outcomes.
-fn verify_versions(disk: &Arc<dyn Disk>, cache_bytes: usize) -> Result<(), StoreError> {
-    let versions = DiskState::open_versions(disk, cache_bytes)?;
-    versions.history(versions.oldest(), None, &mut |_, _, _| ControlFlow::Continue(()));
-    versions.settled(None, &mut |_, _| ControlFlow::Continue(()));
-    versions.checked(())
+/// Acts on the check of all versions of a replica, which are on `disks`.
+///
+/// # Errors
+///
+/// The same as for [`repair`].
+pub fn repair_versions<'a>(
+    inspection: &Inspection,
+    disks: impl Iterator<Item = &'a Arc<dyn Disk>>,
+    checked: Result<(), StoreError>,
+) -> Result<Repair, StoreError> {
+    let Err(error) = checked else { return Ok(Repair::Sound) };
+    let (StoreError::Damaged { file, .. }, true) = (&error, inspection.recovered.is_whole()) else {
+        return lost(error);
+    };
+    // The damaged ones go last, so that a repair that was interrupted is done again.
+    let mut disks = Vec::from_iter(disks);
+    disks.sort_by_key(|disk| file.rsplit_once('/').is_some_and(|(folder, _)| folder == disk.path()));
+    disks.into_iter().try_for_each(|disk| set_versions_aside(&**disk))?;
+    Ok(Repair::Dropped(error))
+}
+
+/// The names ascend, so a manifest goes before its runs.
+fn set_versions_aside(disk: &dyn Disk) -> Result<(), StoreError> {
+    names(disk)?
+        .iter()
+        .filter(|name| name.starts_with(PREFIX))
+        .try_for_each(|name| {
+            let moved = disk.rename(name, &format!("damaged-{name}")).and_then(|()| disk.sync());
+            moved.map_err(|error| StoreError::of_medium(disk, name, "move aside", error))
+        })
 }

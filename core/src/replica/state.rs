@@ -247,6 +247,8 @@ impl ReplicaState for MemoryState {
     }
 }
 
+/// What the names of all files of the versions begin with.
+pub(super) const PREFIX: &str = "versions-";
 /// The versions lie under one of these two names.
 const NAMES: [&str; 2] = ["versions-a", "versions-b"];
 
@@ -355,17 +357,7 @@ impl DiskState {
     /// than the log. A node that started with both would evaluate the rest of its log as if nothing
     /// had come before.
     pub fn check_reach(&self, needed: Hlc) -> Result<(), StoreError> {
-        let flushed = self.flushed();
-        if flushed >= needed {
-            return Ok(());
-        }
-        Err(StoreError::Damaged {
-            file: format!("{}/{}", self.disk.path(), NAMES[self.current]),
-            place: "the bound of the last flush".to_owned(),
-            reason: format!(
-                "it is {flushed}, but the log was truncated up to {needed}, so the transactions in between are lost"
-            ),
-        })
+        check_reach(&*self.disk, NAMES[self.current], self.flushed(), needed)
     }
 
     /// Deletes all versions on `disk`, because they are damaged. No node may have them open. The
@@ -410,6 +402,24 @@ fn current(disk: &dyn Disk) -> Result<usize, StoreError> {
     let names = disk.names();
     let names = names.map_err(|error| StoreError::of_medium(disk, SECOND, "list", error))?;
     Ok(usize::from(names.iter().any(|name| name == SECOND)))
+}
+
+/// The name of the manifest of the current versions.
+pub(super) fn manifest(disk: &dyn Disk) -> Result<&'static str, StoreError> {
+    Ok(NAMES[current(disk)?])
+}
+
+pub(super) fn check_reach(disk: &dyn Disk, manifest: &str, flushed: Hlc, needed: Hlc) -> Result<(), StoreError> {
+    if flushed >= needed {
+        return Ok(());
+    }
+    Err(StoreError::Damaged {
+        file: format!("{}/{manifest}", disk.path()),
+        place: "the bound of the last flush".to_owned(),
+        reason: format!(
+            "it is {flushed}, but the log was truncated up to {needed}, so the transactions in between are lost"
+        ),
+    })
 }
 
 /// Removes the versions under one of the names, if there are any.

@@ -116,3 +116,15 @@ pub(crate) fn original_of(copy: &Key) -> Option<Key> {
         _ => None,
     }
 }
+
+pub(super) fn unprotected(range: &KeyRange) -> Vec<KeyRange> {
+    let end = range.end().expect("the keys of users end");
+    let (mut start, mut parts) = (range.start().clone(), Vec::new());
+    for protected in protected() {
+        parts.push(KeyRange::new(start.clone(), protected.start().min(end).clone()));
+        start = start.max(protected.end().expect("a text has a successor").clone());
+    }
+    parts.push(KeyRange::new(start, end.clone()));
+    parts.retain(|part| !part.is_empty());
+    parts
+}

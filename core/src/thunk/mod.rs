@@ -15,7 +15,6 @@
 //! serving. [`Registry::evaluate_twice`] finds such thunks earlier. Embedded databases use it in
 //! debug builds.
 
-pub(crate) mod administer;
 #[cfg(feature = "arrow")]
 pub mod arrow;
 pub(crate) mod build;
@@ -59,7 +58,8 @@ pub use evaluation::Evaluation;
 pub(crate) use evaluation::other_type;
 
 pub use crate::key::Direction;
-pub(crate) use administer::needs_stamp;
+pub(crate) use builtin::administer::{self, needs_stamp};
+pub(crate) use builtin::restore;
 pub use formats::FormatError;
 pub use guarded::{Guarded, Refuse};
 pub use guards::{Guards, Seen};
@@ -77,7 +77,7 @@ pub use rand::{
 pub(crate) use registry::Maintenance;
 pub use registry::{FootprintError, RESERVED_PREFIX, Registry, RegistryError, ThunkList, UnknownThunk};
 pub use required::required;
-pub(crate) use required::{is_of_program, is_void};
+pub(crate) use required::{is_fenced_out, is_of_program, is_void};
 #[doc(hidden)]
 pub use required::{is_submitted_by_nodes, unwrapped};
 pub use reservation::{Reservation, Reservations, Reserve};

@@ -1,6 +1,8 @@
 //! The code that a transaction needs on the nodes that evaluate it.
 
 use super::build::{Build, is_switch};
+use super::builtin::administer::needs_stamp;
+use super::builtin::restore::is_data;
 use super::job::MAINTENANCE_PREFIX;
 use super::registry::RESERVED_PREFIX;
 use super::{Collect, Guarded, RunFailed, Wrapped};
@@ -58,6 +60,16 @@ pub(crate) fn is_void(transaction: &Transaction, active: Option<Build>) -> bool 
         Some(build) => build != active && !is_switch(&transaction.thunk),
         None => is_of_program(transaction),
     })
+}
+
+/// Whether a transaction has to wait for the end of a restore. A restore declares its tables.
+pub(crate) fn is_fenced_out(transaction: &Transaction) -> bool {
+    let (thunk, footprint) = (transaction.submitted_thunk(), &transaction.footprint);
+    let is_exempt = needs_stamp(&thunk) || thunk.name.starts_with(MAINTENANCE_PREFIX) || is_switch(&thunk);
+    !is_exempt
+        && (is_of_program(transaction)
+            || Wrapped::is_open(transaction)
+            || is_data(footprint.reads.iter().chain(&footprint.writes), footprint.ranges.iter()))
 }
 
 #[cfg(test)]

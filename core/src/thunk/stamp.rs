@@ -6,7 +6,6 @@
 use super::build::is_switch;
 use super::{DeleteRange, DeleteRanges, Level, Refuse, Thunk, Wrapped, marks};
 use crate::codec::{decode_value, encode_value};
-use crate::key::KeyRange;
 use crate::transaction::{ThunkId, Transaction};
 
 /// Stamps a wrapper. A bare record has no room for a stamp, but declares what it writes: if that is
@@ -24,7 +23,7 @@ pub fn stamp(transaction: &mut Transaction, level: Level) {
     } else if transaction.thunk.name == DeleteRange::NAME
         && let Ok(DeleteRange { range }) = decode_value(&transaction.arguments)
     {
-        let ranges = unprotected(&range.of_users());
+        let ranges = marks::unprotected(&range.of_users());
         if ranges != [range.of_users()] {
             replace(transaction, &DeleteRanges { ranges });
         }
@@ -35,16 +34,4 @@ pub fn stamp(transaction: &mut Transaction, level: Level) {
 fn replace<T: Thunk>(transaction: &mut Transaction, thunk: &T) {
     transaction.thunk = ThunkId::of::<T>();
     transaction.arguments = encode_value(thunk).expect("a few keys are short");
-}
-
-fn unprotected(range: &KeyRange) -> Vec<KeyRange> {
-    let end = range.end().expect("the keys of users end");
-    let (mut start, mut parts) = (range.start().clone(), Vec::new());
-    for protected in marks::protected() {
-        parts.push(KeyRange::new(start.clone(), protected.start().min(end).clone()));
-        start = start.max(protected.end().expect("a text has a successor").clone());
-    }
-    parts.push(KeyRange::new(start, end.clone()));
-    parts.retain(|part| !part.is_empty());
-    parts
 }

@@ -11,7 +11,7 @@ use crate::driver::GroupStores;
 use crate::groups::{GroupSet, Layout};
 use crate::id::{GroupId, NodeId};
 use crate::protocol::Recovered;
-use crate::replica::{DiskState, StateOptions};
+use crate::replica::{DiskState, Partition, StateOptions};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 use crate::thunk::Registry;
@@ -27,6 +27,12 @@ pub(super) fn group_folder(folder: &Path, group: u32) -> PathBuf {
 /// Opens the folders of these groups. A new replica gets them, and an old one must have them.
 pub(super) fn open(folder: &Path, groups: GroupSet) -> Result<GroupDisks, StoreError> {
     open_or_create(folder, groups, |_| !has_replica(folder))
+}
+
+/// Opens the folders of all groups of an embedded replica.
+pub(super) fn open_all(folder: &Path, disk: &dyn Disk) -> Result<GroupDisks, StoreError> {
+    let all = Partition::load(disk)?.map(|partition| (1..=partition.groups).map(GroupId::new).collect());
+    open(folder, all.unwrap_or_default())
 }
 
 /// Opens the folders of the groups that `node` holds according to its log.

@@ -11,6 +11,7 @@ mod first_format;
 mod folders;
 mod founding;
 mod group_folders;
+mod inspection;
 mod machine;
 mod migration;
 mod neighbours;

@@ -4,13 +4,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use plimsoll_core::internal::{Depth, lost, repair_versions};
+
 use super::failure::OpenError;
 use super::folders::{folder_when_free, has_replica};
+use super::inspection::Inspected;
 use super::migration;
-use super::storage::{LOG_OPTIONS, group_disks};
-use crate::id::NodeId;
+use super::storage::{embedding, load_genesis, lost_genesis};
+use crate::id::{GroupId, NodeId};
 use crate::protocol::LogEntry;
-use crate::replica::{DiskState, Identity, Repair, StateOptions, repair};
+use crate::replica::{DiskState, Identity, Repair, StateOptions};
 use crate::runtime::handle::database::Plimsoll;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
@@ -52,15 +55,10 @@ impl Plimsoll {
             Err(StoreError::Damaged { .. }) => None,
             Err(error) => return Err(error.into()),
         };
-        let repair = match group_disks(folder.as_ref(), &disk) {
-            Ok(groups) => repair(
-                &disk,
-                &Vec::from_iter(groups.into_values()),
-                LOG_OPTIONS,
-                StateOptions::default().cache_bytes,
-            )?,
-            Err(lost @ StoreError::Damaged { .. }) => Repair::Replace(lost),
-            Err(error) => return Err(error.into()),
+        let repair = match Inspected::of(folder.as_ref(), &disk) {
+            Ok(Some(found)) => repair_versions(&found.log, found.disks.values(), found.check_versions(Depth::Blocks))?,
+            Ok(None) => Repair::Sound,
+            Err(error) => lost(error)?,
         };
         Ok(Repaired { node, repair })
     }
@@ -81,7 +79,11 @@ impl Plimsoll {
             bytes_before: 0,
             bytes: 0,
         };
-        for disk in group_disks(folder.as_ref(), &disk)?.values().chain([&disk]) {
+        let disks = match Inspected::of(folder.as_ref(), &disk)? {
+            Some(found) => found.check_versions(Depth::Blocks).map(|()| found.disks)?,
+            None => [(GroupId::ROOT, disk)].into(),
+        };
+        for disk in disks.values() {
             compacted.bytes_before += bytes(&**disk)?;
             DiskState::compact(disk, StateOptions::default())?;
             if let Some(identity) = Identity::load(&**disk)? {
@@ -100,7 +102,17 @@ fn open(folder: &Path) -> Result<Arc<dyn Disk>, OpenError> {
         return Err(OpenError::NoReplica { folder });
     }
     migration::refuse(folder)?;
-    Ok(Arc::new(folder_when_free(folder)?))
+    let disk = folder_when_free(folder)?;
+    let is_embedded = folder.canonicalize().is_ok_and(|path| {
+        path.file_name()
+            .is_some_and(|name| name.to_string_lossy().starts_with("replica-"))
+    });
+    match (load_genesis(folder, &disk)?, embedding(folder)) {
+        (None, Some(above)) => drop(load_genesis(above, &folder_when_free(above)?)?),
+        (None, None) if !is_embedded => return Err(lost_genesis(folder)),
+        _ => {}
+    }
+    Ok(Arc::new(disk))
 }
 
 /// The total length of all files.

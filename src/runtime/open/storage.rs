@@ -10,14 +10,14 @@ use std::thread;
 use super::failure::OpenError;
 use super::folders::{folder_when_free, has_replica};
 use super::group_folders::{self, GroupDisks};
+use super::inspection::check_starts;
 use super::machine;
 use crate::groups::{GroupMap, Layout};
 use crate::id::{ClusterId, GroupId, NodeId, StorageId};
 use crate::protocol::config::MembershipError;
 use crate::protocol::{LogEntry, Recovered};
 use crate::replica::{
-    DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed, StateOptions, load_layout,
-    save_layout,
+    DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed, StateOptions, save_layout,
 };
 use crate::store::StoreError;
 use crate::store::disk::Disk;
@@ -33,7 +33,7 @@ pub(crate) const RUN_BYTES: usize = 1 << 20;
 const SEGMENT_BYTES: u64 = 16 << 20;
 
 /// How the log of a replica is laid out in its folder.
-pub(super) const LOG_OPTIONS: SegmentOptions = SegmentOptions {
+const LOG_OPTIONS: SegmentOptions = SegmentOptions {
     segment_bytes: SEGMENT_BYTES,
     // A flush releases several at once. Each that is not kept must be filled with zeros again.
     spares_max: 6,
@@ -88,7 +88,7 @@ pub(crate) fn open_all(
 ) -> Result<(Genesis, Vec<Opened>), OpenError> {
     let shared = folder_when_free(folder)?;
     // The genesis is written after the last replica. So from then on every replica must be there.
-    let genesis = Genesis::load(&shared)?;
+    let genesis = load_genesis(folder, &shared)?;
     if let Some(genesis) = &genesis {
         check_replicas(folder, &genesis.first.members)?;
     } else {
@@ -113,6 +113,7 @@ pub(crate) fn open_all(
     let mut cluster = None;
     for node in nodes {
         let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder_of(folder, *node))?);
+        check_starts(&folder_of(folder, *node), &disk)?;
         cluster = cluster.or(Identity::load(&*disk)?.map(|identity| identity.cluster));
         let groups = open_groups(&folder_of(folder, *node), &disk, map, registry)?;
         disks.push((*node, (disk, |_: &_| Ok(groups))));
@@ -213,7 +214,7 @@ pub(crate) fn genesis_of(folder: &Path) -> Result<Option<Genesis>, OpenError> {
     let disk = folder_when_free(folder)?;
     // A folder of a later format is refused before anything else is made of it.
     Identity::load(&disk)?;
-    let genesis = Genesis::load(&disk)?;
+    let genesis = load_genesis(folder, &disk)?;
     if !has_replica(folder) && !replicas_in(folder).is_empty() || genesis.is_none() && embedding(folder).is_some() {
         return Err(OpenError::Embedded {
             folder: folder.to_owned(),
@@ -221,8 +222,31 @@ pub(crate) fn genesis_of(folder: &Path) -> Result<Option<Genesis>, OpenError> {
     }
     if genesis.is_none() {
         check_not_half_rebuilt(folder)?;
+        // A node with data must never found a new cluster, or join whichever answers.
+        if has_replica(folder) {
+            return Err(lost_genesis(folder));
+        }
     }
     Ok(genesis)
+}
+
+/// `disk` is the locked `folder`. No repair can help with this file, so the error says what does.
+pub(super) fn load_genesis(folder: &Path, disk: &dyn Disk) -> Result<Option<Genesis>, OpenError> {
+    Genesis::load(disk).map_err(|error| match error {
+        StoreError::Damaged { .. } => lost_genesis(folder),
+        error => error.into(),
+    })
+}
+
+pub(super) fn lost_genesis(folder: &Path) -> OpenError {
+    let why = "its file `genesis` is missing or damaged; this file is the same on every node, so copy it from another \
+               one, or else remove it and run `plimsoll rebuild`";
+    StoreError::Folder {
+        folder: folder.display().to_string(),
+        action: "use it",
+        source: Arc::new(std::io::Error::other(why)),
+    }
+    .into()
 }
 
 /// Writes how the cluster began that a node joins into the node's folder.
@@ -244,6 +268,7 @@ pub(crate) fn open_one(
     options: StateOptions,
 ) -> Result<Opened, OpenError> {
     let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder)?);
+    check_starts(folder, &disk)?;
     let opened = match layout {
         Some(layout) => {
             // The first folders are made before the identity, so that a missing one is damage.
@@ -293,18 +318,7 @@ fn open_groups(
             });
         }
     }
-    Ok(group_disks(folder, disk)?)
-}
-
-/// Opens the folders in which the replica in `folder` has the versions of its groups, ascending.
-pub(super) fn group_disks(folder: &Path, disk: &Arc<dyn Disk>) -> Result<GroupDisks, StoreError> {
-    if let Some(layout) = load_layout(&**disk)?
-        && let Some(identity) = Identity::load(&**disk)?
-    {
-        return group_folders::open_held(folder, (identity.node, &layout), &open_log(disk, &identity)?.1);
-    }
-    let all = Partition::load(&**disk)?.map(|partition| (1..=partition.groups).map(GroupId::new).collect());
-    group_folders::open(folder, all.unwrap_or_default())
+    Ok(group_folders::open_all(folder, &**disk)?)
 }
 
 fn open_log(disk: &Arc<dyn Disk>, identity: &Identity) -> Result<(NodeLog, Recovered), StoreError> {

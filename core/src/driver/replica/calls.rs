@@ -5,12 +5,15 @@ use super::super::inquiry::Inquiry;
 use super::super::observer::Observer;
 use super::super::work::Question;
 use super::{Driver, Effect, Waiting, refuse};
+use crate::driver::snapshot::is_of_data;
 use crate::executor::Search;
 use crate::protocol::host::HostInput;
 use crate::protocol::{Input, Query, ReadMode, Refusal};
 use crate::thunk::stamp::stamp;
-use crate::thunk::{Resolve, Wrapped};
+use crate::thunk::{Resolve, Wrapped, is_fenced_out};
 use crate::time::Now;
+
+const RESTORING: &str = "it serves no data until a restore has finished; if that was interrupted, run it again";
 
 impl<C: Caller> Driver<C> {
     /// Hands calls to the host in one step. Returns the last input of that step, if one is needed.
@@ -114,7 +117,21 @@ impl<C: Caller> Driver<C> {
         self.check_level(call, now)?;
         self.check_current(call)?;
         self.check_build(call)?;
+        // Clients of every release know this refusal, and wait for it to pass.
+        let restoring = || {
+            Err(Refusal::Unreachable {
+                node: self.node.id(),
+                reason: RESTORING.to_owned(),
+            })
+        };
+        let is_fenced = self.builds.applied.is_fenced;
         match call {
+            Call::Submit { transaction, .. } | Call::DryRun { transaction, .. }
+                if is_fenced && is_fenced_out(transaction) =>
+            {
+                restoring()
+            }
+            Call::Read { query, .. } if is_fenced && is_of_data(query) => restoring(),
             Call::DryRun { transaction, .. } if self.host.is_divided && Resolve::is(&transaction.thunk) => {
                 not_with_groups("a dry run of a resolve")
             }

@@ -10,6 +10,7 @@ mod folder;
 mod platform;
 mod simulated;
 pub(crate) mod stray;
+pub(crate) mod untouched;
 mod verified;
 
 pub use folder::FolderDisk;

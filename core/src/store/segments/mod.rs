@@ -27,6 +27,7 @@ mod segment;
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::encoding::{Decode, Encode};
@@ -197,13 +198,23 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
     ///
     /// The same as for [`SegmentLog::open`].
     pub fn read_all(disk: &dyn Disk, storage: StorageId, visit: &mut dyn FnMut(E)) -> Result<(), StoreError> {
+        Self::read_numbered(disk, storage, visit).map(drop)
+    }
+
+    /// The same, and returns the numbers of the entries.
+    pub(crate) fn read_numbered(
+        disk: &dyn Disk,
+        storage: StorageId,
+        visit: &mut dyn FnMut(E),
+    ) -> Result<Range<u64>, StoreError> {
         let found = recovery::look(disk, storage, &mut |_, _| {})?;
         found.damage.map_or(Ok(()), Err)?;
         found.segments.iter().try_for_each(|segment| {
             segment.read(segment.first(), usize::MAX, &mut |number, bytes| {
                 decode(segment, number, bytes).map(&mut *visit)
             })
-        })
+        })?;
+        Ok(found.segments.first().map_or(0, Segment::first)..found.entries)
     }
 
     /// Gives back the space of the log on `disk` that holds no entries, except in its last segment.

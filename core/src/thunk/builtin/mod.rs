@@ -11,11 +11,13 @@
 //!
 //! Tests: `tests/thunks/builtin.rs` and `tests/thunks/intents.rs`.
 
+pub(crate) mod administer;
 mod conditional;
 mod merge;
 mod operations;
 mod orders;
 mod plain;
+pub(crate) mod restore;
 mod write;
 
 pub use conditional::{CompareAndSet, PutIfAbsent};
@@ -26,10 +28,10 @@ pub use orders::{DeleteRange, DeleteRanges, Restoring};
 pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
-use super::administer::Administer;
 use super::level::Raise;
 use super::wrapped::Declaration;
 use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
+use administer::Administer;
 
 /// Adds every thunk of this module, [`Resolve`], and the thunks of staged transactions to
 /// `registry`.
@@ -52,5 +54,6 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<Raise<3>>()?.add::<Raise<4>>()?;
     registry.add::<DeleteRange>()?.add::<Restoring>()?.add::<RunFailed>()?;
     registry.add::<DeleteRanges>()?.add::<Collect>()?.add::<Administer>()?;
+    registry.add::<restore::Erase>()?;
     Ok(())
 }

@@ -158,9 +158,18 @@ pub(crate) enum Order {
 }
 
 impl Order {
+    pub(super) const ERASE: &str = "plimsoll.erase";
+
     /// Whether `thunk` gives an order.
     pub(crate) fn is_given_by(thunk: &ThunkId) -> bool {
-        [DeleteRange::NAME, DeleteRanges::NAME, Collect::NAME, Restoring::NAME].contains(&&*thunk.name)
+        [
+            DeleteRange::NAME,
+            DeleteRanges::NAME,
+            Collect::NAME,
+            Restoring::NAME,
+            Self::ERASE,
+        ]
+        .contains(&&*thunk.name)
     }
 
     /// Whether orders are written to `key`. Each group that runs the thunk obeys them.

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 use std::sync::Arc;
+
+use plimsoll_core::internal::{Depth, open_verified};
 use std::{fs, io};
 
 use super::super::failure::OpenError;
@@ -51,10 +53,20 @@ pub(super) fn copy_versions(from: &Path, to: &Path) -> Result<(), OpenError> {
     disk.sync().map_err(failed(to, "sync it"))
 }
 
-/// Copies them, and opens the copy.
+/// Copies them, and opens the copy once every block of it is verified.
 pub(super) fn open_copy(from: &Path, to: &Path, registry: &Arc<Registry>) -> Result<DiskState, OpenError> {
     copy_versions(from, to)?;
-    let disk = Arc::new(folder_when_free(to)?);
+    let disk = Arc::new(folder_when_free(to)?) as _;
+    open_verified(&disk, Depth::Blocks).map_err(|error| match error {
+        StoreError::Damaged { file, place, reason } => OpenError::NotRebuilt {
+            folder: from.to_owned(),
+            reason: format!(
+                "{}: {place} is damaged: {reason}; name the directory of another replica first",
+                file.rsplit('/').next().unwrap_or_default()
+            ),
+        },
+        error => error.into(),
+    })?;
     Ok(DiskState::open(disk, Arc::clone(registry), StateOptions::default())?)
 }
 

@@ -129,8 +129,10 @@ pub(super) fn gather(
             }
         }
     }
+    let whole = whole_upto(sources, &groups)?;
     let mut gathered = Gathered {
         folder,
+        left_out: records.extract_if(.., |at, _| at.hlc > whole).count() as u64,
         without_majority: groups
             .iter()
             .filter(|(_, group)| !group.has_majority)
@@ -264,4 +266,25 @@ fn apply(
         drop((participant.take_gifts(), participant.take_ended()));
     }
     is_whole
+}
+
+/// The bound behind which some group would be replayed across a hole. All groups stop there.
+fn whole_upto(sources: &Sources, groups: &Groups<'_>) -> Result<Hlc, OpenError> {
+    let holes = groups
+        .iter()
+        .filter(|(_, group)| !group.has_majority)
+        .filter_map(|(id, group)| {
+            let (whole, node) = sources.hole(*id, group.began)?;
+            group
+                .log
+                .records(GroupId::ROOT)
+                .any(|(at, _)| at.hlc > whole)
+                .then_some((whole, node, id))
+        });
+    match holes.min() {
+  Some((whole, node, id)) if groups.values().any(|group| group.began > whole) => Err(groups[id].source.fault(format!(
+    "its log of group {} has a hole: it lacks the transactions that {node} issued after {whole}, and other groups \
+             have gone on; give the directory of another member of that group too, or restore a backup", id.number()))),
+  hole => Ok(hole.map_or(Hlc::MAX, |(whole, ..)| whole)),
+ }
 }

@@ -51,6 +51,8 @@ pub struct Rebuilt {
     pub at: Hlc,
     /// How many transactions were taken from the logs.
     pub replayed: u64,
+    /// How many were left out, because they lie behind a hole: the sources were still catching up.
+    pub left_out: u64,
     /// The members whose folders were not among the sources. If they are a majority, transactions
     /// that only they had acknowledged are missing.
     pub missing: Vec<NodeId>,
@@ -69,6 +71,7 @@ struct Gathered {
     folder: PathBuf,
     bounds: BTreeMap<GroupId, Hlc>,
     replayed: u64,
+    left_out: u64,
     without_majority: Vec<u32>,
     torn: Vec<TransactionId>,
 }
@@ -245,6 +248,7 @@ impl Rebuild {
         Ok(Rebuilt {
             at: gathered.bounds[&GroupId::ROOT],
             replayed: gathered.replayed,
+            left_out: gathered.left_out,
             missing: sources.missing(),
             members: sources.kept().members.clone(),
             groups_without_majority: gathered.without_majority,

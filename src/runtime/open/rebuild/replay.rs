@@ -45,7 +45,11 @@ pub(super) fn gather(
             ahead.folder.display()
         )));
     }
-    let records = sources.records(GroupId::ROOT, flushed);
+    let mut records = sources.records(GroupId::ROOT, flushed);
+    let hole = sources.hole(GroupId::ROOT, flushed).filter(|_| !sources.are_majority());
+    let left_out = records
+        .extract_if(.., |at, _| hole.is_some_and(|(whole, _)| at.hlc > whole))
+        .count() as u64;
     if kept.is_first_format {
         let shapeless = Dialect::Shapeless.enter();
         let evaluate = |at, transaction: &_, view: &dyn View| first_format::evaluate(registry, transaction, at, view);
@@ -68,6 +72,7 @@ pub(super) fn gather(
         folder,
         bounds: [(GroupId::ROOT, state.flushed())].into(),
         replayed: records.len() as u64,
+        left_out,
         ..Gathered::default()
     })
 }

@@ -78,6 +78,9 @@ impl<'a> Results<'a> {
         transaction: &Transaction,
         view: &dyn View,
     ) -> Result<Effects, OpenError> {
+        if let Some(void) = plimsoll_core::internal::fenced_out(transaction, view) {
+            return Ok(void);
+        }
         let thunk = transaction.submitted_thunk();
         let is_changed = self.is_changed(transaction);
         // Another replica may have computed its result from a state that has diverged.

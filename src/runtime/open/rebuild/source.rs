@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use plimsoll_core::internal::{Inspection, first_hole};
+
 use super::super::failure::OpenError;
 use super::super::folders::{folder_when_free, has_replica};
+use super::super::inspection::check_knows_groups;
 use super::super::storage::{embedding, replicas_in};
 use super::super::{first_format, machine};
 use crate::groups::Layout;
@@ -46,6 +49,7 @@ impl Source {
         }
         let first = first_format::Log::read(folder)?;
         let disk = folder_when_free(folder)?;
+        check_knows_groups(folder, &disk)?;
         let layout = load_layout(&disk)?;
         let identity = Identity::load(&disk)?.ok_or_else(no_replica)?;
         let genesis = match (Genesis::load(&disk)?, embedding(folder)) {
@@ -56,6 +60,7 @@ impl Source {
         let (recovered, first_members) = match first {
             Some(log) => (log.recovered, log.members),
             None => {
+                Inspection::of(&(Arc::new(disk.clone()) as _))?;
                 let mut recovered = Recovered::default();
                 SegmentLog::<LogEntry>::read_all(&disk, identity.storage, &mut |entry| recovered.add(entry))?;
                 (
@@ -127,7 +132,7 @@ impl Sources {
         }
         let sources = Self(sources);
         let (kept, missing) = (sources.kept(), sources.missing());
-        if kept.is_first_format && kept.members.len() - missing.len() < majority(kept.members.len()) {
+        if kept.is_first_format && !sources.are_majority() {
             return Err(kept.fault(format!(
                 "it is one node of a cluster, and the others may hold acknowledged transactions; stop all nodes, and \
                  give the data directories of {missing:?} too"
@@ -171,6 +176,16 @@ impl Sources {
             .filter(|(at, _)| at.hlc > above)
             .map(|(at, record)| (at, Arc::clone(record)))
             .collect()
+    }
+
+    /// The bound behind which the logs are known to lack records of a group, and their coordinator.
+    /// A majority lacks none.
+    pub(super) fn hole(&self, group: GroupId, above: Hlc) -> Option<(Hlc, NodeId)> {
+        first_hole(self.0.iter().map(|source| &source.recovered), group, above)
+    }
+
+    pub(super) fn are_majority(&self) -> bool {
+        self.kept().members.len() - self.missing().len() >= majority(self.kept().members.len())
     }
 
     /// Whether a decree skips the record at `at`.

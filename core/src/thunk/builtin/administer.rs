@@ -2,10 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::job::{self, JobId};
-use super::{Evaluation, Thunk};
+use super::restore;
 use crate::codec::{annex_at, decode_value};
 use crate::key::{Key, Value};
+use crate::thunk::job::{self, JobId};
+use crate::thunk::{Evaluation, Thunk};
 use crate::transaction::{Abort, ThunkId};
 
 /// It returns how many jobs or keys it has changed.
@@ -22,6 +23,10 @@ pub enum Administer {
     Cancel(Vec<JobId>),
     /// Removes rows with their index entries.
     DeleteRows(Vec<Key>),
+    /// Begins a restore with this fence.
+    Fence(Value),
+    /// Loads any keys, for the restore that holds this fence.
+    Restore(Value, Vec<(Key, Option<Value>)>),
 }
 
 impl Thunk for Administer {
@@ -32,8 +37,12 @@ impl Thunk for Administer {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<u64, Abort> {
         evaluation.check_open("changes the catalog or the schedule")?;
+        if let Self::Restore(fence, _) = self {
+            restore::check_holds(evaluation, fence)?;
+        }
         match self {
-            Self::Load(entries) => count(entries, |(key, value)| {
+            Self::Fence(fence) => restore::begin(evaluation, fence).map(|()| 1),
+            Self::Load(entries) | Self::Restore(_, entries) => count(entries, |(key, value)| {
                 load(evaluation, key, value.as_ref()).map(|()| true)
             }),
             Self::Wake(jobs) => count(jobs, |id| evaluation.retry(*id, false)),
@@ -81,6 +90,7 @@ fn delete_row(evaluation: &mut Evaluation<'_>, row: &Key) -> Result<bool, Abort>
 /// Whether a thunk exists only from level 4 on.
 pub(crate) fn needs_stamp(thunk: &ThunkId) -> bool {
     thunk.name == Administer::NAME
+        || thunk.name == restore::Erase::NAME
         || thunk
             .name
             .strip_prefix(job::MAINTENANCE_PREFIX)

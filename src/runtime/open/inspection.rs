@@ -1,0 +1,66 @@
+//! The inspection of a stopped replica's directory, with those of its groups.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use plimsoll_core::internal::{Depth, Inspection, missing};
+
+use super::group_folders::{self, GroupDisks, group_folder};
+use crate::id::GroupId;
+use crate::replica::{Partition, load_layout};
+use crate::store::StoreError;
+use crate::store::disk::Disk;
+
+/// A replica whose identity and log are sound, and whose directories are all there.
+pub(super) struct Inspected {
+    pub(super) log: Inspection,
+    /// Where the versions are, those of the root group too.
+    pub(super) disks: GroupDisks,
+}
+
+impl Inspected {
+    /// `disk` is the locked `folder`. Returns `None` if no replica has run there.
+    pub(super) fn of(folder: &Path, disk: &Arc<dyn Disk>) -> Result<Option<Self>, StoreError> {
+        let Some(log) = Inspection::of(disk)? else {
+            return Ok(None);
+        };
+        let mut disks = match load_layout(&**disk)? {
+            Some(layout) => group_folders::open_held(folder, (log.identity.node, &layout), &log.recovered)?,
+            None => {
+                check_knows_groups(folder, &**disk)?;
+                group_folders::open_all(folder, &**disk)?
+            }
+        };
+        disks.insert(GroupId::ROOT, Arc::clone(disk));
+        Ok(Some(Self { log, disks }))
+    }
+
+    pub(super) fn check_versions(&self, depth: Depth) -> Result<(), StoreError> {
+        self.disks
+            .iter()
+            .try_for_each(|(group, disk)| self.log.check(*group, disk, depth))
+    }
+}
+
+/// Checks all that a start reads, before the start writes anything.
+pub(super) fn check_starts(folder: &Path, disk: &Arc<dyn Disk>) -> Result<(), StoreError> {
+    Inspected::of(folder, disk)?.map_or(Ok(()), |inspected| inspected.check_versions(Depth::Indexes))
+}
+
+/// Without its layout or map, a replica with groups would pass for an empty one without.
+pub(super) fn check_knows_groups(folder: &Path, disk: &dyn Disk) -> Result<(), StoreError> {
+    let has_groups = || (1..=u8::MAX).any(|group| group_folder(folder, group.into()).exists());
+    if load_layout(disk)?.is_none() && Partition::load(disk)?.is_none() && has_groups() {
+        let name = if folder.join("genesis").exists() {
+            "layout"
+        } else {
+            "groups"
+        };
+        return Err(missing(
+            disk,
+            name,
+            "there are directories of groups; this file is the same on every node, so copy it from another one",
+        ));
+    }
+    Ok(())
+}

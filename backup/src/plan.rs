@@ -54,6 +54,10 @@ impl Archive {
         }
     }
 
+    pub(crate) async fn covers(&self, at: Option<Hlc>) -> Result<bool, BackupError> {
+        Ok(choose(&Coverage::read(self).await?.covered(), at).is_some())
+    }
+
     /// The indexes have been read already.
     async fn verify_plan(&self, plan: &Covered, verified: &mut BTreeSet<String>) -> Result<(), BackupError> {
         let names = Vec::from_iter(

@@ -52,8 +52,14 @@ impl Archive {
     pub async fn restore(&self, database: &Plimsoll, at: Option<Hlc>) -> Result<Restored, BackupError> {
         let marker = database.get(RESTORING).await?;
         let marker = marker.map(|marker| String::from_utf8_lossy(marker.as_bytes()).into_owned());
-        if marker.is_none() {
-            check_empty(database).await?;
+        if marker.is_none()
+            && let Err(error) = check_empty(database).await
+        {
+            // A moment that the archive lacks is named first. Verifying one that it has takes long.
+            if !self.covers(at).await? {
+                self.plan(None, at).await?;
+            }
+            return Err(error);
         }
         let (plan, at) = self.plan(marker.as_deref(), at).await?;
         refuse_earlier_ids(database).await?;

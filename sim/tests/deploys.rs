@@ -264,7 +264,8 @@ fn builds_take_turns_unaided() {
 
 #[test]
 fn builds_take_turns_in_the_swarms() {
-    let chosen = std::env::var("SEEDS").unwrap_or("swarm:1..5,groups-swarm:1..3,calm-groups-swarm:1..2".to_owned());
+    let chosen =
+        std::env::var("SEEDS").unwrap_or("swarm:1..6,swarm:23..24,groups-swarm:1..3,calm-groups-swarm:1..2".to_owned());
     for (name, seeds) in chosen.split(',').map(|part| part.split_once(':').unwrap()) {
         let (first, end) = seeds.split_once("..").unwrap();
         sweep(name, first.parse().unwrap()..end.parse().unwrap());

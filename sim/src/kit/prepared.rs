@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use plimsoll::id::TransactionId;
 use plimsoll::protocol::ReadMode;
+
 use plimsoll::thunk::Wrapped;
 use plimsoll::transaction::{Outcome, Settlement};
 use plimsoll_workload::random::Stream;
@@ -137,6 +138,14 @@ impl Prepared {
                 ..
             }) => {
                 self.refused = Some(format!("{} of the set-up was aborted: {abort}", drawn.name));
+            }
+            ResponseBody::Refused(_) => {
+                // A switch may have overtaken it.
+                self.due_us = now_us + PATIENCE_US / 20;
+                actions.push(Action::WakeAt {
+                    client: STEWARD,
+                    time_us: self.due_us,
+                });
             }
             // In every other case the transaction is tried again at the next wake.
             _ => {}

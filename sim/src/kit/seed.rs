@@ -139,10 +139,12 @@ impl Kit {
         self.next.as_ref().inspect(|_| clients.await_switch());
         let mut world = World::new(scenario, Seed(seed), clients, &registries[0])?;
         if let Ok(both) = registries.clone().try_into() {
+            let (seen, count) = (Rc::clone(&seen), setup.len());
             world.deploy_in_turns(
                 both,
                 !scenario.faults.crash.is_empty(),
                 Seed(seed).stream("kit.deploys"),
+                Box::new(move || seen.borrow().replies.len() >= count),
             );
         }
         let jobs = world.note_jobs();

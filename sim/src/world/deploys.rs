@@ -14,8 +14,9 @@ use super::{Phase, World};
 use crate::port::Clients;
 
 const FIRST_US: u64 = 2_000_000;
-/// How long each build serves alone.
+/// How long each build serves alone. The first time, the second one has its migrations to run.
 const HOLD_US: u64 = 500_000;
+const FIRST_HOLD_US: u64 = 2_000_000;
 /// After this long the operator goes on although a node is not ready, or brings a build back.
 const PATIENCE_US: u64 = 3_000_000;
 
@@ -34,6 +35,8 @@ enum Manner {
 pub(super) struct Operator {
     builds: [Arc<Registry>; 2],
     random: Stream,
+    /// Whether the set-up is done, which is written for the first build.
+    is_set_up: Box<dyn Fn() -> bool>,
     /// How many deploys have begun, and the nodes that the last one has yet to restart.
     deploys: usize,
     left: VecDeque<usize>,
@@ -44,11 +47,18 @@ pub(super) struct Operator {
 
 impl<C: Clients> World<C> {
     /// The nodes must have begun with the first of these builds.
-    pub(crate) fn deploy_in_turns(&mut self, builds: [Arc<Registry>; 2], cuts_power: bool, mut random: Stream) {
+    pub(crate) fn deploy_in_turns(
+        &mut self,
+        builds: [Arc<Registry>; 2],
+        cuts_power: bool,
+        mut random: Stream,
+        is_set_up: Box<dyn Fn() -> bool>,
+    ) {
         self.keeps_journals = (!cuts_power || random.below(3) > 0).then_some(true);
         self.operator = Some(Operator {
             builds,
             random,
+            is_set_up,
             deploys: 0,
             left: VecDeque::new(),
             manner: Manner::Clean,
@@ -127,6 +137,7 @@ impl<C: Clients> World<C> {
             }
         } else if (self.phase == Phase::Load || !operator.left.is_empty() && !self.clients.is_idle())
             && time_us >= operator.next_us
+            && (operator.is_set_up)()
         {
             let is_hasty = operator.manner == Manner::Hasty && !operator.left.is_empty();
             if is_ready || is_hasty || time_us >= operator.next_us + PATIENCE_US {
@@ -154,8 +165,9 @@ impl<C: Clients> World<C> {
                 Manner::Together,
                 Manner::Regretted,
             ][operator.random.below(5) as usize];
+            let hold_us = if operator.deploys == 1 { FIRST_HOLD_US } else { HOLD_US };
             (operator.left, operator.deploys, operator.next_us) =
-                (nodes.into(), operator.deploys + 1, time_us + HOLD_US);
+                (nodes.into(), operator.deploys + 1, time_us + hold_us);
             return;
         }
         let trigger = if operator.manner == Manner::Clean {

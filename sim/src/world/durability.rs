@@ -28,7 +28,8 @@ pub(super) struct Durability {
     members: BTreeMap<Part, Nodes>,
     /// With groups: their first members, and the groups of each transaction.
     layout: Option<Arc<Layout>>,
-    routes: BTreeMap<TransactionId, Route>,
+    /// Its records differ in them if it was submitted again under another build.
+    routes: BTreeMap<TransactionId, Vec<Route>>,
 }
 
 impl Durability {
@@ -59,9 +60,16 @@ impl Durability {
     /// Notes that the disk of `node` has synced a record of the transaction.
     pub(super) fn on_record(&mut self, node: usize, part: Part, transaction: &Transaction) {
         if let Some(layout) = &self.layout {
-            self.routes
-                .entry(transaction.id)
-                .or_insert_with(|| Route::of(transaction, layout.map()));
+            let (routes, route) = (
+                self.routes.entry(transaction.id).or_default(),
+                Route::of(transaction, layout.map()),
+            );
+            if routes
+                .iter()
+                .all(|known| (known.home, known.participants) != (route.home, route.participants))
+            {
+                routes.push(route);
+            }
         }
         self.on_synced(node, part, transaction.id);
     }
@@ -92,9 +100,18 @@ impl Durability {
     /// Checks a transaction that is being answered, in all groups on which its outcome rests. The
     /// home alone may abort it for its id.
     pub(super) fn check(&self, id: TransactionId, outcome: &Outcome) -> Result<(), String> {
-        let Some(route) = self.routes.get(&id) else {
-            return self.check_in(GroupId::ROOT, id);
-        };
+        let checked = self
+            .routes
+            .get(&id)
+            .into_iter()
+            .flatten()
+            .map(|route| self.check_along(route, id, outcome));
+        checked
+            .reduce(Result::or)
+            .unwrap_or_else(|| self.check_in(GroupId::ROOT, id))
+    }
+
+    fn check_along(&self, route: &Route, id: TransactionId, outcome: &Outcome) -> Result<(), String> {
         let counts = |group: &GroupId| *group == route.home || matches!(outcome, Outcome::Committed(_));
         route
             .participants

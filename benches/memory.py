@@ -42,6 +42,18 @@ class Cluster:
         command = [self.program, *arguments.split()]
         return subprocess.Popen(command, cwd=self.folder, env=self.environment, stdin=stdin, stdout=subprocess.DEVNULL)
 
+    def begin(self) -> None:
+        self.spawn("certs all --nodes 3 --out credentials").wait()
+        self.spawn("init --nodes 3 --out .").wait()
+        for node in NODES:
+            self.serve(node)
+        self.until_ready()
+
+    def end(self) -> None:
+        for process in self.nodes.values():
+            process.kill()
+            process.wait()
+
     def serve(self, node: int) -> None:
         self.nodes[node] = self.spawn(
             f"serve --folder node-{node} --credentials credentials/node-{node} --listen 127.0.0.1:{self.port + node} "
@@ -134,17 +146,11 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         cluster = Cluster(arguments.program, Path(folder), arguments.budget_mib, arguments.port)
         try:
-            cluster.spawn("certs all --nodes 3 --out credentials").wait()
-            cluster.spawn("init --nodes 3 --out .").wait()
-            for node in NODES:
-                cluster.serve(node)
-            cluster.until_ready()
+            cluster.begin()
             for load in arguments.loads:
                 cluster.run(load, arguments.seconds)
         finally:
-            for process in cluster.nodes.values():
-                process.kill()
-                process.wait()
+            cluster.end()
 
 
 if __name__ == "__main__":

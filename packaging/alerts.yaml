@@ -46,6 +46,9 @@ groups:
         expr: plimsoll_disk_low == 1
         for: 1m
         annotations: { summary: "The disk of {{ $labels.node }} is full or nearly full" }
+      - alert: PlimsollDiskDamaged
+        expr: plimsoll_damaged > 0 or increase(plimsoll_healed_total[1h]) > 0
+        annotations: { summary: "Files of {{ $labels.node }} are damaged, or have had to be healed" }
       - alert: PlimsollLinkDead
         expr: plimsoll_peers_unheard > 0
         for: 5m

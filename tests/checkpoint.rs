@@ -475,6 +475,8 @@ fn what_an_intake_cannot_use_is_thrown_away_with_everything_before_it() {
     assert_eq!(add(&sent[1]), ChunkTaken::Refused, "nothing came before it");
     assert!(is_more(add(&sent[0])));
     assert!(is_more(add(&sent[0])), "once more changes nothing");
-    assert_eq!(add(&sent[2]), ChunkTaken::Refused, "one is missing");
+    assert_eq!(add(&sent[2]), add(&sent[0]), "it waits for the one that is missing");
+    assert_eq!(add(&sent[1]), add(&sent[2]), "both are taken");
+    assert_eq!(add(b"nonsense"), ChunkTaken::Refused);
     assert_eq!(add(&sent[1]), ChunkTaken::Refused, "nothing is left");
 }

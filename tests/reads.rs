@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use loopback::Cluster;
 use plimsoll::Plimsoll;
-use plimsoll::executor::{Known, SnapshotError};
+use plimsoll::executor::Known;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::QUERY_PARTS_MAX;
 use plimsoll::protocol::{Query, ReadMode, Refusal, Scan};
@@ -500,15 +500,15 @@ async fn what_a_node_with_damaged_versions_cannot_read_is_read_from_another_one(
     runs.iter().for_each(|run| damage(run, &marker));
     nodes.insert(0, cluster.open(1).await);
 
-    // Its own handle asks no other node, but a front may ask another member of the group.
-    let failed = nodes[0].read(ReadMode::Snapshot, Query::keys(["050".into()])).await;
-    match failed {
-        Ok(rows) if crate::shape::groups() > 1 => assert_eq!(
-            rows.answer.keys[0].as_ref().map(|found| &found.value),
-            Some(&value(50).as_str().into())
-        ),
-        failed => assert_eq!(failed, Err(ReadError::Snapshot(SnapshotError::Failed))),
-    }
+    // Its own handle asks no other node, and waits until the block is mended.
+    let rows = nodes[0]
+        .read(ReadMode::Snapshot, Query::keys(["050".into()]))
+        .await
+        .expect("it heals");
+    assert_eq!(
+        rows.answer.keys[0].as_ref().map(|found| &found.value),
+        Some(&value(50).as_str().into())
+    );
     nodes.remove(0).shutdown().await;
     nodes.insert(0, cluster.open(1).await);
 

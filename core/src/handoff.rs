@@ -88,6 +88,9 @@ pub struct SnapshotRequest {
     pub cursor: Vec<u8>,
 }
 
+/// How many pieces of a snapshot may be on their way to one node.
+pub(crate) const PIECES_IN_FLIGHT: usize = 8;
+
 /// The result of adding a piece of a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChunkTaken {

@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use plimsoll::driver::GroupStatus;
 use plimsoll::id::NodeId;
 use plimsoll::role::ClientName;
-use plimsoll::runtime::BuildStatus;
+use plimsoll::runtime::{BuildStatus, HealingStatus};
 use plimsoll::runtime::{CodeStatus, Health, Latencies, ProcessStatus, Queue, ReplicaStatus, Stages};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
@@ -255,6 +255,7 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>) -> impl IntoResponse 
     }
     register_health(&mut registry, &health);
     register_memory(&mut registry, &door.database.processes_of(answered.clone()).await);
+    register_healing(&mut registry, &door.database.healing_of(answered.clone()).await);
     let code = door.database.code_of(answered).await;
     register_code(&mut registry, &code);
     register_builds(
@@ -357,6 +358,34 @@ fn register_builds(registry: &mut Registry, builds: &BTreeMap<NodeId, BuildStatu
         "build_evaluators",
         "Fewest running members of the active build in any group",
         evaluators,
+    );
+}
+
+fn register_healing(registry: &mut Registry, all: &BTreeMap<NodeId, HealingStatus>) {
+    let (damaged, transfer) = (Gauges::default(), Gauges::default());
+    let [healed, scrubs, scrubbed]: [Family<Labels, Counter>; 3] = Default::default();
+    for (node, healing) in all {
+        let labels = vec![("node", node.to_string())];
+        damaged.get_or_create(&labels).set(healing.damaged as f64);
+        transfer
+            .get_or_create(&labels)
+            .set(healing.transfer.map_or(0.0, |(come, all)| come as f64 / all as f64));
+        healed.get_or_create(&labels).inc_by(healing.healed);
+        scrubs.get_or_create(&labels).inc_by(healing.scrubs);
+        scrubbed.get_or_create(&labels).inc_by(healing.scrubbed_bytes);
+    }
+    registry.register(
+        "damaged",
+        "Blocks and files that are damaged and not healed yet",
+        damaged,
+    );
+    registry.register("healed", "Damaged blocks and files that were healed", healed);
+    registry.register("scrubs", "Completed checks of all files", scrubs);
+    registry.register("scrubbed_bytes", "Bytes that these checks have read", scrubbed);
+    registry.register(
+        "snapshot_received_ratio",
+        "How much of a snapshot has come; 0 without one",
+        transfer,
     );
 }
 

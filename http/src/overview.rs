@@ -121,6 +121,9 @@ fn member(report: &NodeReport, answered: &[ReplicaStatus], distant: &[Distant]) 
     if let Some(build) = &report.build {
         json["build"] = json!({ "id": build.own, "active": build.active, "warning": build.warning });
     }
+    if let Some(healing) = &report.healing {
+        json["healing"] = json!(healing.remarks());
+    }
     if let Some(code) = &report.code {
         json["version"] = json!({ "release": code.release, "commit": code.commit, "level": code.level.number() });
         json["edited"] = code.edited.keys().map(ToString::to_string).collect();

@@ -17,6 +17,16 @@ tests:
       - expr: count_over_time(ALERTS{alertname="PlimsollNodeNotReady",alertstate="firing"}[30m])
         eval_time: 30m
         exp_samples: []
+  - name: DiskDamaged fires while damage lasts, and after it has healed
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_damaged{node="n1"}', values: 1x30 }
+      - { series: 'plimsoll_healed_total{node="n2"}', values: 0 1x29 }
+      - { series: 'plimsoll_healed_total{node="n3"}', values: 1x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollDiskDamaged",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 2 }]
   - name: NodeSilent fires
     interval: 1m
     input_series:

@@ -5,11 +5,18 @@
 //! [`run_prepared`](crate::run::run_prepared) hands out.
 
 use plimsoll::thunk::Level;
+use plimsoll_workload::random::Seed;
 
 use crate::port::Clients;
 use crate::world::World;
+pub use crate::world::rot::Spread;
 
 /// Makes the cluster one that began at this level.
 pub fn begin_at<C: Clients>(world: &mut World<C>, level: Level) {
     world.begin_at(level);
+}
+
+/// Damages the stores again and again. The run does not end before they have healed.
+pub fn let_rot<C: Clients>(world: &mut World<C>, spread: Spread, seed: u64) {
+    world.let_rot(spread, Seed(seed).stream("rot"));
 }

@@ -12,6 +12,7 @@ mod fail_over;
 mod files;
 mod found;
 mod groups;
+mod healing;
 mod kit;
 mod kit_seats;
 mod kit_staged;

@@ -450,6 +450,8 @@ fn transport_of_caller(bounds: &Bounds, caller: &Caller) -> TransportConfig {
         transport.ack_frequency_config(acknowledged_after(PACKETS_UNACKNOWLEDGED_OF_NODE));
         // Datagrams that do not leave within a round trip are replaced by newer ones.
         transport.datagram_send_buffer_size(WINDOW_BYTES_MIN as usize);
+        // The pieces of a snapshot are used in order, and each frees a stream for the next.
+        transport.send_fairness(false);
     }
     transport.stream_receive_window(VarInt::from_u32(bounds.client_window_bytes));
     transport

@@ -50,6 +50,7 @@ pub use open::failure::OpenError;
 pub use open::node::NodeBuilder;
 pub use open::rebuild::{Rebuild, Rebuilt};
 pub use open::repair::{Compacted, Repaired};
+pub use plimsoll_core::internal::healing::HealingStatus;
 #[doc(hidden)]
 pub use process::ProcessStatus;
 

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 mod damage;
+mod healing;
 mod health;
 mod majority;
 mod memory;

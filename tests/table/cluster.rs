@@ -85,7 +85,10 @@ async fn an_index_comes_and_goes_once_most_nodes_have_the_definition() {
     for (build, indexes_before, indexes_after) in [(1, 0, 1), (2, 1, 0), (0, 0, 0)] {
         for node in 1..=3 {
             let state = client.row(STRICT, TABLES, "members").await.unwrap().unwrap();
-            assert!(node == 3 || state.indexes.len() == indexes_before, "most nodes lack build {build}");
+            assert!(
+                node == 3 || state.indexes.len() == indexes_before,
+                "most nodes lack build {build}"
+            );
             nodes.remove(0).shutdown().await;
             nodes.push(open(&cluster, node, build).await);
             let id = client.next_id();

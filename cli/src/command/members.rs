@@ -31,8 +31,9 @@ Columns:
   state        `sound` if healthy, or the problem and what to do; rejected and unheard peers,
                clock offsets, and a disk that is nearly full
 
-Below the table, standard error shows the release and commit of each node, the level of the
-cluster, thunks whose code differs among the nodes, and old versions that may be removed.
+Below the table, standard error shows the release, commit and build of each node, the level and the
+active build of the cluster, thunks whose code differs among the nodes, old versions that may be
+removed, damaged files, and the progress of snapshots.
 
 Exit status:
   0  every listed node and every member answers and is healthy
@@ -191,6 +192,12 @@ impl Ask for StatusArguments {
             .collect();
         let code = database.code_of(found.answered.iter().map(|status| status.node)).await;
         let builds = database.builds_of(code.keys().copied()).await;
+        for (node, healing) in database.healing_of(code.keys().copied()).await {
+            healing
+                .remarks()
+                .iter()
+                .for_each(|remark| say(format!("{node}: {remark}")));
+        }
         Ok(with_code(report(&asked, &found), &found.answered, &code, &builds))
     }
 }
@@ -249,6 +256,15 @@ async fn all(database: &Plimsoll) -> Found {
         }
         _ => found,
     }
+}
+
+/// The members of the newest epoch.
+pub(super) async fn current(database: &Plimsoll) -> Result<Vec<NodeId>, Failure> {
+    let found = all(database).await;
+    Ok(newest(&found.answered)
+        .ok_or_else(|| found.nobody(NOBODY))?
+        .members
+        .clone())
 }
 
 /// Reports the status of the nodes that were asked.
@@ -372,6 +388,12 @@ async fn tell_progress(database: &Plimsoll, learner: Option<NodeId>) {
         let found = Found::ask(database).await;
         let status = found.answered.iter().find(|status| status.node == learner);
         say(progress(learner, status));
+        for healing in database.healing_of(status.map(|status| status.node)).await.values() {
+            healing
+                .remarks()
+                .iter()
+                .for_each(|remark| say(format!("{learner}: {remark}")));
+        }
     }
 }
 

@@ -20,6 +20,7 @@ pub(crate) mod read;
 pub(crate) mod rebuild;
 pub(crate) mod recover;
 pub(crate) mod repair;
+pub(crate) mod scrub;
 pub(crate) mod serve;
 pub(crate) mod tables;
 pub(crate) mod trace;

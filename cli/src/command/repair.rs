@@ -17,7 +17,7 @@ nothing is changed, and the command to replace it is printed.
 
 Exit status:
   0  the node can be started: nothing was damaged, or it was repaired
-  1  the node must be replaced, or the data directory cannot be read
+  1  the node needs its peers or must be replaced, or the data directory cannot be read
   2  invalid arguments; nothing was done";
 
 /// Check a stopped node's data directory for corruption, and repair it if possible.
@@ -53,14 +53,26 @@ pub(crate) fn run(arguments: &RepairArguments) -> Result<Answer, Failure> {
         }
         Repair::Replace(error) => {
             let damage = Damage::of(error);
+            let is_derived = damage
+                .file
+                .rsplit('/')
+                .next()
+                .is_some_and(|name| name.starts_with("versions-"));
+            let advice = match is_derived {
+                true => {
+                    "Start the node, and run `plimsoll scrub`: it fetches these rows from the other replicas.\nIf its disk is failing, start"
+                }
+                false => "Start",
+            };
             let old = number.map_or("OLD".to_owned(), |number| number.to_string());
             let text = format!(
-                "{damage}\nNothing was changed. Start a node with an empty data directory and an unused id NEW, and replace this one:\n\n  plimsoll member replace {old} NEW\n"
+                "{damage}\nNothing was changed. {advice} a node with an empty data directory and an unused id NEW, and replace this one:\n\n  plimsoll member replace {old} NEW\n"
             );
             let shown = shown("replace", Some(&damage));
-            Answer::new(text, shown).failed(format!(
-                "the node in {folder} has lost acknowledged data and must be replaced"
-            ))
+            Answer::new(text, shown).failed(match is_derived {
+                true => format!("the node in {folder} needs rows from other replicas, or must be replaced"),
+                false => format!("the node in {folder} has lost acknowledged data and must be replaced"),
+            })
         }
     })
 }

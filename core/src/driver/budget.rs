@@ -3,6 +3,7 @@
 //! The shares leave room for the program itself, and for memory that the allocator has not given
 //! back. See `docs/internals/storage.md#memory`. Tests: `tests/recovery/memory.rs`.
 
+use crate::handoff::PIECES_IN_FLIGHT;
 use crate::limits::{
     AHEAD_BYTES_MAX, ANSWERS_BYTES_MAX, CHANGES_RECENT_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX, PAGE_BYTES_MAX,
 };
@@ -44,7 +45,7 @@ impl Budget {
             cache_bytes,
             retained_bytes: options.retained_bytes.min(self.0 as u64 / 16),
             intake_bytes: options.intake_bytes.min(self.0 as u64 / 32),
-            ..options
+            piece_bytes: (self.in_flight_bytes() / PIECES_IN_FLIGHT).min(options.piece_bytes / 2),
         }
     }
 

@@ -31,6 +31,9 @@ const ANSWERS_PAUSE: Duration = Duration::from_millis(10);
 /// Counts the transactions that a replica has not answered.
 #[derive(Debug)]
 pub struct Gate {
+    /// What the driver shows of healing, and whether an operator has asked for a scrub.
+    pub(crate) healing: std::sync::Mutex<super::upkeep::HealingStatus>,
+    pub(crate) wants_scrub: std::sync::atomic::AtomicBool,
     submitted: AtomicUsize,
     submitted_max: usize,
     /// Evaluation is behind, so that other replicas would answer sooner.
@@ -122,6 +125,8 @@ impl Gate {
     /// An open gate for at most `submitted_max` transactions at a time.
     pub fn new(submitted_max: usize) -> Arc<Self> {
         Arc::new(Self {
+            healing: Default::default(),
+            wants_scrub: Default::default(),
             submitted: AtomicUsize::new(0),
             submitted_max,
             is_behind: AtomicBool::new(false),

@@ -63,7 +63,15 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     }
     let (mut case, journal) = (task.case.take(), shared.pipeline().journal());
     let (at, transaction) = (task.at, &task.record.transaction);
-    let unevaluated = || shared.read().executor().compute_unevaluated(at, transaction);
+    // A failure shows only while the state stays locked.
+    let has_failed = Cell::new(false);
+    let check = |state: &S| has_failed.update(|was| was || state.executor().versions().failure().is_some());
+    let unevaluated = || {
+        let state = shared.read();
+        let found = state.executor().compute_unevaluated(at, transaction);
+        check(&state);
+        found
+    };
     let is_own = task.registry.foreign(transaction).is_none();
     if let Some(speculation) = &task.speculation {
         let own = Speculative { shared, speculation };
@@ -84,7 +92,7 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
         is_beyond: Cell::new(false),
     };
     // A result is useless if a read has failed. The worker will notice the failure.
-    let is_sound = || !own.is_beyond.get() && shared.read().executor().versions().failure().is_none();
+    let is_sound = || !own.is_beyond.get() && !has_failed.get() && own.snapshot.checked(()).is_ok();
     let run = |view: &dyn View| {
         let recalled = shared.read().executor().recall((at, transaction), journal);
         recalled.or_else(|| {
@@ -96,7 +104,10 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     };
     let result = match &mut case {
         Some(case) => {
-            case.look_up(transaction, shared.read().executor());
+            let state = shared.read();
+            case.look_up(transaction, state.executor());
+            check(&state);
+            drop(state);
             // A case shows only what the schedule has waited for.
             case.attempt(transaction, &own.snapshot, run)
         }

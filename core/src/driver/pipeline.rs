@@ -15,6 +15,7 @@ use std::time::Duration;
 use super::budget::Budget;
 use super::speculation::Speculation;
 use super::sync::{Condvar, Mutex, MutexGuard};
+use super::upkeep::Upkeep;
 use crate::executor::{BatchRun, Case, Computed, Journal, Output, Partners, Schedule, Turn};
 use crate::groups::{Given, Layout};
 use crate::handoff::{Batch, Reach};
@@ -49,6 +50,7 @@ pub struct Pipeline {
     notes: Mutex<Notes>,
     /// The journal of the notes, which is used without their lock.
     journal: Journal,
+    pub(crate) upkeep: Upkeep,
 }
 
 #[derive(Debug, Default)]
@@ -366,6 +368,21 @@ impl Pipeline {
         if std::mem::take(&mut lane.is_held) {
             lane.schedule.leave(at);
         }
+    }
+
+    /// Halts a lane at a record that has met damage. Unless it `has_result`, it will run again.
+    pub(super) fn suspend(&self, group: GroupId, at: Timestamp, has_result: bool) {
+        let mut line = self.line();
+        line.lane(group).halt = Some(Halt::Stopped);
+        if !has_result {
+            line.lane(group).schedule.leave(at);
+        }
+    }
+
+    /// The worker comes back to such a record with its result.
+    pub(super) fn return_to(&self, group: GroupId, at: Timestamp) {
+        let mut line = self.line();
+        (line.lane(group).turn, line.lane(group).halt) = (Some(at), None);
     }
 
     /// Gives the outcomes of the applied records back to the worker, before it raises its bound.

@@ -12,15 +12,20 @@ use super::call::{Answer, Caller, Tried};
 use super::inquiry::Inquiries;
 use super::ledger::{AnswerLedger, HeldBytes};
 use super::pages::{Pages, part_of, refused};
+use super::pieces::Pieces;
+use super::scrub::Scrub;
 use super::share::ClientShare;
 use super::shared::Shared;
 use super::snapshot::Snapshot;
+use super::upkeep::{Help, Outcome as Upkept, ReaderChore};
 use super::watches::{Course, Watches};
 use super::work::{Done, Question, Report};
 use super::worker::Worker;
 use crate::executor::{Changes, DryRun, Pager, Place, SnapshotError};
+use crate::id::NodeId;
 use crate::limits::ENTRY_BYTES;
 use crate::protocol::host::News;
+use crate::protocol::{Refusal, Reply};
 use crate::replica::ReplicaState;
 use crate::store::StoreError;
 use crate::thunk::Registry;
@@ -35,6 +40,9 @@ pub struct Reader<S, C> {
     watches: Watches<C>,
     pages: Pages<C>,
     inquiries: Inquiries,
+    node: NodeId,
+    pieces: Pieces,
+    scrub: Scrub,
 }
 
 impl<S: ReplicaState, C: Caller> Reader<S, C> {
@@ -47,6 +55,9 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
             watches: Watches::default(),
             pages: Pages::default(),
             inquiries: Inquiries::default(),
+            node: worker.node,
+            pieces: Pieces::default(),
+            scrub: Scrub::default(),
         }
     }
 
@@ -68,11 +79,8 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
                 done.extend(self.inquiries.go_on(&self.shared).map(Done::Report));
             }
             Question::Inquired(group, id, question) => {
-                done.extend(
-                    self.inquiries
-                        .begin(&self.shared, (group, id), &question)?
-                        .map(Done::Report),
-                );
+                let begun = self.inquiries.begin(&self.shared, (group, id), &question);
+                done.extend(self.shared.pipeline().upkeep.excuse(begun)?.flatten().map(Done::Report));
             }
             Question::Part {
                 group,
@@ -105,20 +113,19 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
                 self.end_watching();
             }
             Question::Changed => {
+                self.do_chores(done);
                 self.shared.take_news();
                 let courses = self.watches.on_evaluated(&*self.shared);
                 done.extend(courses.into_iter().map(|course| self.pass_on(course)));
                 self.end_watching();
             }
             Question::Status { id, caller } => {
-                let status = self.shared.status(id)?;
-                done.push(Done::Answer(caller, Answer::Status(status)));
+                let status = self.shared.pipeline().upkeep.excuse(self.shared.status(id))?;
+                let refusal = Answer::Reply(Reply::Refused(Refusal::Behind { node: self.node }));
+                done.push(Done::Answer(caller, status.map_or(refusal, Answer::Status)));
             }
             Question::ServeChunk { to, epoch, request } => {
-                let piece = self.shared.read().piece(&request)?;
-                // Evaluation continues while the piece is read.
-                if let Some(read) = piece {
-                    let bytes = read()?;
+                for bytes in self.pieces.serve(&self.shared, to, request)? {
                     done.push(Done::Report(Report::ChunkRead { to, epoch, bytes }));
                 }
             }
@@ -127,7 +134,39 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
         if self.has_begun() && !will_go_on {
             done.push(Done::Ask(Question::GoOn));
         }
+        done.extend(
+            self.shared
+                .pipeline()
+                .upkeep
+                .is_alarmed()
+                .then_some(Done::Report(Report::NUDGE)),
+        );
         Ok(())
+    }
+
+    fn do_chores(&mut self, done: &mut Vec<Done<C>>) {
+        let upkeep = &self.shared.pipeline().upkeep;
+        for chore in upkeep.for_reader.take() {
+            upkeep.for_driver.put(match chore {
+                ReaderChore::Serve {
+                    to,
+                    group,
+                    fetch,
+                    upto,
+                    bytes_max,
+                } => {
+                    let piece = upkeep
+                        .archive()
+                        .and_then(|archive| archive.piece((group, &fetch), upto, bytes_max));
+                    Upkept::Say(to, group, Help::Records(fetch, piece))
+                }
+                ReaderChore::Scrub { anew } => {
+                    let (bytes, is_complete) = self.scrub.step(&self.shared, anew);
+                    Upkept::Scrubbed { bytes, is_complete }
+                }
+            });
+            done.push(Done::Report(Report::NUDGE));
+        }
     }
 
     fn has_begun(&self) -> bool {

@@ -11,6 +11,10 @@ mod calls;
 mod durability;
 mod following;
 mod gathering;
+mod healing;
+mod replay;
+mod retention;
+mod scrubbing;
 mod steps;
 
 mod jobs;
@@ -143,6 +147,7 @@ pub struct Driver<C> {
     builds: builds::Builds,
     following: following::Following,
     voids: voiding::Voids,
+    healing: healing::Healing,
     jobs: jobs::Jobs,
     meters: Meters,
 }
@@ -203,6 +208,7 @@ impl<C: Caller> Driver<C> {
             builds: Default::default(),
             following: Default::default(),
             voids: Default::default(),
+            healing: Default::default(),
             jobs: Default::default(),
             meters: Meters::default(),
         }
@@ -247,6 +253,7 @@ impl<C: Caller> Driver<C> {
             .min(self.limits.room.wake_at())
             .min(self.limits.backpressure.wake_at())
             .min(self.jobs.wake_at)
+            .min(self.healing.wake_at.unwrap_or(Monotonic::NEVER))
             .min(self.builds.wake_at())
             .min(self.following.wake_at.unwrap_or(Monotonic::NEVER))
     }
@@ -301,7 +308,11 @@ impl<C: Caller> Driver<C> {
     ) {
         self.watch_worker(observer, now, effects);
         let said = match &mut input {
-            Input::Frame { from, messages } => Some(*from).zip(following::take_said(messages)),
+            Input::Frame { from, messages } => {
+                let mut said = following::take_said(messages);
+                self.screen(*from, messages, said.as_mut().map(|(_, said)| said), now.monotonic);
+                Some(*from).zip(said)
+            }
             _ => None,
         };
         let is_report = matches!(input, Input::Report(Report::Evaluated(..) | Report::Groups(_)));
@@ -314,7 +325,8 @@ impl<C: Caller> Driver<C> {
         if is_report {
             self.on_evaluated(now, effects);
         }
-        self.prune(effects);
+        self.tend_healing(now, effects);
+        self.prune(now.monotonic, effects);
         self.tend_room(observer, now, effects);
         self.tend_vitals(now, effects);
         self.raise_level(now);
@@ -340,11 +352,13 @@ impl<C: Caller> Driver<C> {
     }
 
     /// Lets the log drop what no replica needs, if that is due.
-    fn prune(&mut self, effects: &mut Vec<Effect<C>>) {
+    fn prune(&mut self, now: Monotonic, effects: &mut Vec<Effect<C>>) {
         // A host in the middle of a step has entries that it has not handed over yet (P-2).
         if self.durability.unpruned_bytes >= self.policy.prune_bytes && !self.is_in_step() {
-            self.durability.unpruned_bytes = 0;
-            let (floor, restated) = self.host.restate(&self.node);
+            let bytes = std::mem::take(&mut self.durability.unpruned_bytes);
+            let (floor, mut restated) = self.host.restate(&self.node);
+            let floor = self.retain_for_peers((floor, bytes), now);
+            let floor = self.outrun_damage(&mut restated).unwrap_or(floor);
             // The restated entries must stand after everything that the node has logged before.
             self.write_out(effects);
             effects.push(Effect::Write(Write::Prune { floor, restated }));
@@ -411,6 +425,8 @@ impl<C: Caller> Driver<C> {
         // The digests of a follower are copies, which must not decide a dispute.
         let is_witness = !self.follows(self.node.id());
         match report {
+            // The snapshot that is being installed takes the place of these batches.
+            Report::Evaluated(..) if self.node.handed().is_none() => {}
             Report::Evaluated(mut evaluated, prices) => {
                 evaluated.digests.retain(|_| is_witness);
                 if prices.has_small_of_others {
@@ -458,7 +474,11 @@ impl<C: Caller> Driver<C> {
     fn release_journal(&self, flushing: Hlc, now: Monotonic) {
         let floor = match self.node.membership().members == [self.node.id()] {
             true => flushing,
-            false => self.host.log_floor(&self.node).min(self.host.needed_above(now)),
+            false => self
+                .host
+                .log_floor(&self.node)
+                .min(self.host.needed_above(now))
+                .min(self.healing.retention.floor()),
         };
         self.limits.watchdog.pipeline().journal().release(floor);
     }

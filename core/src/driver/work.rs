@@ -190,6 +190,11 @@ pub enum Report {
     Trial(RequestId, Box<Trial>),
 }
 
+impl Report {
+    /// Makes the driver take a step.
+    pub(super) const NUDGE: Self = Self::Groups(Vec::new());
+}
+
 /// How short of memory and of disk space the versions of a replica are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pressure {

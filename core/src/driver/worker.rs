@@ -8,6 +8,7 @@
 
 mod credit;
 mod flushes;
+mod healing;
 mod moves;
 mod pressure;
 mod replica;
@@ -41,7 +42,7 @@ use replica::Replica;
 pub struct Worker<S> {
     /// The state of the root group, through which readers find the others.
     shared: Arc<Shared<S>>,
-    node: NodeId,
+    pub(super) node: NodeId,
     replicas: BTreeMap<GroupId, Replica<S>>,
     credit: credit::Credit,
     flushes: flushes::Flushes,
@@ -53,6 +54,8 @@ pub struct Worker<S> {
     /// Where groups are kept that move here, and those that are to be deleted.
     stores: Option<Box<dyn GroupStores<S>>>,
     given_up: GroupSet,
+    /// Whether a replica is damaged or receives a snapshot, or did so at the last look.
+    is_ailing: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +92,7 @@ impl<S: ReplicaState> Worker<S> {
             change: None,
             stores: None,
             given_up: GroupSet::default(),
+            is_ailing: false,
         };
         worker.on_replicas_changed();
         worker
@@ -223,8 +227,11 @@ impl<S: ReplicaState> Worker<S> {
                 *self.findings.suspects() = suspects.unwrap_or_default();
             }
         }
+        self.heal(done)?;
         self.evaluate()?;
-        self.report(done)
+        self.report(done)?;
+        self.report_conditions(done);
+        Ok(())
     }
 
     fn replica(&mut self, group: GroupId) -> &mut Replica<S> {
@@ -238,6 +245,8 @@ impl<S: ReplicaState> Worker<S> {
         done: &mut Vec<Done<C>>,
     ) -> Result<(), StoreError> {
         let (root, is_snapshot) = (self.shared(), matches!(task, Task::Node(Effect::Restore { .. })));
+        self.is_ailing |=
+            matches!(task, Task::Node(Effect::AddChunk { .. })) && root.pipeline().upkeep.alarm().is_some();
         match task {
             Task::Create => self.create(group)?,
             Task::Delete => self.given_up = self.given_up.with(group),
@@ -300,8 +309,7 @@ impl<S: ReplicaState> Worker<S> {
         for (_, state) in self.states().filter(|(group, _)| groups.contains(group)) {
             let executor = state.executor();
             let agenda = Agenda::before(time, state.evaluated(), &executor.view(executor.applied()));
-            // After a failed read, jobs would seem to be missing. The end of the step stops the
-            // replica.
+            // After a failed read, jobs would seem to be missing.
             let Agenda { runs, expired } = executor.unless_failed(agenda).unwrap_or_default();
             all.runs.extend(runs);
             all.expired.extend(expired);

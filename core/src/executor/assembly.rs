@@ -157,12 +157,16 @@ impl<V: Versions> Assembly<V> {
         for entry in fresh {
             self.take(entry);
         }
-        let received = self.next.first;
-        Ok(Progress {
-            next: (received < heading.entries).then(|| self.next.clone()),
+        Ok(self.progress())
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        let (received, entries) = (self.next.first, self.heading.map_or(0, |heading| heading.entries));
+        Progress {
+            next: (received < entries).then(|| self.next.clone()),
             received,
-            entries: heading.entries,
-        })
+            entries,
+        }
     }
 
     /// Returns the checkpoint.

@@ -8,9 +8,11 @@ use super::checkpoint::Checkpoint;
 use super::digest::DigestFold;
 use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
+use super::steps::Computed;
+use crate::key::{Direction, KeyRange};
 use crate::store::versions::{DiskVersions, Flush, FlushReport, Flushed, FlushedVersions, Standing};
-use crate::store::{History, StoreError};
-use crate::thunk::Registry;
+use crate::store::{History, Portion, StoreError, Versions};
+use crate::thunk::{Order, Registry, expiry, restore};
 
 impl SerialExecutor<DiskVersions> {
     /// An executor that continues at the place of the last flush of `versions`. It equals one that
@@ -22,11 +24,50 @@ impl SerialExecutor<DiskVersions> {
     ///
     /// The store has failed.
     pub fn open(registry: Arc<Registry>, versions: DiskVersions) -> Result<Self, StoreError> {
-        let outcomes = Outcomes::default();
         versions.checked(())?;
+        Ok(Self::over(registry, versions))
+    }
+
+    /// The same, also if they have failed.
+    pub(crate) fn over(registry: Arc<Registry>, versions: DiskVersions) -> Self {
         let Standing { last, noted, fold } = *versions.standing();
-        let checkpoint = Checkpoint::new(versions, outcomes, DigestFold::resume(noted, fold), last);
-        Ok(Self::restore(registry, checkpoint))
+        let checkpoint = Checkpoint::new(versions, Outcomes::default(), DigestFold::resume(noted, fold), last);
+        Self::restore(registry, checkpoint)
+    }
+
+    /// Reads what applying a result will read, since that cannot be taken back halfway.
+    pub(crate) fn rehearse(&self, computed: &Computed) {
+        let at = computed.settlement().record;
+        let scan = |range: &KeyRange| {
+            let (mut rest, portion) = (
+                range.clone(),
+                Portion {
+                    entries: 1_024,
+                    bytes: 1 << 20,
+                },
+            );
+            while let Some((last, _)) = self.versions.portion(&rest, at, portion, Direction::Forward).pop() {
+                rest = rest.beyond(&last, Direction::Forward);
+            }
+        };
+        for (key, value) in computed
+            .writes()
+            .iter()
+            .filter_map(|(key, value)| Some((key, value.as_ref()?)))
+        {
+            match key.is_system().then(|| Order::of(key, value)).flatten() {
+                Some(Order::Dequeue(last)) => scan(&KeyRange::new(expiry::queue().start().clone(), last.next())),
+                Some(Order::Delete(ranges)) => ranges
+                    .iter()
+                    .filter(|range| self.versions.deletes_each(range))
+                    .for_each(scan),
+                _ if expiry::place_of(key, value, at.hlc).is_some() => drop(self.versions.get(key, at)),
+                _ => {}
+            }
+        }
+        if computed.writes().keys().any(restore::may_move_fence) {
+            restore::is_fenced(|key| Some(self.versions.get(key, at)?.value));
+        }
     }
 
     /// About how many bytes of versions and outcomes a flush would write. A transaction that writes

@@ -5,12 +5,13 @@
 //! core decides when a node asks for which piece. The contract stands at the head of
 //! [`protocol`](crate::protocol). Tests: `tests/checkpoint.rs`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::assembly::{Assembly, ChunkError};
+use super::assembly::{Assembly, ChunkError, Progress};
 use super::checkpoint::Checkpoint;
 use super::chunk::{Chunk, ChunkCursor};
-use crate::handoff::{ChunkTaken, SnapshotRequest};
+use crate::handoff::{ChunkTaken, PIECES_IN_FLIGHT, SnapshotRequest};
 use crate::names::tracing;
 use crate::store::{DiskVersions, History, MemoryVersions, StoreError, Versions};
 use crate::time::Hlc;
@@ -64,7 +65,8 @@ impl<V: History> SnapshotSource<V> {
         request: &SnapshotRequest,
         flushed: impl FnOnce() -> Option<Checkpoint<V>>,
     ) -> Option<UnreadPiece<V>> {
-        self.kept.take_if(|kept| kept.bound() <= request.above);
+        self.kept
+            .take_if(|kept| kept.bound() <= request.above || kept.versions().failure().is_some());
         if self.kept.is_none() {
             let flushed = flushed().filter(|flushed| flushed.bound() > request.above);
             self.kept = flushed.map(Arc::new);
@@ -93,6 +95,8 @@ impl<V: History> SnapshotSource<V> {
 #[derive(Clone, Debug)]
 pub struct SnapshotIntake<V = MemoryVersions> {
     stage: Stage<V>,
+    /// Pieces that have overtaken the one that is next, by their first entries.
+    early: BTreeMap<u64, Chunk>,
 }
 
 #[derive(Clone, Debug)]
@@ -104,7 +108,10 @@ enum Stage<V> {
 
 impl<V> Default for SnapshotIntake<V> {
     fn default() -> Self {
-        Self { stage: Stage::Nothing }
+        Self {
+            stage: Stage::Nothing,
+            early: BTreeMap::new(),
+        }
     }
 }
 
@@ -147,10 +154,23 @@ impl<V: Versions> SnapshotIntake<V> {
         };
         let mut assembly = match begun {
             Some(assembly) => assembly,
-            None if first == 0 => Assembly::over(empty()?),
+            None if first == 0 => {
+                self.early.clear();
+                Assembly::over(empty()?)
+            }
             None => return Ok(self.refuse()),
         };
-        Ok(match assembly.add(chunk) {
+        self.early.insert(first, chunk);
+        let mut added = Ok(assembly.progress());
+        while let Ok(progress) = &added
+            && let Some(next) = self.early.first_entry().filter(|next| *next.key() <= progress.received)
+        {
+            added = assembly.add(next.remove());
+        }
+        if self.early.len() >= PIECES_IN_FLIGHT {
+            self.early.pop_last();
+        }
+        Ok(match added {
             Ok(progress) => match progress.next {
                 Some(next) => {
                     self.stage = Stage::Pieces(assembly);
@@ -185,7 +205,15 @@ impl<V: Versions> SnapshotIntake<V> {
 
     /// Discards the pieces that were received.
     pub fn discard(&mut self) {
-        self.stage = Stage::Nothing;
+        *self = Self::default();
+    }
+
+    /// The bound of the checkpoint of which pieces are missing, and how far it has come.
+    pub(crate) fn progress(&self) -> Option<(Hlc, Progress)> {
+        let Stage::Pieces(assembly) = &self.stage else {
+            return None;
+        };
+        Some((assembly.heading()?.bound, assembly.progress()))
     }
 
     fn refuse(&mut self) -> ChunkTaken {

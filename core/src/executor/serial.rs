@@ -154,13 +154,18 @@ impl<V: Versions> SerialExecutor<V> {
             active: None,
             is_fenced: false,
         };
+        executor.read_marks();
+        executor
+    }
+
+    /// Takes from the versions what the executor keeps at hand.
+    pub(crate) fn read_marks(&mut self) {
         for key in [Restoring::key(), Active::key()] {
-            if let Some(mark) = executor.versions.get(&key, executor.applied()) {
-                executor.obey(mark.timestamp, &key, &mark.value);
+            if let Some(mark) = self.versions.get(&key, self.applied()) {
+                self.obey(mark.timestamp, &key, &mark.value);
             }
         }
-        executor.look_for_fence();
-        executor
+        self.look_for_fence();
     }
 
     /// The state at the evaluated bound.

@@ -81,6 +81,11 @@ impl BatchRun<'_> {
         self.next += 1;
     }
 
+    /// Makes the last record the next one again, because it could not be applied.
+    pub(crate) fn step_back(&mut self) {
+        self.next -= 1;
+    }
+
     /// How the records so far ended, in order, each with its [price](Computed::price). A caller
     /// that takes them must put them back before it [finishes](SerialExecutor::finish) the batch.
     pub fn settled(&mut self) -> &mut Vec<(Settlement, u64)> {
@@ -278,7 +283,10 @@ impl<V: Versions> SerialExecutor<V> {
         }
         match self.compute_record((*timestamp, &record.transaction), &run.journal, known) {
             // A result that depends on a failed read is worth nothing.
-            Ok(_) if self.versions.failure().is_some() => None,
+            _ if self.versions.failure().is_some() => {
+                run.step_back();
+                None
+            }
             Ok(computed) => Some(computed),
             Err(unknown) => {
                 run.block(*timestamp, unknown.thunk);

@@ -71,7 +71,7 @@ mod replication;
 mod stream;
 mod submission;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 mod trace;
 mod transfer;
 pub mod validation;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::config::Profile;
 use super::{ChunkTaken, SyncMark};
+use crate::handoff::PIECES_IN_FLIGHT;
 use crate::id::NodeId;
 use crate::time::{Hlc, Monotonic};
 
@@ -18,6 +19,9 @@ const SILENCES_MAX: u32 = 3;
 
 /// How often the wait for an answer is doubled at most.
 const DOUBLINGS_MAX: u32 = 4;
+
+/// The rate of a slow link.
+const SLOW_BYTES_PER_US: u64 = 2;
 
 /// The transfer of one snapshot to this node, if there is one.
 #[derive(Clone, Debug, Default, Hash)]
@@ -39,8 +43,10 @@ struct Pending {
     stage: Stage,
     /// How many times in a row there was no answer.
     silences: u32,
-    /// How long the last piece took.
+    /// How long the next piece may be expected to take.
     took: Duration,
+    /// How many pieces the driver is checking.
+    adding: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -49,8 +55,7 @@ enum Stage {
     Ask,
     /// The piece was requested at this time.
     Asked(Monotonic),
-    /// The driver checks a piece.
-    Adding,
+
     /// This node has all pieces of the checkpoint at this bound. The log does not say yet that it
     /// is about to be installed.
     Complete(Hlc),
@@ -95,6 +100,7 @@ impl Transfer {
             stage: Stage::Ask,
             silences: 0,
             took: Duration::ZERO,
+            adding: 0,
         });
     }
 
@@ -105,14 +111,25 @@ impl Transfer {
 
     /// Returns whether this node waits for a piece from `from`. If so, the caller must hand the
     /// piece to the driver, and call [`Transfer::on_taken`] with the result.
-    pub(crate) fn on_chunk(&mut self, from: NodeId, now: Monotonic) -> bool {
-        let Some(pending) = self.pending.as_mut().filter(|pending| pending.from == from) else {
+    pub(crate) fn on_chunk(&mut self, from: NodeId, bytes: usize, now: Monotonic) -> bool {
+        // The first piece takes longest, so it may come when another member has been asked.
+        let is_wanted = |pending: &&mut Pending| {
+            let is_late_first = pending.bound.is_none() && pending.silences >= SILENCES_MAX;
+            (pending.from == from || is_late_first) && pending.adding < 2 * PIECES_IN_FLIGHT
+        };
+        let Some(pending) = self.pending.as_mut().filter(is_wanted) else {
             return false;
         };
-        let Stage::Asked(since) = pending.stage else {
-            return false;
+        let since = match pending.stage {
+            Stage::Asked(since) => since,
+            Stage::Ask => now,
+            _ => return false,
         };
-        (pending.stage, pending.silences, pending.took) = (Stage::Adding, 0, now.since(since));
+        // Pieces come in bursts, so the last wait alone would make the next one seem too long.
+        pending.took = now
+            .since(since)
+            .max(Duration::from_micros(bytes as u64 / SLOW_BYTES_PER_US));
+        (pending.from, pending.silences, pending.adding) = (from, 0, pending.adding + 1);
         true
     }
 
@@ -121,14 +138,17 @@ impl Transfer {
     /// `others` are the members without this node. If the pieces are of no use, the next one of
     /// these is asked.
     pub(crate) fn on_taken(&mut self, taken: ChunkTaken, others: &[NodeId], now: Monotonic) {
-        let Some(pending) = self.pending.as_mut().filter(|pending| pending.stage == Stage::Adding) else {
+        let Some(pending) = self.pending.as_mut().filter(|pending| pending.adding > 0) else {
             return;
         };
+        pending.adding -= 1;
         match taken {
-            // This piece had come before. The requested one is still on its way. If this node asked
-            // for it again, everything would be sent twice.
+            // This piece is early, or had come before. The requested one is still on its way. If
+            // this node asked for it again, everything would be sent twice.
             ChunkTaken::More { bound, next } if (pending.bound, &pending.cursor) == (Some(bound), &next) => {
-                pending.stage = Stage::Asked(now);
+                if pending.stage != Stage::Ask {
+                    pending.stage = Stage::Asked(now);
+                }
             }
             ChunkTaken::More { bound, next } => {
                 (pending.bound, pending.cursor, pending.stage) = (Some(bound), next, Stage::Ask);
@@ -150,8 +170,10 @@ impl Transfer {
         let pending = self.pending.as_mut()?;
         let is_of_use = evaluated < pending.through;
         match pending.stage {
+            Stage::Ask if is_of_use => {}
             // The driver must answer first.
-            Stage::Adding | Stage::Noting(..) | Stage::Restoring(_) => return None,
+            _ if pending.adding > 0 => return None,
+            Stage::Noting(..) | Stage::Restoring(_) => return None,
             _ if !is_of_use => {
                 self.pending = None;
                 return Some(Step::Discard);
@@ -183,7 +205,7 @@ impl Transfer {
     pub(crate) fn wake_at(&self, profile: &Profile) -> Monotonic {
         match &self.pending {
             Some(pending) => match pending.stage {
-                Stage::Asked(since) => since.plus(pending.patience(profile)),
+                Stage::Asked(since) if pending.adding == 0 => since.plus(pending.patience(profile)),
                 // These steps follow at once, or once the batch that is out has come back.
                 _ => Monotonic::NEVER,
             },
@@ -289,10 +311,10 @@ mod tests {
     fn pieces_are_asked_for_one_after_the_other_until_they_are_installed() {
         let mut transfer = begun();
         assert_eq!(step(&mut transfer, 0), ask(3, None, &[]));
-        assert!(transfer.on_chunk(node(3), ms(80)));
+        assert!(transfer.on_chunk(node(3), 0, ms(80)));
         transfer.on_taken(more(1), &OTHERS, ms(80));
         assert_eq!(step(&mut transfer, 80), ask(3, Some(9), &[1]));
-        assert!(transfer.on_chunk(node(3), ms(160)));
+        assert!(transfer.on_chunk(node(3), 0, ms(160)));
         transfer.on_taken(ChunkTaken::Complete { bound: hlc(9) }, &OTHERS, ms(160));
         assert_eq!(step(&mut transfer, 160), Some(Step::Note(hlc(9))));
         transfer.on_noted(SyncMark(4));
@@ -323,22 +345,23 @@ mod tests {
     fn a_piece_that_comes_twice_or_late_makes_nothing_be_asked_for_twice() {
         let mut transfer = begun();
         step(&mut transfer, 0);
-        assert!(!transfer.on_chunk(node(2), ms(40)), "nobody asked this one");
-        assert!(transfer.on_chunk(node(3), ms(80)));
-        assert!(!transfer.on_chunk(node(3), ms(81)), "the driver has one already");
+        assert!(!transfer.on_chunk(node(2), 0, ms(40)), "nobody asked this one");
+        assert!(transfer.on_chunk(node(3), 0, ms(80)));
+        assert!(transfer.on_chunk(node(3), 0, ms(81)), "a piece from further on");
+        transfer.on_taken(more(1), &OTHERS, ms(82));
         transfer.on_taken(more(1), &OTHERS, ms(82));
         assert_eq!(step(&mut transfer, 82), ask(3, Some(9), &[1]));
-        assert!(transfer.on_chunk(node(3), ms(83)), "the first one again");
+        assert!(transfer.on_chunk(node(3), 0, ms(83)), "the first one again");
         transfer.on_taken(more(1), &OTHERS, ms(83));
         assert_eq!(step(&mut transfer, 83), None, "the second one is on its way");
-        assert!(transfer.on_chunk(node(3), ms(160)));
+        assert!(transfer.on_chunk(node(3), 0, ms(160)));
     }
 
     #[test]
     fn pieces_that_do_not_fit_are_asked_for_from_the_beginning_elsewhere() {
         let mut transfer = begun();
         step(&mut transfer, 0);
-        transfer.on_chunk(node(3), ms(80));
+        transfer.on_chunk(node(3), 0, ms(80));
         transfer.on_taken(ChunkTaken::Refused, &OTHERS, ms(80));
         assert_eq!(step(&mut transfer, 80), ask(2, None, &[]));
     }
@@ -352,10 +375,10 @@ mod tests {
             transfer.on_time(evaluated, &OTHERS, ms(10), &Profile::wan()),
             Some(Step::Discard)
         );
-        assert!(!transfer.on_chunk(node(3), ms(80)));
+        assert!(!transfer.on_chunk(node(3), 0, ms(80)));
         let mut transfer = begun();
         step(&mut transfer, 0);
-        transfer.on_chunk(node(3), ms(80));
+        transfer.on_chunk(node(3), 0, ms(80));
         transfer.on_taken(ChunkTaken::Complete { bound: hlc(3) }, &OTHERS, ms(80));
         assert_eq!(
             step(&mut transfer, 80),

@@ -96,21 +96,21 @@ impl Inspection {
         }))
     }
 
-    /// Checks the versions of a group, and that the log goes on where they end.
+    /// Checks the versions of a group, and that the log goes on where they end. Returns their bound.
     ///
     /// # Errors
     ///
     /// They are damaged, missing or of a later format, or the medium fails.
-    pub fn check(&self, group: GroupId, disk: &Arc<dyn Disk>, depth: Depth) -> Result<(), StoreError> {
+    pub fn check(&self, group: GroupId, disk: &Arc<dyn Disk>, depth: Depth) -> Result<Hlc, StoreError> {
         let needed = self.recovered.lowest_covered_by_group().remove(&group);
         check_versions(disk, needed.filter(|_| self.is_pruned).unwrap_or_default(), depth)
     }
 }
 
-pub(super) fn check_versions(disk: &Arc<dyn Disk>, needed: Hlc, depth: Depth) -> Result<(), StoreError> {
+pub(super) fn check_versions(disk: &Arc<dyn Disk>, needed: Hlc, depth: Depth) -> Result<Hlc, StoreError> {
     let view = Untouched::new(Arc::clone(disk)).map_err(|error| StoreError::of_medium(&**disk, "", "list", error))?;
     let flushed = open_verified(&(Arc::new(view) as _), depth)?.flushed();
-    state::check_reach(&**disk, state::manifest(&**disk)?, flushed, needed)
+    state::check_reach(&**disk, state::manifest(&**disk)?, flushed, needed).map(|()| flushed)
 }
 
 /// Opens and checks versions. That may write, so `disk` must be a copy.

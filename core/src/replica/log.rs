@@ -6,8 +6,13 @@
 //! the entries that the node [restates](crate::protocol::node::Node::restate) must be durable
 //! behind it. Tests: here, and `tests/pruning.rs`.
 
-use std::collections::{BTreeMap, VecDeque};
+#[cfg(test)]
+mod archive_tests;
 
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::archive::{Archive, unwrapped};
 use crate::id::GroupId;
 use crate::protocol::{LogEntry, Recovered};
 use crate::store::Log;
@@ -28,6 +33,7 @@ pub struct ReplicaLog<L> {
     has_records: bool,
     /// How far the versions beside the log must reach, see [`ReplicaLog::needs_versions`].
     needed: BTreeMap<GroupId, Hlc>,
+    pub(crate) archive: Arc<Archive>,
 }
 
 /// Entries that are dropped together.
@@ -54,10 +60,22 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     ///
     /// The log cannot be read. The node must not use any part of it.
     pub fn open(log: L, run_bytes: usize, on_progress: &mut dyn FnMut(u64)) -> Result<(Self, Recovered), L::Error> {
+        Self::open_above(log, run_bytes, &BTreeMap::new(), on_progress)
+    }
+
+    /// The same, without the records of each group up to a bound. Those that the log has kept only
+    /// for a peer need not fit into memory.
+    pub(crate) fn open_above(
+        log: L,
+        run_bytes: usize,
+        covered: &BTreeMap<GroupId, Hlc>,
+        on_progress: &mut dyn FnMut(u64),
+    ) -> Result<(Self, Recovered), L::Error> {
         let mut recovered = Recovered::default();
         let first = log.first();
         let mut replica_log = Self {
             needed: BTreeMap::new(),
+            archive: Arc::default(),
             log,
             runs: VecDeque::new(),
             run_bytes,
@@ -73,7 +91,13 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
             for entry in entries {
                 next += 1;
                 replica_log.note(next, &entry);
-                recovered.add(entry);
+                if entry
+                    .records()
+                    .last()
+                    .is_none_or(|last| covered.get(&unwrapped(&entry).0) < Some(&last.hlc))
+                {
+                    recovered.add(entry);
+                }
             }
             on_progress(next - first);
         }
@@ -92,12 +116,23 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     /// The medium fails, and nothing more will be durable: stop the node.
     pub fn append(&mut self, entries: impl IntoIterator<Item = LogEntry>) -> Result<(), L::Error> {
         for entry in entries {
-            let (highest, bytes) = weigh(&entry);
-            self.has_records |= !entry.records().is_empty();
-            let end = self.log.append(entry)?;
-            self.extend(end, highest, bytes);
+            self.index(self.runs.back().map_or(self.log.durable(), |last| last.end), &entry);
+            self.write(entry)?;
         }
         Ok(())
+    }
+
+    fn write(&mut self, entry: LogEntry) -> Result<(), L::Error> {
+        let (highest, bytes) = weigh(&entry);
+        self.has_records |= !entry.records().is_empty();
+        let end = self.log.append(entry)?;
+        self.extend(end, highest, bytes);
+        Ok(())
+    }
+
+    fn index(&self, number: u64, entry: &LogEntry) {
+        let run = self.runs.iter().nth_back(1).map_or(0, |before| before.end);
+        self.archive.note((number, run), entry);
     }
 
     /// Makes durable what was written. When the medium is full, records of transactions do not get
@@ -142,7 +177,7 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     /// restates its small state.
     pub fn has_below(&self, floor: Hlc) -> bool {
         // The last run still receives entries.
-        self.runs.len() > 1 && self.runs[0].highest <= floor
+        self.runs.len() > 1 && self.runs[0].highest <= floor || self.archive.is_damaged()
     }
 
     /// Drops the entries at the front that are not needed, after a sync.
@@ -160,15 +195,18 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
         // The restated entries get their own run. Otherwise some of them could be dropped with the
         // others.
         let behind = self.runs.len();
-        self.runs.push_back(Run::default());
-        self.append(restated)?;
+        let end = self.runs.back().map_or(self.log.durable(), |last| last.end);
+        self.runs.push_back(Run { end, ..Run::default() });
+        // The archive is not told, because their bounds say what is kept in memory.
+        restated.into_iter().try_for_each(|entry| self.write(entry))?;
         self.sync()?;
         let needed = |run: &Run| run.highest > floor;
         let count = self.runs.iter().take(behind).take_while(|run| !needed(run)).count();
         let dropped: Vec<Run> = self.runs.drain(..count).collect();
         self.bytes -= dropped.iter().map(|run| run.bytes).sum::<usize>();
-        let last = dropped.last().expect("there is one below the floor");
-        self.log.drop_below(last.end)
+        self.archive
+            .on_pruned(dropped.iter().map(|run| run.highest).max().unwrap_or_default());
+        dropped.last().map_or(Ok(()), |last| self.log.drop_below(last.end))
     }
 
     /// The log itself.
@@ -182,6 +220,7 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     }
 
     fn note(&mut self, end: u64, entry: &LogEntry) {
+        self.index(end - 1, entry);
         let (highest, bytes) = weigh(entry);
         self.extend(end, highest, bytes);
     }

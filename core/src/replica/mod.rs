@@ -4,6 +4,7 @@
 //! This module is the driver's side of storage, both for real nodes and for the simulator. It knows
 //! entries and bounds, but no threads and no time.
 
+pub(crate) mod archive;
 mod deployed;
 mod divergence;
 mod genesis;

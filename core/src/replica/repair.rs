@@ -55,8 +55,8 @@ pub fn repair(
     };
     let checked = groups
         .iter()
-        .try_for_each(|disk| check_versions(disk, Hlc::ZERO, Depth::Blocks));
-    let checked = checked.and_then(|()| inspection.check(GroupId::ROOT, disk, Depth::Blocks));
+        .try_for_each(|disk| check_versions(disk, Hlc::ZERO, Depth::Blocks).map(drop));
+    let checked = checked.and_then(|()| inspection.check(GroupId::ROOT, disk, Depth::Blocks).map(drop));
     repair_versions(&inspection, groups.iter().chain([disk]), checked)
 }
 

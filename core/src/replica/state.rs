@@ -5,6 +5,8 @@
 //! the other name, and replaces the versions once it is whole and durable. Tests:
 //! `tests/embedded.rs`.
 
+mod healing;
+
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -144,6 +146,18 @@ pub trait ReplicaState: Send + Sync {
     /// Makes further flushes write the versions that newer ones cover too. The last flush of a
     /// process does, so that watches can resume after a restart as they could from the log.
     fn flush_history(&mut self) {}
+
+    /// The state, if it is on disk.
+    #[doc(hidden)]
+    fn on_disk(&self) -> Option<&DiskState> {
+        None
+    }
+
+    /// The same, for changes.
+    #[doc(hidden)]
+    fn on_disk_mut(&mut self) -> Option<&mut DiskState> {
+        None
+    }
 
     /// Ends a flush, whether it was written or has failed. Returns a report of what was written.
     /// Returns `None` if a snapshot has replaced these versions in the meantime.
@@ -300,6 +314,10 @@ pub struct DiskState {
     is_flushing: bool,
     /// Whether a snapshot has replaced the versions that are being flushed.
     is_overtaken: bool,
+    /// Whether damage has kept the executor from reading its marks.
+    lacks_marks: bool,
+    /// Whether a snapshot waits for disk space.
+    is_cramped: bool,
 }
 
 impl DiskState {
@@ -311,10 +329,22 @@ impl DiskState {
     /// See [`DiskVersions::open`].
     pub fn open(disk: Arc<dyn Disk>, registry: Arc<Registry>, options: StateOptions) -> Result<Self, StoreError> {
         let current = current(&*disk)?;
-        let mut versions = open_versions(&disk, current, options.cache_bytes)?;
+        let versions = open_versions(&disk, current, options.cache_bytes)?;
+        Ok(Self::over((disk, current), versions, registry, options))
+    }
+
+    fn over(
+        (disk, current): (Arc<dyn Disk>, usize),
+        mut versions: DiskVersions,
+        registry: Arc<Registry>,
+        options: StateOptions,
+    ) -> Self {
         versions.retain(options.retained_bytes);
-        Ok(Self {
-            executor: SerialExecutor::open(registry, versions)?,
+        let executor = SerialExecutor::over(registry, versions);
+        Self {
+            lacks_marks: executor.versions().failure().is_some(),
+            is_cramped: false,
+            executor,
             asked_at: AtomicU64::new(0),
             source: Mutex::default(),
             intake: SnapshotIntake::default(),
@@ -323,7 +353,7 @@ impl DiskState {
             current,
             options,
             disk,
-        })
+        }
     }
 
     /// Opens the versions alone, as the last flush left them.
@@ -440,9 +470,19 @@ impl ReplicaState for DiskState {
 
     fn apply(&mut self, run: &mut BatchRun<'_>, computed: Computed) {
         self.executor.apply(run, computed);
+        self.executor.versions_mut().fail_if_missed();
+    }
+
+    fn on_disk(&self) -> Option<&Self> {
+        Some(self)
+    }
+
+    fn on_disk_mut(&mut self) -> Option<&mut Self> {
+        Some(self)
     }
 
     fn finish(&mut self, run: BatchRun<'_>) -> Result<Evaluated, StoreError> {
+        self.forgive();
         let mut evaluated = self.executor.finish(run)?;
         evaluated.flushed = self.flushed().min(evaluated.upto);
         Ok(evaluated)
@@ -470,12 +510,9 @@ impl ReplicaState for DiskState {
     }
 
     fn add(&mut self, bytes: &[u8]) -> Result<ChunkTaken, StoreError> {
-        let spilled = self.intake.spill(self.options.intake_bytes);
-        if let Err(StoreError::Full { .. }) = spilled {
-            // The node stops, and needs the room when it starts again.
-            self.discard()?;
+        if let Some(waiting) = self.make_room_for(bytes.len() as u64)? {
+            return Ok(waiting);
         }
-        spilled?;
         let (disk, current, options) = (&self.disk, self.current, self.options);
         self.intake.add(bytes, || {
             remove_versions(&**disk, 1 - current)?;
@@ -491,7 +528,10 @@ impl ReplicaState for DiskState {
         let flushed = executor.begin_flush().write();
         executor.end_flush(flushed)?;
         self.switch()?;
-        self.is_overtaken = self.is_flushing;
+        (self.is_overtaken, self.lacks_marks) = (self.is_flushing, false);
+        self.versions()
+            .alarm()
+            .inspect(|alarm| executor.versions().tolerate(alarm));
         self.executor.versions().replace();
         self.executor = executor;
         own(&mut self.source).forget();
@@ -499,6 +539,7 @@ impl ReplicaState for DiskState {
     }
 
     fn discard(&mut self) -> Result<(), StoreError> {
+        self.is_cramped = false;
         self.intake.discard();
         remove_versions(&*self.disk, 1 - self.current)
     }
@@ -524,7 +565,7 @@ impl ReplicaState for DiskState {
             own(&mut self.source).forget();
         }
         let worth = self.executor.unflushed_bytes() + u64::from(self.executor.versions().has_to_merge());
-        let is_due = !self.is_flushing && worth >= bytes_min;
+        let is_due = !self.is_flushing && self.versions().loss().is_none() && worth >= bytes_min;
         is_due.then(|| {
             self.is_flushing = true;
             self.executor.begin_flush()

@@ -117,6 +117,18 @@ impl StoreError {
             },
         }
     }
+
+    /// What is wrong, without the advice for a node that cannot heal.
+    pub(crate) fn finding(&self) -> String {
+        match self {
+            Self::Damaged { file, place, reason } => format!("{file}, {place}: {reason}"),
+            other => other.to_string(),
+        }
+    }
+
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(self, Self::Damaged { .. })
+    }
 }
 
 #[cfg(test)]

@@ -48,6 +48,9 @@ impl Level {
     /// Stamped records: exact rows, jobs with named arguments, and protected keys.
     pub(crate) const SCHEMAS: Self = Self(4);
 
+    /// Pieces of a snapshot that are sent before they are asked for.
+    pub(crate) const PIPELINED_SNAPSHOTS: Self = Self(4);
+
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

@@ -17,6 +17,7 @@
  *   watermark_behind_ms: number, evaluated_behind_ms: number,
  *   version?: { release: string, commit: string, level: number },
  *   build?: { id: string, active: string | null, warning: string | null },
+ *   healing?: string[],
  *   disk?: { free_bytes: number | null, low: boolean },
  *   memory_bytes: number | null, memory_budget_bytes?: number,
  *   evaluated_total: number, refused_total: number, latencies: Record<Timing, number[]>,
@@ -190,6 +191,9 @@ function* problems(cluster) {
   }
   if (cluster.restoring) {
     yield ["bad", "A restore has not finished. If `plimsoll restore` has stopped, run it again."];
+  }
+  for (const node of live) {
+    for (const remark of node.healing ?? []) yield ["warn", `n${node.node}: ${remark}.`];
   }
   for (const warning of new Set(live.flatMap((node) => node.build?.warning ?? []))) {
     yield ["warn", `Builds: ${warning}.`];

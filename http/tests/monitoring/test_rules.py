@@ -93,6 +93,14 @@ def test_full_disks(cluster, prometheus):
     prometheus.fires("DiskLow", "RefusesClients", between=write)
 
 
+def test_a_flipped_bit(cluster, prometheus):
+    with (cluster.directory / "data/node-2/versions-a.sums").open("r+b") as manifest:
+        manifest.write(b"q")
+    found = json.loads(run(*cluster.command("scrub", "--json")))["nodes"]
+    assert [(node["healed"], node["damaged"]) for node in found] == [(0, 0), (1, 0), (0, 0)]
+    prometheus.fires("DiskDamaged")
+
+
 def test_evaluation_that_hangs(cluster, prometheus):
     cluster.harm(2, "stall", "plimsoll-n3-exe")
     prometheus.fires("EvaluationBehind", between=lambda: cluster.request(0, "PUT", "/v1/kv/key"))

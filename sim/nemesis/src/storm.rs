@@ -6,16 +6,18 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use plimsoll::id::NodeId;
 use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::budget::Budget;
 use crate::cluster::{Cluster, Resident};
-use crate::disk::copy_folder;
+use crate::disk::{copy_folder, flip_bits};
 use crate::fault::{Class, Fault, Harm, Way};
 use crate::journal::Journal;
 use crate::links::{Condition, Host, Imposed};
@@ -163,7 +165,36 @@ impl Storm {
         } else {
             sleep(fault.lasts).await;
         }
+        let flipped = flip_bits(&self.cluster.data(resident.host), fault.at.as_micros() as usize)?;
         *place = Some(self.cluster.start(resident).await?);
+        self.await_healing(resident.node, &flipped).await
+    }
+
+    /// Scrubs a node until it has replaced these damaged files.
+    async fn await_healing(&self, node: u32, files: &[(PathBuf, Vec<u8>)]) -> Result<(), Trouble> {
+        let (began, admin) = (Instant::now(), self.cluster.handle("admin", 0, WORK_MIN).await?);
+        while files
+            .iter()
+            .any(|(file, damaged)| fs::read(file).is_ok_and(|found| found == *damaged))
+        {
+            if began.elapsed() > RECOVERY_PATIENCE {
+                return Err(Trouble::Violation(format!(
+                    "n{node} has not healed within {RECOVERY_PATIENCE:?}"
+                )));
+            }
+            if admin
+                .healing_of([NodeId::new(node)])
+                .await
+                .values()
+                .any(|found| !found.is_scrubbing)
+            {
+                drop(admin.begin_scrub(NodeId::new(node)).await);
+            }
+            sleep(WORK_MIN / 4).await;
+        }
+        admin.shutdown().await;
+        self.journal
+            .tell(format_args!("n{node} has healed {} flipped bits", files.len()));
         Ok(())
     }
 

@@ -39,6 +39,7 @@ impl<C: Clients> World<C> {
             self.phase = Phase::Settle(bounds.iter().copied().max().unwrap_or_default());
         }
         if let Phase::Settle(bound) = self.phase
+            && self.rot.as_ref().is_none_or(|rot| rot.damaged.is_empty())
             && bounds.iter().all(|evaluated| *evaluated >= bound)
             && !self.hosts.iter().any(|host| host.is_counted_on() && host.is_changing())
         {
@@ -101,6 +102,12 @@ impl<C: Clients> World<C> {
         for host in self.members().filter(|host| host.is_changing()) {
             let name = self.outside.topology.name_of(host.place());
             awaited.push(format!("{name} has not said what became of a change of the members"));
+        }
+        for machine in self.rot.iter().flat_map(|rot| &rot.damaged) {
+            awaited.push(format!(
+                "{} has not healed",
+                self.outside.topology.name_of(self.hosts[*machine].place())
+            ));
         }
         let ahead = self
             .members()

@@ -27,6 +27,7 @@ mod outcome;
 mod outside;
 mod planted;
 mod requests;
+pub(crate) mod rot;
 mod section;
 mod storage;
 mod stranger;
@@ -108,6 +109,7 @@ pub struct World<C> {
     /// Whether nodes that report ready are checked.
     is_probed: bool,
     operator: Option<deploys::Operator>,
+    rot: Option<rot::Rot>,
 }
 
 /// The phase of the run.
@@ -188,6 +190,7 @@ impl<C: Clients> World<C> {
             keeps_journals: None,
             is_probed: false,
             operator: None,
+            rot: None,
         })
     }
 
@@ -418,6 +421,7 @@ impl<C: Clients> World<C> {
                     }
                 }
                 self.operate(time_us);
+                self.spread_rot(time_us);
                 if self.is_probed {
                     self.hosts
                         .iter_mut()

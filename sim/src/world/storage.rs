@@ -93,9 +93,8 @@ pub(super) struct Storage {
     is_faulty: bool,
     /// Whether durable bits were flipped.
     is_rotten: bool,
-    /// Whether the versions were found damaged, and must be dropped.
-    are_versions_damaged: bool,
-    /// Whether a repair has dropped them since the last start that succeeded.
+    options: StateOptions,
+    /// Whether versions were lost since the last start that succeeded.
     are_versions_lost: bool,
     /// The faults of earlier disks.
     happened: FaultCounts,
@@ -159,7 +158,7 @@ impl Storage {
             pruning: None,
             is_faulty: false,
             is_rotten: false,
-            are_versions_damaged: false,
+            options: STATE,
             are_versions_lost: false,
             happened: FaultCounts::new(),
             copy: None,
@@ -237,7 +236,7 @@ impl Storage {
             pruning: self.pruning,
             is_faulty: self.is_faulty,
             is_rotten: self.is_rotten,
-            are_versions_damaged: self.are_versions_damaged,
+            options: self.options,
             are_versions_lost: self.are_versions_lost,
             happened: FaultCounts::new(),
             copy: None,
@@ -260,7 +259,7 @@ impl Storage {
         self.pruning = None;
         self.is_faulty = false;
         self.is_rotten = false;
-        (self.are_versions_damaged, self.are_versions_lost) = (false, false);
+        self.are_versions_lost = false;
     }
 
     /// Removes the notes of what is evaluated.
@@ -327,6 +326,26 @@ impl Storage {
             DiskFault::Rot => self.on_flipped(self.disk.flip_any().map(|(file, ..)| file)),
             DiskFault::RotLast => self.on_flipped(self.flip_last_entry()),
         }
+    }
+
+    /// Stores that are opened from now on read every block from the disk.
+    pub(super) fn cache_nothing(&mut self, retains: bool) {
+        self.options = StateOptions {
+            cache_bytes: 0,
+            retained_bytes: if retains { 4 << 10 } else { 0 },
+            ..STATE
+        };
+    }
+
+    /// The files, each with its length.
+    pub(super) fn files(&self) -> Vec<(String, u64)> {
+        let sized = |name: String| Some((name.clone(), self.disk.open(&name).ok()?.len().ok()?));
+        self.disk.names().into_iter().flatten().filter_map(sized).collect()
+    }
+
+    pub(super) fn flip(&mut self, file: String, offset: u64) {
+        let bit = self.random.below(8) as u8;
+        self.on_flipped(self.disk.flip(&file, offset, bit).then_some(file));
     }
 
     /// Notes in which file a bit was flipped, if any was.
@@ -479,7 +498,7 @@ impl Storage {
         self.flushing = flushing;
         self.installing = installing;
         match error {
-            StoreError::Damaged { .. } if self.is_rotten => self.are_versions_damaged = true,
+            StoreError::Damaged { .. } if self.is_rotten => {}
             _ if !self.is_faulty || matches!(error, StoreError::Damaged { .. }) => return Err(error.to_string()),
             _ => {}
         }

@@ -29,10 +29,10 @@ fn needed(request: &Request) -> Role {
         Request::Trace(_) | Request::Code | Request::Health => Role::Reader,
         Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups => Role::Reader,
         Request::Results(..) => Role::Node,
-        Request::Builds => Role::Reader,
+        Request::Builds | Request::Healing => Role::Reader,
         Request::Typed(call) if call.dry_run.is_some() => Role::Reader,
         Request::Submit { .. } | Request::Typed(_) => Role::Writer,
-        Request::Change(_) | Request::Resume(_) => Role::Admin,
+        Request::Change(_) | Request::Resume(_) | Request::Scrub => Role::Admin,
     }
 }
 
@@ -65,6 +65,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
             Request::Trace(_) | Request::Code | Request::Health | Request::Process | Request::Results(..) => Ok(()),
             Request::Layout | Request::Groups | Request::Resume(_) | Request::Typed(_) | Request::Builds => Ok(()),
+            Request::Healing | Request::Scrub => Ok(()),
         };
     }
     let needed = needed(request);

@@ -500,7 +500,7 @@ impl Remote {
             _ if is_snapshot_read => refused(self.stopped()),
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
             | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_) | Response::Layout(_))
-            | Ok(Response::OtherSignature | Response::Builds(_))
+            | Ok(Response::OtherSignature | Response::Builds(_) | Response::Healing(_))
             | Err(NoResponse::Unknown) => None,
         }
     }

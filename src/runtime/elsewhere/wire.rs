@@ -20,6 +20,7 @@ use crate::thunk::{Registry, Resolve};
 use crate::time::Hlc;
 use crate::transaction::{ThunkId, Transaction};
 use plimsoll_core::internal::builds::Rollout;
+use plimsoll_core::internal::healing::HealingStatus;
 
 /// A request to a node. A release that does not know a variant answers that it is malformed, so
 /// new ones are added at the end.
@@ -70,6 +71,10 @@ pub(crate) enum Request {
     Typed(Box<Typed>),
     /// Asks for the builds of the members.
     Builds,
+    /// Asks what the node knows of damage.
+    Healing,
+    /// Has it check all its files now. Answered like `Healing`.
+    Scrub,
 }
 
 /// A transaction or dry run of a program's thunk, from a caller that may run another build.
@@ -102,6 +107,7 @@ impl Request {
                 | Self::Process
                 | Self::Layout
                 | Self::Builds
+                | Self::Healing
         )
     }
 
@@ -181,6 +187,7 @@ pub(crate) enum Response {
     /// The node's thunk has another signature, so it needs the arguments by name.
     OtherSignature,
     Builds(Rollout),
+    Healing(HealingStatus),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.

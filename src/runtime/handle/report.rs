@@ -16,6 +16,7 @@ use crate::runtime::mail::calls::NotTaken;
 use crate::runtime::process::ProcessStatus;
 use crate::time::Hlc;
 use plimsoll_core::internal::builds::Rollout;
+use plimsoll_core::internal::healing::HealingStatus;
 
 /// How long a node's process may take to answer. It does so without its replica.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,6 +37,8 @@ pub struct NodeReport {
     pub process: Option<ProcessStatus>,
     /// Its build, and the active one.
     pub build: Option<BuildStatus>,
+    /// Damage to its files, and its progress with a snapshot.
+    pub healing: Option<HealingStatus>,
 }
 
 /// The build of a node, and what it knows of the others.
@@ -93,12 +96,13 @@ impl Plimsoll {
             let response = timeout_at(until, self.request(node, request)).await;
             response.unwrap_or_else(|_| Err(format!("timed out after {} ms", within.as_millis())))
         };
-        let (status, health, code, process, build) = tokio::join!(
+        let (status, health, code, process, build, healing) = tokio::join!(
             ask(Request::Inspect),
             ask(Request::Health),
             ask(Request::Code),
             ask(Request::Process),
-            ask(Request::Builds)
+            ask(Request::Builds),
+            ask(Request::Healing)
         );
         let mut status = match status? {
             Response::Inspected(status) => *status,
@@ -112,12 +116,14 @@ impl Plimsoll {
             code: None,
             process: None,
             build: None,
+            healing: None,
         };
-        for response in [health, code, process, build] {
+        for response in [health, code, process, build, healing] {
             match response? {
                 Response::Health(health) => report.health = Some(*health),
                 Response::Code(code) => report.code = Some(*code),
                 Response::Process(process) => report.process = Some(process),
+                Response::Healing(healing) => report.healing = Some(healing),
                 Response::Builds(rollout) => report.build = BuildStatus::of(&rollout),
                 _ => {}
             }
@@ -147,6 +153,35 @@ impl Plimsoll {
         all.iter()
             .filter_map(|(node, rollout)| Some((*node, BuildStatus::of(rollout)?)))
             .collect()
+    }
+
+    /// The same for what they know of damage.
+    #[doc(hidden)]
+    pub async fn healing_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, HealingStatus> {
+        let ask = async |node| match timeout(PROCESS_TIMEOUT, self.request(node, Request::Healing)).await {
+            Ok(Ok(Response::Healing(healing))) => Some((node, healing)),
+            _ => None,
+        };
+        join_all(nodes.into_iter().map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    /// Has a node check all its files now, and returns how it stands before. The error says in
+    /// words why it does not.
+    #[doc(hidden)]
+    pub async fn begin_scrub(&self, node: NodeId) -> Result<HealingStatus, String> {
+        match timeout(self.shared.deadline, self.request(node, Request::Scrub))
+            .await
+            .map_err(|_| "it does not answer")??
+        {
+            Response::Healing(healing) => Ok(healing),
+            Response::Reply(Reply::Refused(refusal)) => Err(refusal.to_string()),
+            Response::Malformed(_) => Err("its release cannot scrub".to_owned()),
+            _ => Err("its replica is not running".to_owned()),
+        }
     }
 
     pub(super) async fn rollouts_of(&self, nodes: Vec<NodeId>) -> Vec<(NodeId, Rollout)> {
@@ -209,6 +244,8 @@ impl Plimsoll {
             Request::Inspect => Call::Inspect,
             Request::Health => Call::Health,
             Request::Code => Call::Code,
+            Request::Healing => return Ok(Response::Healing(own.calls.healing())),
+            Request::Scrub => return Ok(Response::Healing(own.calls.scrub())),
             Request::Builds => return Ok(Response::Builds(self.shared.code.rollout().clone())),
             Request::BackedUp(upto) => {
                 Arc::clone(process).on_backup(upto, self.shared.now_ms()).await;

@@ -17,6 +17,7 @@ use crate::protocol::{Query, ReadMode, Refusal, Reply};
 use crate::time::Hlc;
 use crate::time::Now;
 use crate::transaction::Transaction;
+use plimsoll_core::internal::healing::{self, HealingStatus};
 
 /// How many calls may wait until a replica takes them in.
 const CALLS_MAX: usize = 4_096;
@@ -173,6 +174,19 @@ impl Calls {
     /// Whether another transaction would be taken now. A stopped replica rejects the call itself.
     pub(crate) fn has_room(&self) -> bool {
         self.gate.has_room() && self.sender.capacity() > 0 || self.has_stopped()
+    }
+
+    /// What a replica of this process knows of damage.
+    pub(crate) fn healing(&self) -> HealingStatus {
+        healing::status(&self.gate)
+    }
+
+    /// Has it check all its files now.
+    pub(crate) fn scrub(&self) -> HealingStatus {
+        healing::scrub(&self.gate);
+        // An idle replica takes no step by itself.
+        drop(self.send(Call::Health));
+        self.healing()
     }
 
     /// Whether the replica has stopped.

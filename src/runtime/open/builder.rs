@@ -37,6 +37,7 @@ use crate::store::{MemoryLog, StoreError};
 use crate::table::Definition;
 use crate::thunk::{Registry, Thunk, ThunkList};
 use crate::time::Hlc;
+use plimsoll_core::internal::healing;
 
 /// At most one frame goes from one replica to another in this time. Within a process frames cost
 /// little.
@@ -320,12 +321,12 @@ impl Builder {
                     };
                     let mut driver = Driver::new(config, shape.clone(), Some(restart), Policy::default(), gate);
                     driver.assume_current_level();
+                    let worker = healing::enable(Worker::noting(id, state, Policy::default(), notes), &log);
                     replica::start(Parts {
                         event_loop,
                         driver,
                         log: LogWriter::new(log),
-                        worker: shaped(Worker::noting(id, state, Policy::default(), notes), &shape, groups)?
-                            .within(budget),
+                        worker: shaped(worker, &shape, groups)?.within(budget),
                         evaluation_threads: self.evaluation_threads,
                         transport,
                         clocks,

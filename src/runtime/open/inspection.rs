@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use plimsoll_core::internal::healing::Opening;
 use plimsoll_core::internal::{Depth, Inspection, missing};
 
 use super::group_folders::{self, GroupDisks, group_folder};
-use crate::id::GroupId;
+use crate::id::{GroupId, NodeId};
 use crate::replica::{Partition, load_layout};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
@@ -38,13 +39,26 @@ impl Inspected {
     pub(super) fn check_versions(&self, depth: Depth) -> Result<(), StoreError> {
         self.disks
             .iter()
-            .try_for_each(|(group, disk)| self.log.check(*group, disk, depth))
+            .try_for_each(|(group, disk)| self.log.check(*group, disk, depth).map(drop))
     }
 }
 
-/// Checks all that a start reads, before the start writes anything.
-pub(super) fn check_starts(folder: &Path, disk: &Arc<dyn Disk>) -> Result<(), StoreError> {
-    Inspected::of(folder, disk)?.map_or(Ok(()), |inspected| inspected.check_versions(Depth::Indexes))
+/// Checks all that a start reads, before the start writes anything. Damaged versions are no error
+/// if there are other members to fetch them from.
+pub(super) fn check_starts(
+    folder: &Path,
+    disk: &Arc<dyn Disk>,
+    first_members: &[NodeId],
+) -> Result<Opening, StoreError> {
+    let mut opening = Opening::default();
+    if let Some(Inspected { log, disks }) = Inspected::of(folder, disk)? {
+        disks
+            .iter()
+            .try_for_each(|(group, disk)| opening.inspect(&log, *group, disk))?;
+        let is_alone = log.recovered.members().unwrap_or(first_members) == [log.identity.node];
+        opening.lost.values().find(|_| is_alone).cloned().map_or(Ok(()), Err)?;
+    }
+    Ok(opening)
 }
 
 /// Without its layout or map, a replica with groups would pass for an empty one without.

@@ -39,6 +39,7 @@ use crate::runtime::time::Clocks;
 use crate::table::Definition;
 use crate::thunk::{Level, Registry, Thunk, ThunkList};
 use plimsoll_core::internal::builds::{self, Build};
+use plimsoll_core::internal::healing;
 
 /// How long to wait for an address that is in use. A node of this process that was shut down frees
 /// its address soon, but not at once.
@@ -433,7 +434,7 @@ impl Starting {
         let (mut opened, heir) = blocking({
             let (folder, registry, genesis) = (self.folder.clone(), served.code.current(), genesis.clone());
             move || {
-                let opened = storage::open_one(&folder, (own, layout.as_ref()), cluster, &registry, options)?;
+                let opened = storage::open_one(&folder, (own, &genesis, layout.as_ref()), cluster, &registry, options)?;
                 opened.raise_level(Level::at_genesis(genesis.id))?;
                 let members = opened.recovered.members().unwrap_or(&genesis.first.members);
                 deploy::to_one(&opened, members, &registry).map(|heir| (opened, heir))
@@ -468,7 +469,10 @@ impl Starting {
             disk: opened.disk,
             options: group_folders::share(options, opened.groups.len() + 1),
         };
-        let worker = Worker::noting(own, opened.state, Policy::default(), opened.notes);
+        let worker = healing::enable(
+            Worker::noting(own, opened.state, Policy::default(), opened.notes),
+            &opened.log,
+        );
         let worker = shaped(worker, &shape, opened.groups)?.moving(Box::new(moving))?;
         shared.add_thread(replica::start(Parts {
             event_loop: self.event_loop,

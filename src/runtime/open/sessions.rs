@@ -457,6 +457,12 @@ impl Session {
                 tracing::info!(target: ADMINISTRATION, %role, name, ?groups, "resuming groups");
                 answered(calls.send(Call::Resume(groups))).await
             }
+            Request::Healing => Response::Healing(calls.healing()).into(),
+            Request::Scrub => {
+                let (role, name) = (caller.role(), caller.name());
+                tracing::info!(target: ADMINISTRATION, %role, name, "scrubbing");
+                Response::Healing(calls.scrub()).into()
+            }
             Request::Builds => Response::Builds(served.code.rollout().clone()).into(),
             Request::Process => Response::Process(served.process.status()).into(),
             Request::BackedUp(upto) => {

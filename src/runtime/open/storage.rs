@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
+use plimsoll_core::internal::healing::Opening;
+
 use super::failure::OpenError;
 use super::folders::{folder_when_free, has_replica};
 use super::group_folders::{self, GroupDisks};
@@ -113,10 +115,17 @@ pub(crate) fn open_all(
     let mut cluster = None;
     for node in nodes {
         let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder_of(folder, *node))?);
-        check_starts(&folder_of(folder, *node), &disk)?;
+        let opening = check_starts(&folder_of(folder, *node), &disk, nodes)?;
         cluster = cluster.or(Identity::load(&*disk)?.map(|identity| identity.cluster));
         let groups = open_groups(&folder_of(folder, *node), &disk, map, registry)?;
-        disks.push((*node, (disk, |_: &_| Ok(groups))));
+        disks.push((*node, (disk, opening, |_: &_| Ok(groups))));
+    }
+    let losses = || disks.iter().map(|(_, (_, opening, _))| &opening.lost);
+    if let Some((_, why)) = losses()
+        .flatten()
+        .find(|(group, _)| losses().all(|lost| lost.contains_key(group)))
+    {
+        return Err(why.clone().into());
     }
     let cluster = cluster.unwrap_or_else(|| ClusterId::new(uuid::Uuid::new_v4().as_u128()));
     // Each reads its log and its versions, which takes long if they are large.
@@ -262,13 +271,13 @@ pub(crate) fn folder_of(folder: &Path, node: NodeId) -> PathBuf {
 /// Opens the store of `node` in `folder`; creates it if there is none.
 pub(crate) fn open_one(
     folder: &Path,
-    (node, layout): (NodeId, Option<&Layout>),
+    (node, genesis, layout): (NodeId, &Genesis, Option<&Layout>),
     cluster: ClusterId,
     registry: &Arc<Registry>,
     options: StateOptions,
 ) -> Result<Opened, OpenError> {
     let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder)?);
-    check_starts(folder, &disk)?;
+    let opening = check_starts(folder, &disk, &genesis.first.members)?;
     let opened = match layout {
         Some(layout) => {
             // The first folders are made before the identity, so that a missing one is damage.
@@ -276,11 +285,11 @@ pub(crate) fn open_one(
                 group_folders::open(folder, layout.held_by(node))?;
             }
             let held = |recovered: &Recovered| group_folders::open_held(folder, (node, layout), recovered);
-            open((disk, held), node, cluster, registry, options)?
+            open((disk, opening, held), node, cluster, registry, options)?
         }
         None => {
             let groups = open_groups(folder, &disk, &GroupMap::new(1, [])?, registry)?;
-            open((disk, |_: &_| Ok(groups)), node, cluster, registry, options)?
+            open((disk, opening, |_: &_| Ok(groups)), node, cluster, registry, options)?
         }
     };
     let found = opened.identity.cluster;
@@ -321,13 +330,13 @@ fn open_groups(
     Ok(group_folders::open_all(folder, &**disk)?)
 }
 
-fn open_log(disk: &Arc<dyn Disk>, identity: &Identity) -> Result<(NodeLog, Recovered), StoreError> {
+fn open_log(disk: &Arc<dyn Disk>, opening: &Opening, identity: &Identity) -> Result<(NodeLog, Recovered), StoreError> {
     let node = identity.node;
     let (segments, opened) = SegmentLog::open(Arc::clone(disk), identity.storage, LOG_OPTIONS, &mut |_, _| {})?;
     if opened.is_torn {
         tracing::info!(%node, "discarded a torn write that a crash left at the end of the log");
     }
-    ReplicaLog::open(segments, RUN_BYTES, &mut |entries| {
+    opening.log(segments, RUN_BYTES, &mut |entries| {
         if entries.is_multiple_of(PROGRESS_ENTRIES) {
             tracing::info!(%node, entries, of = opened.entries, "replaying the log");
         }
@@ -337,7 +346,11 @@ fn open_log(disk: &Arc<dyn Disk>, identity: &Identity) -> Result<(NodeLog, Recov
 /// Opens the store of `node` on `disk`, with the versions of its groups; a new store gets this
 /// cluster.
 fn open(
-    (disk, group_disks): (Arc<dyn Disk>, impl FnOnce(&Recovered) -> Result<GroupDisks, StoreError>),
+    (disk, opening, group_disks): (
+        Arc<dyn Disk>,
+        Opening,
+        impl FnOnce(&Recovered) -> Result<GroupDisks, StoreError>,
+    ),
     node: NodeId,
     cluster: ClusterId,
     registry: &Arc<Registry>,
@@ -359,15 +372,15 @@ fn open(
             expected: node.to_string(),
         });
     }
-    let (mut log, mut recovered) = open_log(&disk, &identity)?;
+    let (mut log, mut recovered) = open_log(&disk, &opening, &identity)?;
     let group_disks = group_disks(&recovered)?;
     let options = group_folders::share(options, group_disks.len());
-    let state = DiskState::open(Arc::clone(&disk), Arc::clone(registry), options)?;
+    let state = opening.state((GroupId::ROOT, Arc::clone(&disk)), registry, options)?;
     Seed::sow(&*disk, &mut log, &mut recovered)?;
     state.check_reach(log.needs_versions(GroupId::ROOT))?;
     let mut groups = BTreeMap::new();
     for (group, disk) in group_disks {
-        let state = DiskState::open(disk, Arc::clone(registry), options)?;
+        let state = opening.state((group, disk), registry, options)?;
         state.check_reach(log.needs_versions(group))?;
         groups.insert(group, state);
     }

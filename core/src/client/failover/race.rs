@@ -345,7 +345,10 @@ impl Race {
         );
         match (&self.refusal, round.unreadable) {
             (Some(refusal), _) if !self.waits_for(refusal, now) => Err(self.failure()),
-            (None, Some(error @ SnapshotError::Failed)) => Err(Failure::Unreadable(error)),
+            // Damage heals within a few round trips.
+            (None, Some(error @ SnapshotError::Failed)) if now.since(self.began) >= self.question.deadline / 4 => {
+                Err(Failure::Unreadable(error))
+            }
             (_, Some(error @ SnapshotError::Collected { .. })) if is_fixed && !has_no_room => {
                 Err(Failure::Unreadable(error))
             }

@@ -14,6 +14,7 @@ use super::{Driver, Effect};
 use crate::codec;
 use crate::driver::call::{Answer, Caller};
 use crate::driver::inquiry::encoded;
+use crate::driver::upkeep::Help;
 use crate::driver::work::Work;
 use crate::executor::{Copied, Journal, JournalCursor};
 use crate::id::{GroupId, NodeId, RequestId};
@@ -43,6 +44,7 @@ pub(super) enum Said {
     /// The journal has nothing behind this cursor.
     End(JournalCursor, Claim),
     Active(Arc<Active>),
+    Help(GroupId, Help),
 }
 
 #[derive(Clone, Copy, Debug, Encode, Decode)]
@@ -132,7 +134,7 @@ impl<C: Caller> Driver<C> {
         }
     }
 
-    fn say(&self, to: NodeId, said: &Said, now: Now, effects: &mut Vec<Effect<C>>) {
+    pub(super) fn say(&self, to: NodeId, said: &Said, now: Now, effects: &mut Vec<Effect<C>>) {
         if self.node.trusts(to) {
             let id = ReadId {
                 at: Hlc::MAX,
@@ -156,6 +158,7 @@ impl<C: Caller> Driver<C> {
     pub(super) fn on_said(&mut self, from: NodeId, (run, said): (u64, Said), now: Now, effects: &mut Vec<Effect<C>>) {
         match said {
             _ if !self.node.trusts(from) => {}
+            Said::Help(group, help) => self.on_help((from, group), help, now, effects),
             // A replica that may be wrong tells nothing of its state.
             Said::Ask(_) if self.nodes().any(|(_, node)| node.quarantine().is_some()) => {}
             Said::Ask(mut question) => {

@@ -134,6 +134,12 @@ impl<C: Caller> Driver<C> {
                     live_at: matches!(task, Task::Read(..)).then_some(id.at),
                 }));
             }
+            Task::Node(protocol::Effect::ServeChunk { to, request, .. }) => {
+                self.healing
+                    .retention
+                    .on_snapshot_asked((group, *to), request, now.monotonic);
+                return true;
+            }
             _ => return true,
         }
         false
@@ -185,7 +191,7 @@ Some(Waiting::Void) => return self.voids.on_reply(matches!(reply, Reply::Changed
                 )),
             },
             protocol::Effect::ServeChunk { to, epoch, request } => {
-                Effect::Ask(Question::ServeChunk { to, epoch, request })
+                self.healing.retention.on_snapshot_asked((GroupId::ROOT, to), &request, now.monotonic); Effect::Ask(Question::ServeChunk { to, epoch, request })
             }
             protocol::Effect::AddChunk { bytes } => Effect::Work(Work::AddChunk(bytes)),
             protocol::Effect::Restore { bound } => Effect::Work(Work::Restore(bound)),

@@ -114,7 +114,15 @@ impl<C: Caller> Driver<C> {
                 .all(|(_, node)| node.membership().members.iter().all(is_asked))
     }
 
-    fn node_of(&self, group: GroupId) -> &Node {
+    /// Has a replica that cannot evaluate the record at `at` go on from a snapshot.
+    pub(super) fn leap_over(&mut self, group: GroupId, at: Timestamp) {
+        match group {
+            GroupId::ROOT => self.node.leap_over(at.hlc),
+            _ => self.inputs.push(HostInput::News(vec![(group, News::Forgotten(at))])),
+        }
+    }
+
+    pub(super) fn node_of(&self, group: GroupId) -> &Node {
         self.nodes()
             .find(|(of, _)| *of == group)
             .expect("the worker has the same groups")
@@ -136,12 +144,7 @@ impl<C: Caller> Driver<C> {
                 && self.following.claim_of(*member, wanted.since).is_some()
         };
         if is_missing && node.membership().members.iter().any(has_passed) {
-            match group {
-                GroupId::ROOT => self.node.leap_over(wanted.at.hlc),
-                _ => self
-                    .inputs
-                    .push(HostInput::News(vec![(group, News::Forgotten(wanted.at))])),
-            }
+            self.leap_over(group, wanted.at);
         } else if let Some(voiding) = self.voiding_of(group, wanted, now) {
             let rank = node
                 .membership()
@@ -226,3 +229,6 @@ impl<C: Caller> Driver<C> {
             })
     }
 }
+
+#[cfg(test)]
+mod tests;

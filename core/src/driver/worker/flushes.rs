@@ -21,7 +21,7 @@ pub(super) struct Flushes {
     pub(super) behind: SyncMark,
     pub(super) under_way: Option<GroupId>,
     /// The replicas that are flushed next, however little they have.
-    urged: Vec<GroupId>,
+    pub(super) urged: Vec<GroupId>,
     pub(super) is_closing: bool,
     /// Whether the last flush found no room. The next one then waits for its time.
     pub(super) was_full: bool,
@@ -90,6 +90,7 @@ impl<S: ReplicaState> Worker<S> {
         // A group without changes holds back the shared log, and the contributions of its partners.
         let least = u64::from(!self.shared.has_groups());
         let bytes = match bytes {
+            _ if replica.healing.wants_flush => 0,
             Some(bytes) if !is_late => bytes,
             None if !replica.has_records && !self.gauge.last.is_disk_low() => 1,
             _ => least,
@@ -98,6 +99,7 @@ impl<S: ReplicaState> Worker<S> {
         let (flush, behind) = (is_possible.then(|| state.begin_flush(bytes))??, flushes.behind);
         (replica.flush_begun, replica.has_records, flushes.under_way) = ((upto, effort), false, Some(group));
         drop(state);
+        replica.healing.wants_flush = false;
         self.shared.pipeline().journal().seal();
         Some(Report::Flush { flush, behind })
     }
@@ -116,7 +118,7 @@ impl<S: ReplicaState> Worker<S> {
             Err(error @ StoreError::Full { .. }) => {
                 tracing::warn!(%node, %error, "flush failed on a full disk; no data is lost; will retry");
             }
-            Err(error) => return Err(error),
+            Err(error) => self.is_ailing |= self.shared.pipeline().upkeep.excuse::<()>(Err(error))?.is_none(),
         }
         self.tidy_journal();
         self.gauge.on_flushed();

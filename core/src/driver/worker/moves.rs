@@ -50,7 +50,8 @@ impl<S: ReplicaState> Worker<S> {
         let may_move = layout.seating().is_some();
         let are_those_held = layout.held_by(self.node) == states.keys().copied().collect();
         assert!(may_move || are_those_held, "each group has a state");
-        if self.evaluated() == Hlc::ZERO && (may_move || layout.fronts().contains(&self.node)) {
+        let is_lost = self.state().on_disk().is_some_and(|state| state.is_unusable());
+        if self.evaluated() == Hlc::ZERO && !is_lost && (may_move || layout.fronts().contains(&self.node)) {
             let (mut root, map) = (self.shared.write(), Computed::of_map(layout.map()));
             let (records, upto) = (Vec::new(), map.settlement().record.hlc);
             let bound = Batch { records, upto };
@@ -66,6 +67,9 @@ impl<S: ReplicaState> Worker<S> {
     }
 
     fn add(&mut self, group: GroupId, state: S) -> Arc<Shared<S>> {
+        if let Some((state, alarm)) = state.on_disk().zip(self.shared.pipeline().upkeep.alarm()) {
+            state.versions().tolerate(alarm);
+        }
         let shared = Shared::new(group, state, self.pipeline());
         let replica = Replica::start(self.node, Arc::clone(&shared));
         assert!(self.replicas.insert(group, replica).is_none(), "{group} is here twice");

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::super::helper;
 use super::super::pages::part_of;
+use super::super::pieces::Pieces;
 use super::super::published::Publisher;
 use super::super::shared::Shared;
 
@@ -22,6 +23,7 @@ use crate::protocol::message::ReadId;
 use crate::protocol::{Effect, Input, SyncMark};
 use crate::query::Query;
 use crate::replica::{Recent, ReplicaState};
+use crate::store::versions::mending::Mending;
 use crate::store::{History, StoreError, Versions};
 use crate::thunk::build::Build;
 use crate::thunk::job::Outlook;
@@ -59,6 +61,22 @@ pub(super) struct Replica<S> {
     pub(super) flush_begun: (Hlc, Duration),
     /// Whether a record was applied since then.
     pub(super) has_records: bool,
+    pieces: Pieces,
+    pub(super) healing: Healing,
+}
+
+/// How a replica stands with damage.
+#[derive(Debug, Default)]
+pub(super) struct Healing {
+    /// The record that has met it, with its result if that only could not be applied.
+    pub(super) blocked: Option<Timestamp>,
+    unapplied: Option<Computed>,
+    pub(super) mending: Option<Mending>,
+    /// The number of its next question, and how many attempts in a row have failed.
+    pub(super) question: u64,
+    pub(super) failures: usize,
+    /// Whether to flush although nothing is new.
+    pub(super) wants_flush: bool,
 }
 
 impl<S: ReplicaState> Replica<S> {
@@ -81,6 +99,8 @@ impl<S: ReplicaState> Replica<S> {
             schedule_seen: None,
             flush_begun: Default::default(),
             has_records: false,
+            pieces: Pieces::default(),
+            healing: Healing::default(),
         }
     }
 
@@ -113,14 +133,20 @@ impl<S: ReplicaState> Replica<S> {
             }
             Task::Answer(to, records) => {
                 let answerable = pipeline.ask_partners(group, |all| all.answerable(&records));
-                let given = answerable.read(shared.read().executor().versions());
-                self.news.push(News::Answered(to, given));
+                let locked = shared.read();
+                let given = locked
+                    .executor()
+                    .unless_failed(answerable.read(locked.executor().versions()));
+                self.news.extend(given.map(|given| News::Answered(to, given)));
             }
             Task::Read(id, query) => _ = self.reads.insert(id, (query, Some(id.at))),
             Task::Fetch(id, query) => _ = self.reads.insert(id, (query, None)),
             Task::Node(Effect::ServeChunk { to, epoch, request }) => {
-                let piece = shared.read().piece(&request)?.map(|read| read()).transpose()?;
-                let served = piece.map(|bytes| Input::ChunkServed { to, epoch, bytes });
+                let served = self
+                    .pieces
+                    .serve(&shared, to, request)?
+                    .into_iter()
+                    .map(|bytes| Input::ChunkServed { to, epoch, bytes });
                 self.news.extend(served.map(News::Node));
             }
             Task::Node(Effect::AddChunk { bytes }) => {
@@ -134,6 +160,7 @@ impl<S: ReplicaState> Replica<S> {
                 assert_eq!(shared.read().evaluated(), bound, "a snapshot is installed at its bound");
                 let before = std::mem::replace(self, Self::start(self.node, shared));
                 (self.news, self.flush_begun) = (before.news, before.flush_begun);
+                self.healing.question = before.healing.question + 1;
                 self.news.push(News::Node(Input::Restored { bound }));
             }
             Task::Node(Effect::Quarantine(divergence)) => {
@@ -176,6 +203,10 @@ impl<S: ReplicaState> Replica<S> {
         let (shared, group) = (Arc::clone(&self.shared), self.shared.id);
         let pipeline = shared.pipeline();
         self.awaits_credit = false;
+        self.healing.blocked = self.is_unusable().then(|| Timestamp::last_at(Hlc::MAX));
+        if self.healing.blocked.is_some() {
+            return Ok(());
+        }
         while let Some((batch, mark)) = self.backlog.front().filter(|_| !self.is_quarantined).cloned() {
             let mut run = shared.read().executor().begin(&batch);
             run = run.journalled(pipeline.journal().clone());
@@ -184,14 +215,17 @@ impl<S: ReplicaState> Replica<S> {
             while let Some(at) = run.upcoming() {
                 // A bound covers all records of its time, or none.
                 self.awaits_credit = credit.is_spent() && at.hlc > applied.hlc;
-                let next = (!self.awaits_credit).then(|| next_of(&shared, &mut run, batch.upto, &mut self.awaited));
-                let Some(computed) = next.flatten() else { break };
-                credit.apply(&mut *shared.write(), &mut run, computed);
+                if self.awaits_credit || !self.apply_next(&mut run, (at, batch.upto), credit) {
+                    break;
+                }
                 (applied, *behind, self.has_records) = (at, mark.max(*behind), true);
             }
             if let Some(at) = run.upcoming() {
                 pipeline.leave(group, at, &mut run);
                 return self.check();
+            }
+            if self.is_unusable() {
+                return Ok(());
             }
             *behind = mark.max(*behind);
             self.finish(&batch, run)?;
@@ -203,6 +237,36 @@ impl<S: ReplicaState> Replica<S> {
             }
         }
         Ok(())
+    }
+
+    fn is_unusable(&self) -> bool {
+        self.shared.read().on_disk().is_some_and(|state| state.is_unusable())
+    }
+
+    /// Evaluates and applies the record at `at` in a batch up to `upto`, unless it has to wait.
+    fn apply_next(&mut self, run: &mut BatchRun<'_>, (at, upto): (Timestamp, Hlc), credit: &mut Credit) -> bool {
+        let (shared, healing) = (&self.shared, &mut self.healing);
+        let next = match healing.unapplied.take() {
+            Some(computed) => {
+                shared.pipeline().return_to(shared.id, at);
+                run.pass();
+                Some(computed)
+            }
+            None => next_of(shared, run, upto, (&mut self.awaited, &mut healing.blocked)),
+        };
+        if let Some(computed) = next {
+            let mut state = shared.write();
+            if state.on_disk_mut().is_none_or(|state| state.can_apply(&computed)) {
+                credit.apply(&mut *state, run, computed);
+                return true;
+            }
+            run.step_back();
+            (healing.blocked, healing.unapplied) = (Some(at), Some(computed));
+        }
+        if healing.blocked.is_some() {
+            shared.pipeline().suspend(shared.id, at, healing.unapplied.is_some());
+        }
+        false
     }
 
     /// Voids a batch that was handed out before the driver knew that evaluation has stopped. One
@@ -240,10 +304,14 @@ impl<S: ReplicaState> Replica<S> {
         Ok(())
     }
 
-    /// Checks that no read has failed. What rests on such a read must not leave the replica.
+    /// Checks that the store has not failed for good.
     fn check(&self) -> Result<(), StoreError> {
         let failure = self.shared.read().executor().versions().failure();
-        failure.map_or(Ok(()), Err)
+        self.shared
+            .pipeline()
+            .upkeep
+            .excuse(failure.map_or(Ok(()), Err))
+            .map(drop)
     }
 
     /// Ends a step: answers the reads that no record can change any more, and raises the bound to
@@ -259,7 +327,12 @@ impl<S: ReplicaState> Replica<S> {
             let part = part_of(root, (group, at), &query, Pager::of_groups(&query, live_at));
             self.news.extend(part.map(|part| News::Found(id, part)));
         }
-        if let Some((batch, _)) = self.backlog.front().filter(|_| applied > evaluated).cloned() {
+        if let Some((batch, _)) = self
+            .backlog
+            .front()
+            .filter(|_| applied > evaluated && !self.is_unusable())
+            .cloned()
+        {
             let mut run = self.shared.read().executor().begin(&batch);
             if let Some(next) = run.upcoming().filter(|next| next.hlc > applied) {
                 run.cut_before(next);
@@ -289,13 +362,16 @@ impl<S: ReplicaState> Replica<S> {
         if outlook.next.is_some() && view.get(&unfinished).is_some() {
             (outlook.next, self.schedule_seen) = (None, None);
         }
-        Some(outlook)
+        executor
+            .unless_failed(outlook)
+            .inspect_err(|_| self.schedule_seen = None)
+            .ok()
     }
 
     /// Whether the next batch would be begun at once.
     #[cfg(feature = "planted")]
     pub(super) fn is_idle(&self) -> bool {
-        self.backlog.is_empty() && self.stands_before.is_none() && !self.is_quarantined
+        self.backlog.is_empty() && self.stands_before.is_none() && !self.is_quarantined && !self.is_unusable()
     }
 }
 
@@ -305,7 +381,7 @@ fn next_of<S: ReplicaState>(
     shared: &Shared<S>,
     run: &mut BatchRun<'_>,
     upto: Hlc,
-    awaited: &mut Option<(Timestamp, Build)>,
+    (awaited, blocked): (&mut Option<(Timestamp, Build)>, &mut Option<Timestamp>),
 ) -> Option<Computed> {
     *awaited = None;
     let (group, pipeline, at) = (shared.id, shared.pipeline(), run.upcoming()?);
@@ -314,6 +390,7 @@ fn next_of<S: ReplicaState>(
         let (state, transaction) = (shared.read(), &run.upcoming_record()?.transaction);
         if let Some(build) = state.executor().awaited((at, transaction), pipeline.journal())
             && state.executor().compute_unevaluated(at, transaction).is_none()
+            && state.executor().versions().failure().is_none()
         {
             *awaited = Some((at, build));
             return None;
@@ -353,7 +430,11 @@ fn next_of<S: ReplicaState>(
         adopted
     };
     let computed = match case {
-        None => executor.compute_unless(run, adopt),
+        None => {
+            let computed = executor.compute_unless(run, adopt);
+            *blocked = run.upcoming().filter(|_| computed.is_none());
+            computed
+        }
         Some(mut case) => {
             executor.fetch_ahead(run);
             let (transaction, own) = (&run.upcoming_record()?.transaction, executor.view(case.reads_at()));
@@ -369,7 +450,10 @@ fn next_of<S: ReplicaState>(
                 let effects = executor.effects((at, transaction), pipeline.journal(), view, known);
                 Some(effects.expect("a group stops before a record whose code is not declared"))
             });
-            let result = executor.unless_failed(result).ok()?;
+            let result = executor
+                .unless_failed(result)
+                .inspect_err(|_| *blocked = Some(at))
+                .ok()?;
             pipeline.conclude((group, at), case, result.as_ref().ok_or_else(|| speculation.clone()));
             Some(result?).inspect(|_| run.pass())
         }

@@ -12,6 +12,7 @@
 //! The tests of whole nodes are in `tests/protocol.rs` and in the simulator.
 
 mod allowance;
+mod archived;
 mod builds;
 mod code;
 mod counters;

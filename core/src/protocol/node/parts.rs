@@ -199,7 +199,7 @@ impl Replica {
     /// Takes in a piece of a snapshot. It must come from a node of this node's epoch or an earlier
     /// one. So a snapshot never reaches into an epoch that is not known here.
     pub(super) fn on_chunk(&mut self, now: Now, from: NodeId, chunk: SnapshotChunk, effects: &mut Vec<Effect>) {
-        if self.transfer.on_chunk(from, now.monotonic) {
+        if self.transfer.on_chunk(from, chunk.bytes.len(), now.monotonic) {
             effects.push(Effect::AddChunk { bytes: chunk.bytes });
         }
     }

@@ -280,6 +280,12 @@ impl File for FolderFile {
         let _ = self.with(|file| Ok(fadvise(file, offset, bytes.try_into().ok(), Advice::WillNeed)?));
     }
 
+    #[cfg(target_os = "linux")]
+    fn evict(&self, offset: u64, bytes: u64) {
+        use rustix::fs::{Advice, fadvise};
+        let _ = self.with(|file| Ok(fadvise(file, offset, bytes.try_into().ok(), Advice::DontNeed)?));
+    }
+
     fn set_aside(&self) {
         let mut descriptor = self.descriptor();
         if !descriptor.is_pinned {

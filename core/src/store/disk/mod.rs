@@ -85,6 +85,11 @@ pub trait File: Send + Sync + Debug {
         let _ = (offset, bytes);
     }
 
+    /// Lets the next read of these bytes come from the medium, and not from a cache in front of it.
+    fn evict(&self, offset: u64, bytes: u64) {
+        let _ = (offset, bytes);
+    }
+
     /// Announces that the file is synced, and will seldom be read. The medium may close it between
     /// reads, as a process can have only so many files open. It has no other visible effect.
     fn set_aside(&self) {}

@@ -36,6 +36,14 @@ impl Untouched {
         Ok(Self { disk, files })
     }
 
+    /// A view in which the disk has no files.
+    pub(crate) fn empty(disk: Arc<dyn Disk>) -> Self {
+        Self {
+            disk,
+            files: Mutex::default(),
+        }
+    }
+
     fn file(&self, name: &str) -> io::Result<Arc<CopyOnWrite>> {
         let mut files = lock(&self.files);
         let content = match files.get(name) {

@@ -1,8 +1,8 @@
 //! Blocks that were read, kept in memory for the next read.
 
 use std::hash::{BuildHasherDefault, Hasher};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
@@ -29,6 +29,8 @@ pub(in crate::store) struct BlockCache {
     bytes: u64,
     /// How many reads have asked for a block since the last flush began.
     reads: AtomicU64,
+    /// Raised by every read of a damaged block. A store without one fails at such a read.
+    pub(in crate::store) alarm: OnceLock<Arc<AtomicBool>>,
 }
 
 /// Mixes the two numbers of a place, in the same way on every machine and in every run. In the
@@ -85,6 +87,7 @@ impl BlockCache {
             ),
             spares: Mutex::default(),
             bytes: bytes as u64,
+            alarm: OnceLock::new(),
             reads: AtomicU64::new(0),
         }
     }

@@ -38,6 +38,8 @@ pub(in crate::store) enum Reading {
     Streamed,
     /// The same, without the blocks that have nothing above this time.
     StreamedAbove(Hlc),
+    /// One by one, and not kept, passing over damaged ones. Only forward.
+    Salvaged,
 }
 
 impl Reading {
@@ -136,18 +138,13 @@ struct Cursor {
 
 impl Cursor {
     fn new(run: Arc<Run>, bounds: Bounds, direction: Direction, reading: Reading) -> Self {
-        // The first wanted row may lie in the block before the first one that begins behind it.
-        let first = run
-            .index()
-            .count_while(|name| is_before(name, &bounds.0))
-            .saturating_sub(1);
-        let end = run.index().count_while(|name| !is_behind(name, &bounds.1));
         Self {
+            blocks: blocks_of(&run, &bounds),
             run,
             bounds,
             direction,
             reading,
-            blocks: first..end.max(first),
+
             ahead: Vec::new().into_iter(),
             block: Block::default(),
             span: RowSpan::default(),
@@ -196,6 +193,13 @@ impl Cursor {
     }
 
     fn next_block(&mut self) -> Result<Option<Block>, StoreError> {
+        if self.reading == Reading::Salvaged {
+            let mut read = self.blocks.by_ref().map(|number| self.run.read(number..number + 1));
+            return Ok(read
+                .find(|read| !read.as_ref().is_err_and(StoreError::is_damage))
+                .transpose()?
+                .and_then(|mut one| one.pop()));
+        }
         if self.reading != Reading::Kept {
             if self.ahead.len() == 0 {
                 self.read_ahead()?;
@@ -222,6 +226,26 @@ impl Cursor {
         }
         Ok(())
     }
+}
+
+fn blocks_of(run: &Run, bounds: &Bounds) -> Range<usize> {
+    // The first wanted row may lie in the block before the first one that begins behind it.
+    let first = run
+        .index()
+        .count_while(|name| is_before(name, &bounds.0))
+        .saturating_sub(1);
+    let end = run.index().count_while(|name| !is_behind(name, &bounds.1));
+    first..if is_before(&run.index().last, &bounds.0) {
+        first
+    } else {
+        end.max(first)
+    }
+}
+
+/// Whether a block is known to be damaged that may have rows of these keys.
+pub(in crate::store) fn has_holes(runs: &[Arc<Run>], range: &KeyRange) -> bool {
+    runs.iter()
+        .any(|run| run.has_hole_in(blocks_of(run, &bounds_of(range))))
 }
 
 /// Whether a name lies before a range that starts here.

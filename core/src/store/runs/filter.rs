@@ -20,13 +20,13 @@ const PLACE_BITS: u32 = (LINE_BYTES * 8).ilog2();
 const BITS_PER_KEY: usize = 10;
 
 /// The hash by which a filter knows a key.
-pub(super) fn hash_of(key: &[u8]) -> u64 {
+pub(in crate::store) fn hash_of(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
 
 /// The lines. Their number is a power of two.
 #[derive(Debug)]
-pub(super) struct Filter(Vec<u8>);
+pub(in crate::store) struct Filter(Vec<u8>);
 
 impl Filter {
     /// An empty filter for up to `keys` keys.
@@ -35,12 +35,12 @@ impl Filter {
     }
 
     /// The filter with these bytes; none if no filter can have them.
-    pub(super) fn of_bytes(bytes: Vec<u8>) -> Option<Self> {
+    pub(in crate::store) fn of_bytes(bytes: Vec<u8>) -> Option<Self> {
         let is_whole = bytes.len().is_multiple_of(LINE_BYTES) && (bytes.len() / LINE_BYTES).is_power_of_two();
         is_whole.then_some(Self(bytes))
     }
 
-    pub(super) fn bytes(&self) -> &[u8] {
+    pub(in crate::store) fn bytes(&self) -> &[u8] {
         &self.0
     }
 
@@ -60,7 +60,7 @@ impl Filter {
 
     /// Whether a key with this hash may have been inserted.
     #[inline]
-    pub(super) fn may_have(&self, hash: u64) -> bool {
+    pub(in crate::store) fn may_have(&self, hash: u64) -> bool {
         let line = &self.0[self.line_of(hash)..][..LINE_BYTES];
         // To stop at the first missing bit would be a branch that the processor cannot predict.
         probes(hash).fold(0, |missing, (byte, bit)| missing | bit & !line[byte]) == 0

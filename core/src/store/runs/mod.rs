@@ -25,10 +25,11 @@ mod tree;
 mod writer;
 
 pub(super) use cache::BlockCache;
-pub(super) use cursor::{ALL, Reading, Rows, bounds_of};
+pub(super) use cursor::{ALL, Reading, Rows, bounds_of, has_holes};
 pub(super) use fetch::fetch;
+pub(super) use filter::{Filter, hash_of};
 pub(super) use name::{FRONT, RowName, compare as order_of_names, compare_keys, row_name, split_timestamp};
 pub(super) use probe::{Probe, sample};
 pub(super) use row::{Row, RowCopy};
-pub(super) use run::{Run, RunEntry};
+pub(super) use run::{Hole, Run, RunEntry};
 pub(super) use writer::RunWriter;

@@ -1,6 +1,11 @@
 //! A run that can be read.
 
+mod flaws;
+
+pub(in crate::store) use flaws::Hole;
+
 use std::fmt;
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -153,6 +158,7 @@ pub(in crate::store) struct Run {
     table_sizes: TableSizes,
     cache: Arc<BlockCache>,
     is_obsolete: AtomicBool,
+    flaws: flaws::Flaws,
 }
 
 impl Run {
@@ -180,6 +186,7 @@ impl Run {
             index,
             cache,
             is_obsolete: AtomicBool::new(false),
+            flaws: flaws::Flaws::default(),
         }
     }
 
@@ -315,7 +322,7 @@ impl Run {
         Ok(None)
     }
 
-    pub(super) fn filter(&self) -> &Filter {
+    pub(in crate::store) fn filter(&self) -> &Filter {
         &self.filter
     }
 
@@ -389,12 +396,21 @@ impl Run {
             let block = rest.split_off(..*length as usize).expect("as many bytes were read");
             self.verified(number, block.into())
         });
-        parts.collect()
+        // Every block is checked, so that all damage among them is known afterwards.
+        Vec::from_iter(parts).into_iter().collect()
     }
 
     fn read_from(&self, block: usize, bytes: &mut [u8]) -> Result<(), StoreError> {
         let read = self.file.read(self.starts[block], bytes);
-        read.map_err(|error| StoreError::of_file(&self.path, "read the file", error))
+        /// What a medium answers for a bad sector.
+        const EIO: i32 = 5;
+        let is_lost =
+            |error: &io::Error| error.kind() == io::ErrorKind::UnexpectedEof || error.raw_os_error() == Some(EIO);
+        match read {
+            // The checksums then show which blocks are missing.
+            Err(error) if is_lost(&error) && self.cache.alarm.get().is_some() => Ok(()),
+            read => read.map_err(|error| StoreError::of_file(&self.path, "read the file", error)),
+        }
     }
 
     /// The block of this number, if these are its bytes.
@@ -405,7 +421,7 @@ impl Run {
             reason: reason.to_owned(),
         };
         if xxh3_64(&bytes) != self.index.sums[number] {
-            return Err(damaged("checksum mismatch"));
+            return self.patched(number, damaged("checksum mismatch"));
         }
         super::compression::content_of(bytes, |length| self.cache.buffer(length))
             .and_then(Block::new)

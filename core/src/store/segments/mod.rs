@@ -24,6 +24,7 @@ mod blank;
 mod frame;
 mod recovery;
 mod segment;
+pub(crate) mod shelf;
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -95,6 +96,7 @@ pub struct SegmentLog<E> {
     /// Names of files that can be written again.
     spares: Vec<String>,
     blank: Blank,
+    pub(crate) shelf: Arc<shelf::Shelf>,
     pending: Pending,
     durable: u64,
     /// How many spares were ever made. Their names need it.
@@ -157,6 +159,7 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
             must_begin: false,
             spares: found.spares,
             blank: Blank::default(),
+            shelf: Arc::default(),
             pending: Pending::default(),
             durable: found.entries,
             spares_made: found.spares_made,
@@ -189,6 +192,7 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
         }
         // Otherwise the first commit would wait for all the pieces that are due.
         log.provide_next()?;
+        log.shelf.show(&log.segments);
         Ok((log, opened))
     }
 
@@ -342,6 +346,16 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
 
     /// Writes the pending frames. If there is a shortage, it leaves `spared` bytes free at the end.
     fn write_pending(&mut self, spared: u64) -> Result<(), StoreError> {
+        // A damaged segment can be dropped only once another one follows it.
+        if self.shortage.is_none()
+            && self
+                .shelf
+                .damaged()
+                .is_some_and(|damaged| self.segments.back().map(Segment::number) == Some(damaged))
+        {
+            let begun = self.begin_segment(0);
+            self.note_shortage(begun)?;
+        }
         while let Some(first) = self.pending.sizes.front().copied() {
             if self.must_begin {
                 self.begin_segment(first)?;
@@ -375,7 +389,10 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
 
     fn sync_leaving(&mut self, spared: u64) -> Result<u64, StoreError> {
         self.check()?;
-        match self.write_pending(spared) {
+
+        let written = self.write_pending(spared);
+        self.shelf.show(&self.segments);
+        match written {
             Ok(()) => Ok(self.durable),
             Err(error) => self.failed(error),
         }
@@ -402,6 +419,7 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
     fn drop_first_segment(&mut self) -> Result<(), StoreError> {
         let segment = self.segments.pop_front().expect("the caller has seen it");
         let name = segment.name();
+        self.shelf.show(&self.segments);
         let is_wanted = self.spares.len() < self.spares_max() && segment.bytes() == self.options.segment_bytes;
         if is_wanted {
             self.spares_made += 1;

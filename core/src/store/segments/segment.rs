@@ -144,7 +144,7 @@ pub(super) fn named(name: &str) -> Option<Named> {
 pub(super) type EntryVisitor<'a> = dyn FnMut(u64, &[u8]) -> Result<(), StoreError> + 'a;
 
 /// One segment of a log.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Segment {
     path: String,
     file: Arc<dyn File>,
@@ -157,7 +157,7 @@ pub(super) struct Segment {
     offset: u64,
     /// The place of the last mark that was written, and the end that it names.
     last_mark: Option<(u64, u64)>,
-    /// The places of some entries, one out of [`INDEX_EVERY`].
+    /// The places of some entries, one out of [`INDEX_EVERY`] and one for each window.
     index: Vec<(u64, u64)>,
 }
 
@@ -265,7 +265,9 @@ impl Segment {
     }
 
     fn note_entry(&mut self, offset: u64) {
-        if (self.end - self.header.first).is_multiple_of(INDEX_EVERY) {
+        let is_near =
+            |(number, place): &(u64, u64)| self.end - number < INDEX_EVERY && offset - place < WINDOW_BYTES as u64;
+        if !self.index.last().is_some_and(is_near) {
             self.index.push((self.end, offset));
         }
         self.end += 1;
@@ -375,6 +377,26 @@ impl Segment {
     /// The place of the next frame.
     pub(super) fn offset(&self) -> u64 {
         self.offset
+    }
+
+    /// Makes a copy as long as its original has become.
+    pub(super) fn follow(&mut self, original: &Self) {
+        (self.end, self.offset) = (original.end, original.offset);
+        self.index.extend_from_slice(&original.index[self.index.len()..]);
+    }
+
+    /// Reads a window of entries from number `from` on from the medium. Returns the number of the
+    /// next entry, and how many bytes were read.
+    pub(super) fn scrub(&self, from: u64) -> Result<(u64, u64), StoreError> {
+        let (first, start) = self.index[self.index.partition_point(|(number, _)| *number <= from) - 1];
+        let next = self
+            .index
+            .iter()
+            .find(|(_, place)| *place >= start + WINDOW_BYTES as u64);
+        let (next, end) = next.copied().unwrap_or((self.end, self.offset));
+        self.file.evict(start, end - start);
+        self.read(first, (next - first) as usize, &mut |_, _| Ok(()))?;
+        Ok((next, end - start))
     }
 
     /// Shows `limit` entries from number `from` on, which must be in this segment. It fails if one

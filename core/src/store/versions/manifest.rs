@@ -175,6 +175,24 @@ impl Manifest {
         transaction.commit().map_err(|error| place.commit(error))
     }
 
+    /// Durably removes the files of a manifest that is not open.
+    pub(super) fn remove(disk: &dyn Disk, name: &str) -> Result<(), StoreError> {
+        let failed = |action| move |error| StoreError::of_medium(disk, name, action, error);
+        for found in disk.names().map_err(failed("list"))? {
+            if found == name || found == format!("{name}.sums") {
+                disk.remove(&found).map_err(failed("remove"))?;
+            }
+        }
+        disk.sync().map_err(failed("sync the directory of"))
+    }
+
+    /// Replaces the database by an empty one.
+    pub(super) fn renew(&mut self) -> Result<(), StoreError> {
+        self.database = None;
+        Self::remove(&*self.disk, &self.name)?;
+        self.open_again().map(drop)
+    }
+
     fn open_again(&mut self) -> Result<Found, StoreError> {
         // The database must be closed first, because it is locked while it is open.
         self.database = None;

@@ -13,9 +13,11 @@ mod erasure;
 mod fault;
 mod flush;
 mod garbage;
+pub(crate) mod healing;
 mod hot;
 mod layer;
 mod manifest;
+pub(crate) mod mending;
 mod merge;
 mod order;
 mod packed;
@@ -29,7 +31,7 @@ mod store;
 mod upgrade;
 mod writing;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::disk::Disk;
 use super::gaps::{Gaps, Slot};
@@ -87,6 +89,8 @@ pub struct DiskVersions {
     /// The covered versions that flushes have left out.
     retained: RetainedLayers,
     gaps: Gaps,
+    /// The damaged block that a read has met. Until that is forgiven it counts as a failure.
+    miss: OnceLock<StoreError>,
     evaluated: Hlc,
     oldest: Hlc,
 }
@@ -121,6 +125,7 @@ impl DiskVersions {
             active: Layer::default(),
             erasures: Vec::new(),
             hot: HotRows::default(),
+            miss: OnceLock::new(),
             retained: RetainedLayers::default(),
             gaps: Gaps::above(reader.state.highest),
             evaluated: reader.state.evaluated,
@@ -291,6 +296,7 @@ impl DiskVersions {
     ///
     /// Panics if no flush was begun.
     pub fn end_flush(&mut self, flushed: Flushed) -> Result<FlushReport, StoreError> {
+        self.forgive();
         let frozen = self.frozen.take().expect("a flush ends that was begun");
         let before = std::mem::replace(&mut self.reader, self.store.reader());
         if before.is_outdated_by(&self.reader) {
@@ -325,9 +331,15 @@ impl DiskVersions {
             return T::default();
         }
         read(&self.reader).unwrap_or_else(|error| {
-            self.store.fail(error);
+            self.on_failed_read(error);
             T::default()
         })
+    }
+
+    /// Whether a range is deleted key by key, which reads it.
+    pub(crate) fn deletes_each(&self, range: &KeyRange) -> bool {
+        let bytes: u64 = self.reader.versions.iter().map(|run| run.bytes_within(range)).sum();
+        bytes < (self.stored_bytes() / 1_000).clamp(ERASED_FROM_BYTES.0, ERASED_FROM_BYTES.1)
     }
 
     /// All deleted ranges whose rows may still be there, ascending by time.
@@ -410,14 +422,11 @@ impl History for DiskVersions {
     type Checked<T> = Result<T, StoreError>;
 
     fn checked<T>(&self, found: T) -> Result<T, StoreError> {
-        match self.store.failure() {
-            None => Ok(found),
-            Some(failure) => Err(failure.clone()),
-        }
+        self.failure().map_or(Ok(found), Err)
     }
 
     fn failure(&self) -> Option<StoreError> {
-        self.store.failure().cloned()
+        self.store.failure().or(self.miss.get()).cloned()
     }
 
     fn evaluated(&self) -> Hlc {
@@ -516,8 +525,7 @@ impl Versions for DiskVersions {
     }
 
     fn delete_range(&mut self, range: &KeyRange, at: Timestamp) {
-        let bytes: u64 = self.reader.versions.iter().map(|run| run.bytes_within(range)).sum();
-        if bytes < (self.stored_bytes() / 1_000).clamp(ERASED_FROM_BYTES.0, ERASED_FROM_BYTES.1) {
+        if self.deletes_each(range) {
             return super::delete_each(self, range, at);
         }
         self.gaps.written(range.start(), at, true);

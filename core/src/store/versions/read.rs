@@ -139,7 +139,23 @@ pub(super) fn history(
 ) -> Result<(), StoreError> {
     // Whether an erasure deletes a key depends on its earlier versions.
     let start = after.map(|(key, at)| row_name(key.as_bytes(), if erasures.is_empty() { at } else { FRONT }));
-    let mut rows = rows_behind(&reader.versions, start, reading)?;
+    history_of(
+        rows_behind(&reader.versions, start, reading)?,
+        (layers, erasures),
+        oldest,
+        after,
+        visit,
+    )
+}
+
+/// The same with these rows of the disk.
+pub(super) fn history_of(
+    mut rows: Rows,
+    (layers, erasures): (Vec<InMemory<'_>>, &[&Erasure]),
+    oldest: Hlc,
+    after: Option<(&Key, Timestamp)>,
+    visit: &mut VersionVisitor<'_>,
+) -> Result<(), StoreError> {
     let mut layers: Vec<_> = layers.into_iter().map(Iterator::peekable).collect();
     let mut versions: Vec<Version> = Vec::new();
     loop {
@@ -220,8 +236,9 @@ pub(super) fn settled(
     let after = after.map(|id| row_name(&outcome_key(id), Timestamp::last_at(Hlc::MAX)));
     let mut rows = rows_behind(&reader.outcomes, after, Reading::Streamed)?;
     while let Some(row) = rows.peek() {
-        let Settled { id, ended } = Settled::of_row(row, &reader.file)?;
-        if visit(id, &ended).is_break() {
+        // A patch has deletions for outcomes that had expired.
+        let found = row.value().map(|_| Settled::of_row(row, &reader.file)).transpose()?;
+        if found.is_some_and(|Settled { id, ended }| visit(id, &ended).is_break()) {
             return Ok(());
         }
         rows.advance()?;
@@ -232,6 +249,8 @@ pub(super) fn settled(
 /// The outcome of `id` on disk.
 pub(super) fn outcome(reader: &Reader, id: TransactionId) -> Result<Option<Ended>, StoreError> {
     let key = outcome_key(id);
-    let read = |row: Row<'_>| Ok(Settled::of_row(row, &reader.file)?.ended);
-    Run::find(reader.outcomes_from(&key), (&key, Timestamp::last_at(Hlc::MAX)), read)?.transpose()
+    let read = |row: Row<'_>| row.value().map(|_| Ok(Settled::of_row(row, &reader.file)?.ended));
+    Run::find(reader.outcomes_from(&key), (&key, Timestamp::last_at(Hlc::MAX)), read)?
+        .flatten()
+        .transpose()
 }

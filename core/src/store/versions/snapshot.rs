@@ -1,5 +1,6 @@
 //! The content of one flush, which can be read while evaluation and further flushes continue.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use super::super::runs::Reading;
@@ -52,7 +53,13 @@ impl History for FlushedVersions {
     }
 
     fn failure(&self) -> Option<StoreError> {
-        self.lost.get().or(self.store.failure()).cloned()
+        let is_outdated = self.store.patched_from.load(Ordering::Acquire) > self.oldest().bits();
+        let outdated = is_outdated.then(|| StoreError::Damaged {
+            file: self.reader.file.clone(),
+            place: "a healed block".to_owned(),
+            reason: "it is whole only from the next flush on".to_owned(),
+        });
+        self.lost.get().or(self.store.failure()).cloned().or(outdated)
     }
 
     fn evaluated(&self) -> Hlc {

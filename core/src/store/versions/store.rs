@@ -2,11 +2,12 @@
 
 use std::fmt::{self, Debug};
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use super::super::StoreError;
 use super::super::disk::Disk;
+use super::super::disk::untouched::Untouched;
 use super::super::runs::{BlockCache, Run, RunEntry};
 use super::garbage::SAMPLED_FROM_BYTES;
 use super::layer::Layer;
@@ -14,6 +15,7 @@ use super::manifest::{Contents, Found, Manifest};
 use super::reader::Reader;
 use super::writing::{Merges, Writing};
 use super::{plan, upgrade};
+use crate::names::tracing;
 use crate::time::Hlc;
 
 /// The versions of one file, and their first failure.
@@ -24,6 +26,10 @@ pub(super) struct Store {
     files: Mutex<Files>,
     is_replaced: AtomicBool,
     failure: OnceLock<StoreError>,
+    /// Whether the next flush must make a new manifest.
+    is_manifest_damaged: AtomicBool,
+    /// The bits of the oldest snapshot for which all patches are right.
+    pub(super) patched_from: AtomicU64,
 }
 
 /// The state that only flushes change.
@@ -82,6 +88,8 @@ impl Store {
             files: Mutex::new(files),
             is_replaced: AtomicBool::new(false),
             failure: OnceLock::new(),
+            is_manifest_damaged: AtomicBool::new(false),
+            patched_from: AtomicU64::new(0),
             disk,
         }))
     }
@@ -92,6 +100,55 @@ impl Store {
 
     pub(super) fn failure(&self) -> Option<&StoreError> {
         self.failure.get()
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Set if the store outlives damaged blocks.
+    pub(super) fn alarm(&self) -> &OnceLock<Arc<AtomicBool>> {
+        &self.cache.alarm
+    }
+
+    pub(super) fn is_manifest_damaged(&self) -> bool {
+        self.is_manifest_damaged.load(Ordering::Relaxed)
+    }
+
+    /// Checks that a restart would find the manifest. Returns `false` while a flush has it.
+    pub(super) fn scrub_manifest(&self) -> bool {
+        let Ok(files) = self.files.try_lock() else { return false };
+        let Ok(view) = Untouched::new(Arc::clone(&self.disk)) else {
+            return true;
+        };
+        for name in view
+            .names()
+            .into_iter()
+            .flatten()
+            .filter(|name| name.trim_end_matches(".sums") == self.name)
+        {
+            let _ = self
+                .disk
+                .open(&name)
+                .and_then(|file| file.len().map(|bytes| file.evict(0, bytes)));
+        }
+        let is_damaged = match Manifest::open(Arc::new(view), &self.name) {
+            Ok((_, found)) => !matches!(found, Found::Contents(found) if found == files.reader.contents()),
+            Err(error) => error.is_damage(),
+        };
+        if is_damaged && !self.is_replaced.load(Ordering::Relaxed) {
+            tracing::warn!(file = files.reader.file, "the manifest is damaged; writing it again");
+            self.is_manifest_damaged.store(true, Ordering::Relaxed);
+            self.alarm().get().inspect(|alarm| alarm.store(true, Ordering::Release));
+        }
+        true
+    }
+
+    /// Fails for this reason, and closes the runs, so that removing their files frees their space.
+    pub(super) fn close(&self, why: StoreError, left: Arc<Reader>) {
+        self.fail(why);
+        let mut files = self.files();
+        (files.reader, files.merges) = (left, Merges::default());
     }
 
     /// Whether runs were read since the last flush began.
@@ -165,7 +222,7 @@ impl Store {
             self.disk
                 .sync()
                 .map_err(|error| StoreError::of_medium(&*self.disk, &self.name, "sync the directory of", error))?;
-            manifest.write(&writing.next.contents())?;
+            self.commit(manifest, &writing.next.contents())?;
             Ok((written, left_out))
         });
         let next = writing.next;
@@ -192,6 +249,19 @@ impl Store {
             self.fail(error);
         }
         result
+    }
+
+    fn commit(&self, manifest: &mut Manifest, contents: &Contents) -> Result<(), StoreError> {
+        if !self.is_manifest_damaged() {
+            match manifest.write(contents) {
+                Err(error) if error.is_damage() && self.alarm().get().is_some() => {}
+                result => return result,
+            }
+        }
+        // A crash in between leaves no manifest, which is no worse than a damaged one.
+        let renewed = manifest.renew().and_then(|()| manifest.write(contents));
+        self.is_manifest_damaged.store(renewed.is_err(), Ordering::Relaxed);
+        renewed
     }
 
     /// Merges everything into one run, without the rows that no snapshot needs.
@@ -241,12 +311,6 @@ impl Debug for Store {
 /// Removes everything in the file `name` of `disk` and beside it.
 pub(super) fn remove(disk: &dyn Disk, name: &str) -> Result<(), StoreError> {
     // The manifest is removed first, because runs alone have no meaning.
-    let failed = |action| move |error| StoreError::of_medium(disk, name, action, error);
-    for found in disk.names().map_err(failed("list"))? {
-        if found == name || found == format!("{name}.sums") {
-            disk.remove(&found).map_err(failed("remove"))?;
-        }
-    }
-    disk.sync().map_err(failed("sync the directory of"))?;
+    Manifest::remove(disk, name)?;
     Run::remove_others(disk, name, |_| false)
 }

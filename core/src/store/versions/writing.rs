@@ -108,7 +108,8 @@ impl Writing<'_> {
         let merged = self.end_run(merge.finish())?;
         let rows = merged.as_ref().map_or(0, |run| run.entry().rows);
         let before = self.next.versions.splice(runs, merged);
-        Ok(before.map(|run| run.entry().rows).sum::<u64>() - rows)
+        // A patch may have more rows than its block had.
+        Ok(before.map(|run| run.entry().rows).sum::<u64>().saturating_sub(rows))
     }
 
     /// Continues all merges, see [`merge`](Writing::merge). If there is no space for them, all
@@ -122,16 +123,16 @@ impl Writing<'_> {
         let mut left_out = 0;
         if flush >= merges.again_from {
             match self.merge(merges, oldest, written) {
-                Err(StoreError::Full { .. }) => {
+                Err(error) if matches!(error, StoreError::Full { .. }) || self.outlives(&error) => {
                     merges.begun.clear();
-                    merges.again_from = flush + FLUSHES_WITHOUT_MERGES;
+                    merges.again_from = flush + if error.is_damage() { 1 } else { FLUSHES_WITHOUT_MERGES };
                     let kept = &self.before.numbers() | &self.next.numbers();
                     Run::remove_others(self.disk, self.name, |number| kept.contains(&number))?;
                 }
                 merged => left_out = merged?,
             }
         }
-        merges.garbage.survey(&self.next.versions, &self.next.erasures)?;
+        self.unless_outlived(merges.garbage.survey(&self.next.versions, &self.next.erasures))?;
         let space = self.next.space(self.disk, 0);
         let dead = dead_samples(space, Load::Quiet);
         let swept = self
@@ -146,14 +147,37 @@ impl Writing<'_> {
         Ok(left_out)
     }
 
+    /// Whether the flush goes on after this error, and only leaves some upkeep undone.
+    fn outlives(&self, error: &StoreError) -> bool {
+        error.is_damage() && self.cache.alarm.get().is_some()
+    }
+
+    fn unless_outlived(&self, result: Result<(), StoreError>) -> Result<(), StoreError> {
+        result.or_else(|error| if self.outlives(&error) { Ok(()) } else { Err(error) })
+    }
+
+    /// Copies the patched runs of outcomes, which no merge would replace.
+    fn rewrite_outcomes(&mut self) -> Result<(), StoreError> {
+        while let Some(place) = self.next.outcomes.iter().position(|run| run.awaits_rewrite()) {
+            let writer = self.begin_run(self.next.outcomes[place].entry().rows)?;
+            let mut copy = Merge::new(&self.next.outcomes[place..=place], true, &[], writer)?;
+            copy.advance(Hlc::MAX, u64::MAX)?;
+            let copy = self.end_run(copy.finish())?.inspect(|run| run.set_aside());
+            self.next.outcomes.splice(place..=place, copy);
+        }
+        Ok(())
+    }
+
     /// Continues all merges, and begins those that are due now. Returns how many rows the finished
     /// merges left out. `written` is how many bytes the flush itself writes.
     fn merge(&mut self, merges: &mut Merges, oldest: Hlc, written: u64) -> Result<u64, StoreError> {
         let bytes = MERGE_BYTES_MIN + MERGE_BYTES_PER_BYTE * written;
         let load = if written < QUIET_BYTES { Load::Quiet } else { Load::Busy };
         let mut left_out = 0;
-        merges.garbage.survey(&self.next.versions, &self.next.erasures)?;
-        self.settle_erasures(oldest)?;
+        self.unless_outlived(merges.garbage.survey(&self.next.versions, &self.next.erasures))?;
+        let settled = self.settle_erasures(oldest);
+        self.unless_outlived(settled)?;
+        self.rewrite_outcomes()?;
         let mut begun = std::mem::take(&mut merges.begun).into_iter();
         loop {
             let entries = self.next.contents().versions;
@@ -189,13 +213,28 @@ impl Writing<'_> {
         entries: &[RunEntry],
         (oldest, load): (Hlc, Load),
     ) -> Result<Option<Merge>, StoreError> {
-        let is_busy = |run: &RunEntry| merges.begun.iter().any(|merge| merge.has(run.number));
+        let holed = Vec::from_iter(
+            self.next
+                .versions
+                .iter()
+                .filter_map(|run| run.damage().map(|_| run.entry().number)),
+        );
+        let is_busy =
+            |run: &RunEntry| holed.contains(&run.number) || merges.begun.iter().any(|merge| merge.has(run.number));
+        if let Some(place) = self
+            .next
+            .versions
+            .iter()
+            .position(|run| run.awaits_rewrite() && !is_busy(run.entry()))
+        {
+            return self.begin_merge(place..place + 1).map(Some);
+        }
         let space = self.next.space(self.disk, 0);
         if let Some(runs) = plan::next_merge(entries, is_busy, (oldest, merge_bytes_max(space)), load) {
             return self.begin_merge(runs).map(Some);
         }
-        // Sweeps take turns, so that each has the whole reserve of a full disk.
-        if !merges.begun.is_empty() && space.is_none_or(|space| space.is_low()) {
+        // Sweeps take turns, so that each has the whole reserve of a full disk. They read all runs.
+        if !holed.is_empty() || !merges.begun.is_empty() && space.is_none_or(|space| space.is_low()) {
             return Ok(None);
         }
         let (runs, garbage, dead) = (&self.next.versions, &merges.garbage, dead_samples(space, load));

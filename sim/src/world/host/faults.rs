@@ -310,6 +310,12 @@ impl Host {
         self.begin_again();
     }
 
+    /// The same for a node that reads every block from its disk.
+    pub(in crate::world) fn cache_nothing(&mut self, retains: bool) {
+        self.storage.cache_nothing(retains);
+        self.begin_again();
+    }
+
     fn begin_again(&mut self) {
         if self.running.take().is_some() {
             let gate = Gate::new(self.config.profile.submissions_max);

@@ -20,6 +20,7 @@ use super::faults::RESTART_US;
 use super::log::{has_vote, records, weigh};
 use super::{Host, Running};
 use crate::scenario::DiskFault;
+use plimsoll_core::internal::healing::{self, BlockExtent};
 
 /// How long to wait before a full disk is tried again, in microseconds.
 const FULL_PAUSE_US: u64 = 50_000;
@@ -202,6 +203,32 @@ impl Host {
     /// Causes a fault of the disk.
     pub(in crate::world) fn befall(&mut self, fault: DiskFault) {
         self.storage.befall(fault);
+    }
+
+    pub(in crate::world) fn storage(&mut self) -> &mut Storage {
+        &mut self.storage
+    }
+
+    /// The blocks of each replica that runs here.
+    pub(in crate::world) fn blocks(&self) -> Vec<(GroupId, Vec<BlockExtent>)> {
+        let states = self.running.iter().flat_map(|running| running.stores.worker.states());
+        states.map(|(group, state)| (group, healing::blocks(&state))).collect()
+    }
+
+    /// Whether the node runs with sound files. If it does not know of their damage, it scrubs them.
+    pub(in crate::world) fn scrub_unless_sound(&self) -> bool {
+        let Some(gate) = self.running.as_ref().map(|running| &running.gate) else {
+            return false;
+        };
+        let status = healing::status(gate);
+        if status.is_scrubbing || status.damaged > 0 {
+            return false;
+        }
+        let is_sound = self.storage.is_sound();
+        if !is_sound {
+            healing::scrub(gate);
+        }
+        is_sound
     }
 
     /// The disk has space again.

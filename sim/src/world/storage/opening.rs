@@ -7,12 +7,14 @@ use plimsoll::driver::{LogWriter, Reader, Shape, Worker};
 use plimsoll::groups::{GroupId, GroupSet};
 use plimsoll::protocol::config::Membership;
 use plimsoll::protocol::{LogEntry, Recovered};
-use plimsoll::replica::{DiskState, Identity, Repair, ReplicaLog, repair};
+use plimsoll::replica::{DiskState, Identity, Repair, repair};
 use plimsoll::store::StoreError;
 use plimsoll::store::disk;
 use plimsoll::store::segments::SegmentLog;
-use plimsoll::thunk::Registry;
+
 use plimsoll::time::Hlc;
+use plimsoll_core::internal::healing::{self, Opening};
+use plimsoll_core::internal::{Depth, Inspection};
 
 use super::super::journal::Results;
 use super::super::section::{Section, Sections};
@@ -52,10 +54,10 @@ impl Storage {
     pub(in crate::world) fn open(&mut self, inherited: Results) -> Result<Found, Trouble> {
         let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.clone());
         self.open_identity(&*disk)?;
-        let mut states = self.open_states(&disk)?;
+        let (opening, mut states) = self.open_states(&disk)?;
         let segments = SegmentLog::open(Arc::clone(&disk), self.id, SEGMENTS, &mut |_, _| {});
         let (segments, _) = segments.map_err(|error| self.judge(error))?;
-        let opened = ReplicaLog::open(segments, RUN_BYTES, &mut |_| {});
+        let opened = opening.log(segments, RUN_BYTES, &mut |_| {});
         let (log, mut recovered) = opened.map_err(|error| self.judge(error))?;
         for (group, state) in &states {
             state
@@ -67,6 +69,8 @@ impl Storage {
         self.logged.add(unsaid.clone(), log.log());
         let mut installed = std::mem::take(&mut self.installing);
         installed.retain(|group, bound| self.flushed(*group) == *bound);
+        // Lost versions stand for everything up to their bound, as a snapshot does.
+        installed.extend(opening.lost.keys().map(|group| (*group, self.flushed(*group))));
         self.flushing = None;
         self.pruning = None;
         let notes = self.notes.open(
@@ -78,7 +82,7 @@ impl Storage {
         );
         notes.complete(&mut recovered);
         let root = states.remove(&GroupId::ROOT).expect("it was opened first");
-        let mut worker = Worker::noting(self.node, root, POLICY, notes);
+        let mut worker = healing::enable(Worker::noting(self.node, root, POLICY, notes), &log);
         if let Some(layout) = self.layout.clone() {
             let grouped = worker.with_groups(&layout, states);
             let moving = grouped.and_then(|worker| worker.moving(Box::new(Sections(disk, STATE))));
@@ -123,57 +127,74 @@ impl Storage {
     }
 
     /// The groups that the node holds. Where they can move, its log says which.
-    fn held(&self) -> Result<GroupSet, Trouble> {
-        let Some(layout) = self.layout.as_ref().filter(|layout| layout.seating().is_some()) else {
-            return Ok(self
-                .layout
-                .iter()
-                .flat_map(|layout| layout.held_by(self.node).iter())
-                .collect());
+    fn held(&self, log: Option<&Inspection>) -> GroupSet {
+        let nothing = Recovered::default();
+        let recovered = log.map_or(&nothing, |log| &log.recovered);
+        self.layout
+            .as_ref()
+            .map(|layout| recovered.held(layout, self.node))
+            .unwrap_or_default()
+    }
+
+    fn inspect(&self, disk: &Arc<dyn disk::Disk>) -> Result<(Opening, GroupSet), StoreError> {
+        let (log, mut opening) = (Inspection::of(disk)?, Opening::default());
+        let held = self.held(log.as_ref());
+        for (log, group) in log.iter().cycle().zip(held.iter().chain([GroupId::ROOT])) {
+            opening.inspect(log, group, &Section::of(disk, group))?;
+        }
+        Ok((opening, held))
+    }
+
+    /// Whether every byte in use would be found after a power cut.
+    pub(in crate::world) fn is_sound(&self) -> bool {
+        let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.fork().crash(disk::Crash::LoseAll));
+        let Ok(Some(log)) = Inspection::of(&disk) else {
+            return false;
         };
-        let segments = SegmentLog::open(Arc::new(self.disk.clone()), self.id, SEGMENTS, &mut |_, _| {});
-        let opened = segments.and_then(|(segments, _)| ReplicaLog::open(segments, RUN_BYTES, &mut |_| {}));
-        Ok(opened.map_err(|error| self.judge(error))?.1.held(layout, self.node))
+        let mut groups = self.held(Some(&log)).iter().chain([GroupId::ROOT]);
+        groups.all(|group| log.check(group, &Section::of(&disk, group), Depth::Blocks).is_ok())
     }
 
     /// Opens the versions. If they are damaged and the log is complete, they are dropped and
-    /// evaluated again from the log.
-    fn open_states(&mut self, disk: &Arc<dyn disk::Disk>) -> Result<BTreeMap<GroupId, DiskState>, Trouble> {
-        let held = self.held()?;
+    /// evaluated again from the log. Otherwise the node fetches them from its peers.
+    fn open_states(&mut self, disk: &Arc<dyn disk::Disk>) -> Result<(Opening, BTreeMap<GroupId, DiskState>), Trouble> {
+        let (mut opening, held) = self.inspect(disk).map_err(|error| self.judge(error))?;
         let is_kept = |group: &GroupId, _: &mut Hlc| *group == GroupId::ROOT || held.contains(*group);
         self.flushed.retain(is_kept);
         self.installing.retain(is_kept);
-        let open = |registry: &Arc<Registry>| -> Result<BTreeMap<_, _>, _> {
-            let one = |group| {
-                Ok((
-                    group,
-                    DiskState::open(Section::of(disk, group), Arc::clone(registry), STATE)?,
-                ))
-            };
-            std::iter::once(GroupId::ROOT).chain(held.iter()).map(one).collect()
-        };
-        let mut states = open(&self.registry);
-        if self.is_rotten && (self.are_versions_damaged || matches!(states, Err(StoreError::Damaged { .. }))) {
-            drop(states);
-            let sections: Vec<_> = held.iter().map(|group| Section::of(disk, group)).collect();
-            match repair(disk, &sections, SEGMENTS, STATE.cache_bytes).map_err(|error| self.judge(error))? {
-                // The damage that was read before is in a part that is no longer in use.
-                Repair::Sound => {}
-                Repair::Dropped(_) => {
-                    self.flushed.clear();
-                    self.are_versions_lost = true;
-                    *self.happened.entry(VERSIONS_DROPPED).or_default() += 1;
-                }
-                Repair::Replace(_) => return Err(Trouble::Damaged),
+        if let Some(why) = opening.lost.values().next() {
+            // Versions also make way for a snapshot on a disk that tells its space.
+            if !self.is_rotten && self.budget.is_none() {
+                return Err(Trouble::Broken(why.to_string()));
             }
-            self.are_versions_damaged = false;
-            states = open(&self.registry);
+            let sections: Vec<_> = held.iter().map(|group| Section::of(disk, group)).collect();
+            let repaired = repair(disk, &sections, SEGMENTS, STATE.cache_bytes).map_err(|error| self.judge(error))?;
+            let is_dropped = matches!(repaired, Repair::Dropped(_));
+            if is_dropped {
+                self.flushed.clear();
+                opening = Opening::default();
+            }
+            self.are_versions_lost = true;
+            *self
+                .happened
+                .entry(if is_dropped {
+                    VERSIONS_DROPPED
+                } else {
+                    "disk-versions-lost"
+                })
+                .or_default() += 1;
         }
-        let states = states.map_err(|error| self.judge(error))?;
-        states
-            .iter()
-            .try_for_each(|(group, state)| self.check_flushed(*group, state.flushed()))?;
-        Ok(states)
+        let mut states = BTreeMap::new();
+        for group in std::iter::once(GroupId::ROOT).chain(held.iter()) {
+            let state = opening
+                .state((group, Section::of(disk, group)), &self.registry, self.options)
+                .map_err(|error| self.judge(error))?;
+            self.flushed
+                .extend(opening.lost.contains_key(&group).then_some((group, state.flushed())));
+            self.check_flushed(group, state.flushed())?;
+            states.insert(group, state);
+        }
+        Ok((opening, states))
     }
 
     /// Checks that the versions of a group were found at a bound that was durable.

@@ -1,0 +1,112 @@
+//! How a shell opens stores that heal, and what it learns of them.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError};
+
+use crate::driver::{Gate, Worker};
+use crate::id::GroupId;
+use crate::protocol::{LogEntry, Recovered};
+use crate::replica::inspection::{Depth, Inspection};
+use crate::replica::{DiskState, ReplicaLog, StateOptions};
+use crate::store::StoreError;
+use crate::store::disk::Disk;
+use crate::store::segments::SegmentLog;
+use crate::thunk::Registry;
+use crate::time::Hlc;
+
+pub use crate::driver::upkeep::HealingStatus;
+#[cfg(any(test, feature = "planted"))]
+pub use crate::store::versions::healing::BlockExtent;
+
+type NodeLog = ReplicaLog<SegmentLog<LogEntry>>;
+
+/// What an inspection means for the start of a process. The default is for a new directory.
+#[derive(Debug, Default)]
+pub struct Opening {
+    /// The bound of each group up to which its records are of no use to the node.
+    covered: BTreeMap<GroupId, Hlc>,
+    /// The versions that only a snapshot can bring back, and what is wrong with them.
+    pub lost: BTreeMap<GroupId, StoreError>,
+    alarm: Arc<AtomicBool>,
+}
+
+impl Opening {
+    /// Checks the versions of a group.
+    ///
+    /// # Errors
+    ///
+    /// They are of a later format, or the medium fails.
+    pub fn inspect(&mut self, log: &Inspection, group: GroupId, disk: &Arc<dyn Disk>) -> Result<(), StoreError> {
+        let flushed = match log.check(group, disk, Depth::Indexes) {
+            Err(error) if error.is_damage() => {
+                self.lost.insert(group, error);
+                Hlc::MAX
+            }
+            flushed => flushed?,
+        };
+        self.covered.insert(group, log.recovered.of(group).covered(flushed));
+        Ok(())
+    }
+
+    /// Opens the log.
+    ///
+    /// # Errors
+    ///
+    /// See [`ReplicaLog::open`].
+    pub fn log(
+        &self,
+        segments: SegmentLog<LogEntry>,
+        run_bytes: usize,
+        on_progress: &mut dyn FnMut(u64),
+    ) -> Result<(NodeLog, Recovered), StoreError> {
+        ReplicaLog::open_above(segments, run_bytes, &self.covered, on_progress)
+    }
+
+    /// Opens the versions of a group.
+    ///
+    /// # Errors
+    ///
+    /// See [`DiskState::open`].
+    pub fn state(
+        &self,
+        (group, disk): (GroupId, Arc<dyn Disk>),
+        registry: &Arc<Registry>,
+        options: StateOptions,
+    ) -> Result<DiskState, StoreError> {
+        let lost = self.lost.get(&group).map(|why| (self.covered[&group], why.clone()));
+        DiskState::open_healing(disk, (Arc::clone(registry), options), &self.alarm, lost)
+    }
+}
+
+/// Lets a process heal, and help its peers. An [`Opening`] must have opened its states.
+pub fn enable(worker: Worker<DiskState>, log: &NodeLog) -> Worker<DiskState> {
+    let alarm = Arc::clone(worker.state().versions().alarm().expect("it outlives damage"));
+    log.archive.shelf.get_or_init(|| Arc::downgrade(&log.log().shelf));
+    worker
+        .pipeline()
+        .upkeep
+        .stores
+        .get_or_init(|| (Arc::clone(&log.archive), alarm));
+    worker
+}
+
+/// All blocks of a state.
+#[cfg(any(test, feature = "planted"))]
+pub fn blocks(state: &DiskState) -> Vec<BlockExtent> {
+    state.versions().extents()
+}
+
+/// What the driver behind this gate shows.
+pub fn status(gate: &Gate) -> HealingStatus {
+    let shown = gate.healing.lock().unwrap_or_else(PoisonError::into_inner);
+    HealingStatus {
+        is_scrubbing: shown.is_scrubbing || gate.wants_scrub.load(Ordering::Acquire),
+        ..shown.clone()
+    }
+}
+
+/// Has that driver begin a scrub at its next step.
+pub fn scrub(gate: &Gate) {
+    gate.wants_scrub.store(true, Ordering::Release);
+}

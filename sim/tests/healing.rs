@@ -1,0 +1,78 @@
+//! The stores of many replicas are damaged at once, under load and other faults. Nothing may be
+//! lost, and a run ends only when every file has healed.
+
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use plimsoll_sim::bundled;
+use plimsoll_sim::internal::{self, Spread};
+use plimsoll_sim::run::run_prepared;
+use plimsoll_sim::scenario::FaultClass::*;
+use plimsoll_sim::world::World;
+
+use crate::some_of;
+
+/// Odd seeds damage all replicas. Even ones spare one, and crash nodes before they have healed.
+fn sweep(name: &str, seeds: Range<u64>) {
+    let (mut faults, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
+    for seed in seeds.clone() {
+        let spread = [Spread::AllButOne, Spread::Everywhere][seed as usize % 2];
+        let mut scenario = bundled::load(name, &[]).unwrap();
+        let swarm = scenario.swarm.as_mut().unwrap();
+        swarm.ticks_ms = Some([10.0, 25.0]);
+        swarm.classes = vec![Loss, Duplicate, Reorder, Late, Pause, CutSymmetric, SlowDisk, SlowCpu];
+        swarm.classes.extend(
+            [Crash, CrashAtSync, Resign]
+                .into_iter()
+                .filter(|_| spread == Spread::AllButOne),
+        );
+        // A node that stayed down could take the last good copy with it.
+        let mut scenario = plimsoll_sim::swarm::draw(&scenario, seed);
+        scenario
+            .faults
+            .crash
+            .retain(|crash| crash.restart_after_s.is_some() && spread == Spread::AllButOne);
+        let prepare = |world: &mut World<_>| {
+            if seed % 3 == 0 {
+                world.limit_memory(256 << 10);
+            }
+            internal::let_rot(world, spread, seed);
+        };
+        let report = run_prepared(name, &scenario, seed, prepare, &mut |_| {})
+            .unwrap()
+            .report;
+        report
+            .faults
+            .into_iter()
+            .for_each(|(kind, times)| *faults.entry(kind).or_default() += times);
+        failed.extend(
+            report
+                .violations
+                .into_iter()
+                .next()
+                .map(|violation| format!("{seed}: {violation:?}")),
+        );
+    }
+    println!("{name}: {faults:?}");
+    assert!(failed.is_empty(), "{name}: {failed:#?}");
+    assert!(faults["disk-rot"] >= 4 * (seeds.end - seeds.start));
+    assert!(!faults.contains_key("disk-beyond-repair") && !faults.contains_key("disk-stopped-node"));
+}
+
+#[test]
+fn damaged_replicas_heal_each_other() {
+    let chosen = std::env::var("SEEDS").unwrap_or("swarm:1..9,groups-swarm:1..5".to_owned());
+    for (name, seeds) in chosen.split(',').map(|part| part.split_once(':').unwrap()) {
+        let (first, end) = seeds.split_once("..").unwrap();
+        sweep(name, first.parse().unwrap()..end.parse().unwrap());
+    }
+}
+
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn a_thousand_damaged_clusters_heal() {
+    sweep("swarm", some_of(1..751));
+    sweep("groups-swarm", some_of(1..251));
+}

@@ -96,7 +96,8 @@ impl Inspection {
         }))
     }
 
-    /// Checks the versions of a group, and that the log goes on where they end. Returns their bound.
+    /// Checks the versions of a group, and that the log goes on where they end. Returns their
+    /// bound.
     ///
     /// # Errors
     ///

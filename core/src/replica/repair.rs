@@ -21,8 +21,8 @@ use crate::time::Hlc;
 pub enum Repair {
     /// Nothing is damaged.
     Sound,
-    /// The versions were damaged and are set aside. The log is whole: the node continues as the same
-    /// member, and evaluates everything in the log again.
+    /// The versions were damaged and are set aside. The log is whole: the node continues as the
+    /// same member, and evaluates everything in the log again.
     Dropped(StoreError),
     /// The node has lost something that it has acknowledged or voted with. Nothing was deleted.
     /// Start a node with a new number in an empty folder, and change the members so that it
@@ -33,7 +33,8 @@ pub enum Repair {
 /// Checks everything in the stores on `disk`, and repairs what can be repaired. No node may have
 /// them open.
 ///
-/// `groups` are the disks with the versions of its groups, if it has any. If any versions are set aside, all are: a group needs the contributions of the others once more.
+/// `groups` are the disks with the versions of its groups, if it has any. If any versions are set
+/// aside, all are: a group needs the contributions of the others once more.
 ///
 /// *Cost*: reads every byte that is in use.
 ///

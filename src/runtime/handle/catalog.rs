@@ -128,7 +128,8 @@ impl Plimsoll {
                     (stored, Some(own)) => {
                         own.applied_to(stored).map_err(|why| failed(vec![why]))?;
                         looks += 1;
-                        // The catalog stays as it is while the cluster refuses the build of this node.
+                        // The catalog stays as it is while the cluster refuses the build of this
+                        // node.
                         if !self.shared.own.is_empty()
                             && let Some(why) =
                                 self.replicas()

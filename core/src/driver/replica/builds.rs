@@ -16,6 +16,7 @@ use crate::driver::code::Applied;
 use crate::driver::inquiry::encoded;
 use crate::executor::content_of;
 use crate::id::{GroupId, NodeId};
+use crate::names::tracing;
 use crate::protocol::host::HostInput;
 use crate::protocol::node::{Node, Standing};
 use crate::protocol::{Doubt, Input, Refusal, Reply};

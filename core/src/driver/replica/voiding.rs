@@ -11,6 +11,7 @@ use crate::driver::work::Work;
 use crate::groups::Route;
 use crate::handoff::Voiding;
 use crate::id::{GroupId, NodeId};
+use crate::names::tracing;
 use crate::protocol::host::{HostInput, News};
 use crate::protocol::node::{Node, Standing, Stop};
 use crate::protocol::{Change, Input};

@@ -2,7 +2,7 @@
 //! code is another under the same name.
 
 use std::fs;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -84,14 +84,10 @@ struct Cluster {
 
 impl Cluster {
     fn new(test: &str) -> Self {
-        let sockets: Vec<_> = (0..3)
-            .map(|_| UdpSocket::bind("127.0.0.1:0").expect("loopback has a free port"))
-            .collect();
-        let address_of = |socket: &UdpSocket| socket.local_addr().expect("it is bound");
         let cluster = Self {
             authority: Authority::new(ClusterId::new(7), None).expect("entropy"),
             folder: Folder::new(test),
-            addresses: sockets.iter().map(address_of).collect(),
+            addresses: (0..3).map(|_| crate::shape::ports::reserve()).collect(),
         };
         let first = (1..=3).map(|node| (node, cluster.folder_of(node)));
         Plimsoll::begin(first).expect("the folders are new");

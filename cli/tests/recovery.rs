@@ -196,11 +196,7 @@ fn client() -> Client {
 }
 
 fn free_address() -> String {
-    std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .to_string()
+    crate::shape::ports::reserve().to_string()
 }
 
 /// Whether a node answers a request with this status and text.

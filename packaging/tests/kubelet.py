@@ -5,6 +5,7 @@ addresses in its commands and variables are rewritten to match; nothing else is 
 """
 
 import os
+import random
 import re
 import shutil
 import socket
@@ -13,6 +14,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -35,13 +37,14 @@ def eventually(what: str, holds: Callable[[], object]) -> None:
 
 
 def free_ports(kind: socket.SocketKind) -> dict[str, int]:
-    sockets = {pod: socket.socket(type=kind) for pod in PODS}
-    for one in sockets.values():
-        one.bind(("127.0.0.1", 0))
-    ports = {pod: one.getsockname()[1] for pod, one in sockets.items()}
-    for one in sockets.values():
-        one.close()
-    return ports
+    """Below the ephemeral range, so that no outgoing connection takes one in the meantime."""
+    ports: set[int] = set()
+    while len(ports) < len(PODS):
+        port = random.randrange(20_000, 24_000)
+        with socket.socket(type=kind) as probe, suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            ports.add(port)
+    return dict(zip(PODS, ports, strict=True))
 
 
 class Kubelet:

@@ -1,7 +1,7 @@
 //! A cluster of nodes over QUIC on loopback, each with its folder and certificate, and clients
 //! elsewhere.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -38,9 +38,7 @@ impl Cluster {
     pub(crate) fn begun(name: &str, nodes: usize, members: u32, groups: plimsoll::runtime::ClusterBuilder) -> Self {
         let folder = std::env::temp_dir().join(format!("plimsoll-nodes-{name}-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&folder);
-        let sockets: Vec<_> = (0..nodes)
-            .map(|_| UdpSocket::bind("127.0.0.1:0").expect("loopback has a free port"))
-            .collect();
+
         // Further ones join.
         let first = (1..=members).map(|node| (node, folder.join(format!("node-{node}"))));
         groups.begin(first).expect("the folders are new");
@@ -48,10 +46,7 @@ impl Cluster {
             authority: Authority::new(ClusterId::new(7), None).expect("certificates are made and read"),
             folder,
             members,
-            addresses: sockets
-                .iter()
-                .map(|socket| socket.local_addr().expect("it is bound"))
-                .collect(),
+            addresses: (0..nodes).map(|_| crate::shape::ports::reserve()).collect(),
         }
     }
 

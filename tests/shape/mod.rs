@@ -3,6 +3,8 @@
 
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
+pub(crate) mod ports;
+
 use plimsoll::Plimsoll;
 use plimsoll::runtime::{Builder, ClusterBuilder};
 

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::BufReader;
-use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Output, Stdio};
 use std::time::Duration;
@@ -111,9 +110,7 @@ impl Cluster {
             "--out",
             out.to_str().unwrap(),
         ]));
-        // All at once, so that no two are alike.
-        let sockets: Vec<_> = (0..nodes).map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()).collect();
-        let ports = sockets.iter().map(|socket| socket.local_addr().unwrap().port());
+        let ports = (0..nodes).map(|_| crate::shape::ports::reserve().port());
         Self {
             folder,
             ports: (1..).zip(ports).collect(),

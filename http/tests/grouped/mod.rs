@@ -1,7 +1,6 @@
 //! Runs tests again at a node of a cluster whose two groups lie on different nodes.
 
 use std::cell::RefCell;
-use std::net::UdpSocket;
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
@@ -46,9 +45,7 @@ pub(super) async fn open() -> Option<Plimsoll> {
         .replicas(1)
         .begin(folders.clone())
         .unwrap();
-    let addresses = [1, 2]
-        .map(|_| UdpSocket::bind("127.0.0.1:0").unwrap())
-        .map(|socket| socket.local_addr().unwrap());
+    let addresses = [1, 2].map(|_| crate::shape::ports::reserve());
     let mut nodes = Vec::new();
     for (node, own) in folders {
         let issued = authority.issue(&Caller::Node(NodeId::new(node)), None).unwrap();

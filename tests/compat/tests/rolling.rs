@@ -1,12 +1,13 @@
 //! The processes of an earlier release are upgraded one by one, under the load of an old and a new
 //! client. `.ci/long upgrade` builds `programs/rolling.rs` against that release, and runs this.
 
+#[path = "../../shape/ports.rs"]
+mod ports;
 #[path = "../programs/rolling.rs"]
 #[allow(dead_code)]
 mod program;
 
 use std::fs::{self, File};
-use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -63,11 +64,7 @@ impl Site {
             fs::set_permissions(folder.join("key.pem"), fs::Permissions::from_mode(0o600)).unwrap();
             fs::write(folder.join("authority.pem"), authority.certificate()).unwrap();
         }
-        let sockets = Vec::from_iter((0..count).map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()));
-        let addresses = sockets
-            .iter()
-            .map(|socket| socket.local_addr().unwrap().to_string())
-            .collect();
+        let addresses = (0..count).map(|_| ports::reserve().to_string()).collect();
         Self { directory, addresses }
     }
 

@@ -1,7 +1,8 @@
 //! The programming guide.
 //!
-//! - [`transactions`]: thunks, keys, ids, reads, staged transactions and watches
+//! - [`transactions`]: thunks, keys, ids, staged transactions and watches
 //! - [`tables`]: typed rows, indexes, expiry, and changing a type
+//! - [`reads`]: read modes, query functions, live queries and cursors
 //! - [`scheduling`]: transactions that run later, or again and again
 //! - [`errors`]: what each error means, and what to do about it
 //! - [`groups`]: sharding, its guarantees and its costs
@@ -22,6 +23,8 @@ macro_rules! page {
         #[doc = "[scheduling]: crate::guide::scheduling"]
         #[doc = "[errors]: crate::guide::errors"]
         #[doc = "[groups]: crate::guide::groups"]
+        #[doc = "[reads]: crate::guide::reads"]
+        #[doc = "[transactions]: crate::guide::transactions"]
         #[doc = "[testing]: crate::guide#other-pages"]
         #[doc = "[simulator]: crate::guide#other-pages"]
         #[doc = "[upgrading]: crate::guide#other-pages"]
@@ -40,6 +43,7 @@ macro_rules! page {
 page! {
     transactions "../docs/guide/transactions.md"
     tables "../docs/guide/tables.md"
+    reads "../docs/guide/reads.md"
     scheduling "../docs/guide/scheduling.md"
     errors "../docs/guide/errors.md"
     groups "../docs/guide/groups.md"

@@ -77,3 +77,34 @@ pub use crate::transaction::{Abort, Footprint};
 /// program needs `serde` as a dependency only if its own types are among the arguments or the rows.
 #[cfg(feature = "macros")]
 pub use plimsoll_macros::thunk;
+
+/// Makes a query of a function: it reads one snapshot on one replica, and nothing is logged.
+///
+/// The function is written like a [thunk](macro@thunk), and the only option is `name = ".."`. The
+/// attribute makes a type that is a [`QueryFn`](crate::thunk::QueryFn): register it.
+///
+/// ```
+/// use plimsoll::prelude::*;
+///
+/// const STOCK: Table<String, u32> = Table::new("stock");
+///
+/// #[query]
+/// fn is_available(db: &mut Evaluation<'_>, article: &str) -> Result<bool, Abort> {
+///     Ok(STOCK.get(db, article)? > Some(0))
+/// }
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let shop = Plimsoll::builder().query::<IsAvailable>().open().await?;
+/// assert!(!shop.query(&is_available("anchor")).await?);
+///
+/// let mut live = shop.live(&is_available("anchor")).await?;
+/// assert!(!live.next().await?.output);
+/// shop.submit(&STOCK.putting("anchor", &2)?).await?;
+/// assert!(live.next().await?.output);
+/// # shop.shutdown().await;
+/// # Ok(())
+/// # }
+/// ```
+#[cfg(feature = "macros")]
+pub use plimsoll_macros::query;

@@ -20,6 +20,7 @@ use crate::transaction::{ThunkId, Transaction};
 
 pub mod builds;
 pub mod healing;
+pub mod reads;
 
 pub use crate::codec::value::annex::{annex_at, is_expired_row, plain_at};
 pub use crate::replica::inspection::{Depth, Inspection, missing, open_verified};

@@ -317,6 +317,19 @@ impl KeyRange {
     pub fn is_empty(&self) -> bool {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
+
+    /// Its key, if it has room for exactly one.
+    pub(crate) fn sole_key(&self) -> Option<&Key> {
+        (self.end.as_ref()?.as_bytes().strip_suffix(&[0])? == self.start.as_bytes()).then_some(&self.start)
+    }
+
+    /// The keys that `other` has too.
+    pub(crate) fn within(&self, other: &Self) -> Self {
+        Self {
+            start: self.start().max(other.start()).clone(),
+            end: self.end().into_iter().chain(other.end()).min().cloned(),
+        }
+    }
 }
 
 impl fmt::Debug for KeyRange {

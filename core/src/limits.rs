@@ -404,3 +404,11 @@ pub const JOBS_IN_ROUND_BYTES_MAX: usize = 1 << 20;
 /// mostly come together too, and wake it once. Further ones may run on other processors.
 #[doc(hidden)]
 pub const REQUESTS_IN_TASK: usize = 64;
+
+/// Bytes that one query function may touch, counted as for [`EVALUATION_COST_MAX`]. Beyond: it
+/// aborts.
+pub const QUERY_COST_MAX: u64 = 4 * EVALUATION_COST_MAX;
+
+/// Live queries of a handle and its clones, and so of a node's HTTP API. Equal ones count once.
+/// Beyond: a further one is refused.
+pub const LIVE_QUERIES_MAX: usize = 20_000;

@@ -344,8 +344,14 @@ impl Abort {
         match codec::encode_value_within(reason, ABORT_TEXT_BYTES_MAX) {
             Ok(encoded) => {
                 let labelled = codec::labelled::<E>(&encoded);
-                let fits = labelled.as_bytes().len() <= ABORT_TEXT_BYTES_MAX;
-                let reason = if fits { labelled } else { encoded };
+                let named = codec::is_exact().then(|| codec::call::by_name(reason)).flatten();
+                let mut forms = named
+                    .map(|named| codec::with_names(&labelled, &named))
+                    .into_iter()
+                    .chain([labelled]);
+                let reason = forms
+                    .find(|form| form.as_bytes().len() <= ABORT_TEXT_BYTES_MAX)
+                    .unwrap_or(encoded);
                 Self::Declined { text, reason }
             }
             Err(_) => Self::Refused(text),
@@ -359,6 +365,15 @@ impl Abort {
         match self {
             Self::Declined { reason, .. } if !codec::has_other_label::<E>(reason) => codec::decode_value(reason).ok(),
             _ => None,
+        }
+    }
+
+    /// Leaves a reason as 0.2.0 reads it.
+    pub(crate) fn remove_names(&mut self) {
+        if let Self::Declined { reason, .. } = self
+            && let Some((labelled, _)) = codec::split_names(reason)
+        {
+            *reason = Value::new(labelled);
         }
     }
 

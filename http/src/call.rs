@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use plimsoll::Plimsoll;
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
-use plimsoll::runtime::SubmitError;
+use plimsoll::runtime::{QueryError, SubmitError};
 use plimsoll::thunk::{Entry, Expected, FormatError, Gave, Intent, Operation, Operations, Operator, Registry, Written};
 use plimsoll::transaction::{Outcome, ThunkId};
 use serde::Deserialize;
@@ -12,6 +12,7 @@ use serde_json::{Value as Json, json};
 
 use crate::access::Allowed;
 use crate::conditions::Conditions;
+use crate::exact::Exact;
 use crate::parameters::{Segment, Text, identity, transaction_id};
 use crate::problem::Problem;
 use crate::shown;
@@ -37,6 +38,9 @@ pub enum CallError {
     /// The transaction has no output.
     #[error(transparent)]
     Submit(#[from] SubmitError),
+    /// The query has no output.
+    #[error(transparent)]
+    Query(#[from] QueryError),
 }
 
 impl From<CallError> for Problem {
@@ -44,6 +48,7 @@ impl From<CallError> for Problem {
         match error {
             CallError::Format(error) => error.into(),
             CallError::Submit(error) => error.into(),
+            CallError::Query(error) => error.into(),
             CallError::Version { .. } | CallError::Trailing(_) => Self::bad(error),
         }
     }
@@ -71,11 +76,15 @@ fn named(database: &Plimsoll, text: &str) -> Result<ThunkId, CallError> {
 
 /// The thunk of this name, and its encoding of arguments in JSON.
 pub(crate) fn encode(database: &Plimsoll, thunk: &str, arguments: &str) -> Result<(ThunkId, Value), CallError> {
-    let (registry, thunk) = (database.registry(), named(database, thunk)?);
+    let thunk = named(database, thunk)?;
+    arguments_of(&database.registry(), &thunk, arguments).map(|arguments| (thunk, arguments))
+}
+
+pub(crate) fn arguments_of(registry: &Registry, thunk: &ThunkId, arguments: &str) -> Result<Value, CallError> {
     let mut json = serde_json::Deserializer::from_str(arguments);
-    let arguments = registry.arguments_from(&thunk, &mut <dyn erased_serde::Deserializer>::erase(&mut json))?;
+    let arguments = registry.arguments_from(thunk, &mut <dyn erased_serde::Deserializer>::erase(&mut json))?;
     json.end().map_err(|error| CallError::Trailing(error.to_string()))?;
-    Ok((thunk, arguments))
+    Ok(arguments)
 }
 
 /// Runs a transaction by the name of its thunk. *Given* its arguments in JSON, as `serde_json`
@@ -133,7 +142,7 @@ pub(crate) async fn answer(
 
 pub(crate) fn output_of(registry: &Registry, thunk: &ThunkId, output: &Value) -> Result<Json, String> {
     let mut text = Vec::new();
-    let mut writer = serde_json::Serializer::new(&mut text);
+    let mut writer = serde_json::Serializer::with_formatter(&mut text, Exact::default());
     let written = registry.output_into(thunk, output, &mut <dyn erased_serde::Serializer>::erase(&mut writer));
     written.map_err(|error| error.to_string())?;
     serde_json::from_slice(&text).map_err(|error| error.to_string())
@@ -143,7 +152,7 @@ pub(crate) fn output_of(registry: &Registry, thunk: &ThunkId, output: &Value) ->
 pub(crate) async fn thunks(Allowed(database): Allowed) -> axum::Json<Json> {
     let registry = database.registry();
     let thunks = registry.ids().map(|thunk| format!("{}@{}", thunk.name, thunk.version));
-    axum::Json(json!({ "thunks": thunks.collect::<Vec<_>>() }))
+    axum::Json(json!({ "thunks": thunks.collect::<Vec<_>>(), "queries": Vec::from_iter(registry.queries()) }))
 }
 
 /// `POST /v1/ids`: an id for a transaction, to be sent with it as `Idempotency-Key`.

@@ -1,14 +1,14 @@
-//! Keys and values: one of them as it is, many in JSON.
+//! Single keys, with their values as they are.
 
 use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::header::{CONTENT_TYPE, ETAG};
+use axum::http::header::{CONTENT_RANGE, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::{Query, Scan};
+use plimsoll::protocol::Query;
 use plimsoll::runtime::Rows;
 use plimsoll::thunk::{Delete, Gave, Operation, Operator, Put};
 use plimsoll_core::internal::plain_at;
@@ -17,16 +17,10 @@ use serde_json::{Value as Json, json};
 
 use crate::access::Allowed;
 use crate::conditions::{Conditions, etag};
-use crate::flight::{COUNTED_FROM, Need};
-use crate::limits::PAGE_BYTES;
-use crate::parameters::{AT, Form, Parameters, Segment, Span, TIMESTAMP, identity, read_mode};
+use crate::parameters::{AT, Form, Parameters, Segment, TIMESTAMP, identity, read_mode};
 use crate::problem::Problem;
 use crate::typed::Typed;
 use crate::{Door, shown};
-
-/// Entries of one answer, unless the request says otherwise, and at most.
-const LIMIT: usize = 100;
-const LIMIT_MAX: usize = 10_000;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,28 +33,6 @@ pub(crate) struct Get {
     number: bool,
     /// The key is one of this table, and the row is shown with its types.
     table: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ScanParameters {
-    #[serde(default)]
-    mode: Option<String>,
-    #[serde(default)]
-    hex: bool,
-    #[serde(default)]
-    number: bool,
-    /// Only the rows of this table, with their types.
-    table: Option<String>,
-    prefix: Option<String>,
-    from: Option<String>,
-    to: Option<String>,
-    /// The `next` of the answer before.
-    after: Option<String>,
-    limit: Option<usize>,
-    /// From the last key to the first.
-    #[serde(default)]
-    reverse: bool,
 }
 
 /// The key in a path. The empty key needs `hex`, because an unset variable is the likelier cause.
@@ -129,6 +101,11 @@ pub(crate) async fn put(
     body: Bytes,
 ) -> Result<Response, Problem> {
     let key = key_in_path(form, &key)?;
+    if headers.contains_key(CONTENT_RANGE) {
+        return Err(Problem::bad(
+            "a value is written whole, so `Content-Range` is not supported",
+        ));
+    }
     let value = match form.number {
         true => {
             let number = str::from_utf8(&body).ok().and_then(|text| text.trim().parse().ok());
@@ -177,74 +154,4 @@ pub(crate) async fn delete(
     };
     json["removed"] = json!(is_removed);
     Ok(axum::Json(json))
-}
-
-/// `GET /v1/scan`: entries in the order of keys, page by page at one snapshot.
-pub(crate) async fn scan(
-    State(door): State<Arc<Door>>,
-    Allowed(database): Allowed,
-    Parameters(parameters): Parameters<ScanParameters>,
-) -> Result<Response, Problem> {
-    let ScanParameters {
-        mode: how,
-        hex,
-        number,
-        table,
-        prefix,
-        from,
-        to,
-        after,
-        limit,
-        reverse,
-    } = parameters;
-    let form = Form { hex, number };
-    let limit = limit.unwrap_or(LIMIT);
-    if !(1..=LIMIT_MAX).contains(&limit) {
-        return Err(Problem::bad(format!("`limit` must be from 1 to {LIMIT_MAX}")));
-    }
-    let mut typed = match table {
-        Some(_) => Some(Typed::of(&database).await),
-        None => None,
-    };
-    let span = Span {
-        table,
-        prefix,
-        from,
-        to,
-    };
-    let mut scan = match reverse {
-        false => Scan::forward(span.range(form)?, limit),
-        true => Scan::backward(span.range(form)?, limit),
-    };
-    if let Some(last) = after {
-        let last = Form { hex: true, ..form }.key(&last)?;
-        scan.range = scan.range.beyond(&last, scan.direction);
-    }
-    let snapshot = database.snapshot(read_mode(how.as_deref())?).await?;
-    let held = door.flight.begin();
-    let (mut found, mut count, mut next) = (snapshot.scan(scan), 0, None);
-    let mut page = format!(r#"{{"at":"{}","entries":["#, snapshot.at()).into_bytes();
-    while next.is_none()
-        && let Some((key, versioned)) = found.next().await?
-    {
-        let mut entry = match &mut typed {
-            Some(typed) => typed.row(&key, Some(&versioned.value)),
-            None => json!({ "key": key, "value": form.json(&key, &versioned.value) }),
-        };
-        entry["timestamp"] = json!(versioned.timestamp.to_string());
-        page.extend((count > 0).then_some(b','));
-        serde_json::to_writer(&mut page, &entry).expect("a vector takes everything");
-        count += 1;
-        // When memory is short, a page ends early. Only its first entry cannot be left for later.
-        let has_room = match count {
-            _ if page.len() < COUNTED_FROM => true,
-            1 => held.charge(page.len(), Need::Required).map(|()| true)?,
-            _ => held
-                .charge(page.len().next_multiple_of(COUNTED_FROM), Need::Optional)
-                .is_ok(),
-        };
-        next = (count == limit || page.len() >= PAGE_BYTES || !has_room).then(|| Value::new(key.as_bytes()).hex());
-    }
-    page.extend(format!(r#"],"next":{}}}"#, json!(next)).bytes());
-    Ok(([(CONTENT_TYPE, "application/json")], page).into_response())
 }

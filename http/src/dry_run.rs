@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use plimsoll::runtime::DryRun;
+use plimsoll_core::internal::reads::detail_of;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -71,6 +72,9 @@ fn respond<O>(door: &Door, run: DryRun<O>, show: impl FnOnce(&O) -> Result<Json,
     match run.outcome.as_ref().map_err(ToString::to_string).and_then(show) {
         Ok(output) => json["output"] = output,
         Err(reason) => json["reason"] = json!(reason),
+    }
+    if let Some(detail) = run.outcome.as_ref().err().and_then(detail_of) {
+        json["detail"] = json!(detail);
     }
     let body = json.to_string();
     door.flight.check(body.len())?;

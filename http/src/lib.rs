@@ -27,6 +27,7 @@ mod conditions;
 mod connections;
 mod data;
 mod dry_run;
+mod exact;
 mod flight;
 mod health;
 mod jobs;
@@ -39,6 +40,8 @@ mod overload;
 mod overview;
 mod parameters;
 mod problem;
+mod query;
+mod scan;
 mod schema;
 mod server;
 pub mod shown;
@@ -70,6 +73,7 @@ use metrics::Requests;
 use origin::Origins;
 pub use origin::{InvalidOrigin, Origin};
 use problem::Problem;
+pub use query::query;
 
 /// What every request needs.
 struct Door {
@@ -171,7 +175,9 @@ fn routes(api: Api, access: Access) -> Router {
         .route("/v1/dry-run/txn", post(dry_run::operations))
         .route("/v1/kv/", get(data::get))
         .route("/v1/kv/{*key}", get(data::get))
-        .route("/v1/scan", get(data::scan))
+        .route("/v1/scan", get(scan::scan))
+        .route("/v1/query/{name}", get(query::answer))
+        .route("/v1/live/{name}", get(query::live))
         .route("/v1/openapi.json", get(openapi::openapi))
         .route("/v1/thunks", get(call::thunks))
         .route("/v1/transactions/{id}", get(call::status))

@@ -3,6 +3,8 @@
 
 use erased_serde::Deserializer;
 use plimsoll::thunk::{Guarded, Level, Refuse, Registry, Reserve, Resolve, Thunk, Wrapped};
+use plimsoll::transaction::ThunkId;
+use plimsoll_core::internal::reads::query_id;
 use serde_json::{Value as Json, json};
 
 use crate::access::Allowed;
@@ -32,21 +34,7 @@ fn description(registry: &Registry) -> Json {
     description["info"]["version"] = json!(env!("CARGO_PKG_VERSION"));
     for thunk in registry.ids().filter(|thunk| !INNER.contains(&&*thunk.name)) {
         let name = format!("{}@{}", thunk.name, thunk.version);
-        // Names of components have no `@`.
-        let prefix = |part| format!("{}.v{}.{part}", thunk.name, thunk.version);
-        let (arguments, named) = Schemas::of(&prefix(""), |reader| {
-            registry
-                .arguments_from(thunk, &mut <dyn Deserializer>::erase(reader))
-                .is_ok()
-        });
-        let (output, more) = Schemas::of(&prefix("output."), |reader| {
-            registry
-                .output_from(thunk, &mut <dyn Deserializer>::erase(reader))
-                .is_ok()
-        });
-        for (name, schema) in named.into_iter().chain(more) {
-            description["components"]["schemas"][name] = schema;
-        }
+        let [arguments, output] = types_of(registry, thunk, &mut description);
         let committed = json!({
             "allOf": [
                 { "$ref": "#/components/schemas/Committed" },
@@ -82,7 +70,51 @@ fn description(registry: &Registry) -> Json {
             },
         });
     }
+    for name in registry.queries() {
+        let [arguments, output] = types_of(registry, &query_id(name), &mut description);
+        let args = json!({ "name": "args", "in": "query", "content": { "application/json": { "schema": arguments } } });
+        let properties = json!({ "at": { "type": "string" }, "output": output });
+        let answered =
+            json!({ "schema": { "type": "object", "properties": properties, "required": ["at", "output"] } });
+        let mode = json!({ "$ref": "#/components/parameters/mode" });
+        for (path, parameters, media, summary) in [
+            ("query", json!([args, mode]), "application/json", "The result"),
+            ("live", json!([args]), "text/event-stream", "Each new result"),
+        ] {
+            description["paths"][format!("/v1/{path}/{name}")] = json!({
+                "get": {
+                    "operationId": format!("{path}.{name}"),
+                    "summary": format!("{summary} of {name}"),
+                    "parameters": parameters,
+                    "responses": {
+                        "200": { "description": summary, "content": { media: answered } },
+                        "default": { "$ref": "#/components/responses/problem" },
+                    },
+                },
+            });
+        }
+    }
     description
+}
+
+/// The schemas of the arguments and the output. The types that they name go into `description`.
+fn types_of(registry: &Registry, thunk: &ThunkId, description: &mut Json) -> [Json; 2] {
+    // Names of components have no `@`.
+    let prefix = |part| format!("{}.v{}.{part}", thunk.name, thunk.version);
+    let (arguments, named) = Schemas::of(&prefix(""), |reader| {
+        registry
+            .arguments_from(thunk, &mut <dyn Deserializer>::erase(reader))
+            .is_ok()
+    });
+    let (output, more) = Schemas::of(&prefix("output."), |reader| {
+        registry
+            .output_from(thunk, &mut <dyn Deserializer>::erase(reader))
+            .is_ok()
+    });
+    for (name, schema) in named.into_iter().chain(more) {
+        description["components"]["schemas"][name] = schema;
+    }
+    [arguments, output]
 }
 
 #[cfg(test)]

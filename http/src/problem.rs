@@ -5,7 +5,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use plimsoll::executor::SnapshotError;
 use plimsoll::protocol::Refusal;
-use plimsoll::runtime::{DryRunError, ReadError, ResolveError, SubmitError, WatchError};
+use plimsoll::runtime::{DryRunError, QueryError, ReadError, ResolveError, SubmitError, WatchError};
 use plimsoll::thunk::FormatError;
 use serde_json::{Value as Json, json};
 
@@ -106,6 +106,22 @@ impl From<DryRunError> for Problem {
             DryRunError::Invalid(_) | DryRunError::Arguments(_) => Self::bad(error),
             DryRunError::NotRegistered(_) => Self::new(StatusCode::NOT_FOUND, error),
             _ => Self::new(StatusCode::INTERNAL_SERVER_ERROR, error),
+        }
+    }
+}
+
+impl From<QueryError> for Problem {
+    fn from(error: QueryError) -> Self {
+        let status = match error {
+            QueryError::NotRun(error) => return error.into(),
+            QueryError::Aborted { .. } => StatusCode::CONFLICT,
+            QueryError::NotRegistered(_) => StatusCode::NOT_FOUND,
+            QueryError::TooManyLive => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self {
+            status,
+            json: shown::not_queried(&error),
         }
     }
 }

@@ -195,12 +195,12 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         deserialize_i16 visit_i16 1, { "type": "integer", "minimum": (i16::MIN), "maximum": (i16::MAX) };
         deserialize_i32 visit_i32 1, { "type": "integer", "minimum": (i32::MIN), "maximum": (i32::MAX) };
         deserialize_i64 visit_i64 1, { "type": "integer" };
-        deserialize_i128 visit_i128 1, { "type": "integer" };
+        deserialize_i128 visit_i128 1, { "type": ["integer", "string"] };
         deserialize_u8 visit_u8 1, { "type": "integer", "minimum": 0, "maximum": (u8::MAX) };
         deserialize_u16 visit_u16 1, { "type": "integer", "minimum": 0, "maximum": (u16::MAX) };
         deserialize_u32 visit_u32 1, { "type": "integer", "minimum": 0, "maximum": (u32::MAX) };
         deserialize_u64 visit_u64 1, { "type": "integer", "minimum": 0 };
-        deserialize_u128 visit_u128 1, { "type": "integer", "minimum": 0 };
+        deserialize_u128 visit_u128 1, { "type": ["integer", "string"], "minimum": 0 };
         deserialize_f32 visit_f32 1.0, { "type": "number" };
         deserialize_f64 visit_f64 1.0, { "type": "number" };
         deserialize_char visit_char 'a', { "type": "string", "minLength": 1, "maxLength": 1 };

@@ -7,10 +7,11 @@ use plimsoll::executor::{Known, Status};
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::net::Validity;
 use plimsoll::protocol::node::{Rest, Standing as State};
-use plimsoll::runtime::{Distant, Health, ReplicaStatus, SubmitError, Trace};
+use plimsoll::runtime::{Distant, Health, QueryError, ReplicaStatus, SubmitError, Trace};
 use plimsoll::thunk::{RESERVED_PREFIX, Resolution};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Outcome, ThunkId};
+use plimsoll::transaction::{Abort, Outcome, ThunkId};
+use plimsoll_core::internal::reads::detail_of;
 use serde_json::{Value, json};
 
 /// A clock that is further off than this is named, in milliseconds.
@@ -33,6 +34,23 @@ pub fn committed(id: TransactionId, timestamp: Timestamp) -> Value {
     json!({ "outcome": "committed", "id": id.to_string(), "timestamp": timestamp.to_string() })
 }
 
+/// Adds an abort, with the variant and fields of a typed refusal.
+fn aborted(abort: &Abort, mut json: Value) -> Value {
+    (json["outcome"], json["reason"]) = (json!("aborted"), json!(abort.to_string()));
+    if let Some(detail) = detail_of(abort) {
+        json["detail"] = json!(detail);
+    }
+    json
+}
+
+/// A query that has no output, and why.
+pub fn not_queried(error: &QueryError) -> Value {
+    match error {
+        QueryError::Aborted { at, abort, .. } => aborted(abort, json!({ "at": at.to_string() })),
+        other => json!({ "outcome": "refused", "reason": other.to_string() }),
+    }
+}
+
 /// A transaction that has no output, and why.
 pub fn not_answered(error: &SubmitError) -> Value {
     match error {
@@ -40,9 +58,10 @@ pub fn not_answered(error: &SubmitError) -> Value {
         SubmitError::Aborted { id, abort, .. } if error.may_have_happened() => json!({
             "outcome": "unknown", "id": id.to_string(), "expired": true, "reason": abort.to_string(),
         }),
-        SubmitError::Aborted { id, timestamp, abort } => json!({
-            "outcome": "aborted", "id": id.to_string(), "timestamp": timestamp.to_string(), "reason": abort.to_string(),
-        }),
+        SubmitError::Aborted { id, timestamp, abort } => aborted(
+            abort,
+            json!({ "id": id.to_string(), "timestamp": timestamp.to_string() }),
+        ),
         SubmitError::Unknown { id, why } => json!({
             "outcome": "unknown", "id": id.to_string(), "reason": why.to_string(),
         }),
@@ -64,9 +83,7 @@ pub fn resolution(resolution: &Resolution) -> Value {
             "timestamp": effective.to_string(),
             "output": output.as_ref().map(|output| json!({ "hex": output.hex() })),
         }),
-        Resolution::Aborted { effective, abort } => {
-            json!({ "outcome": "aborted", "timestamp": effective.to_string(), "reason": abort.to_string() })
-        }
+        Resolution::Aborted { effective, abort } => aborted(abort, json!({ "timestamp": effective.to_string() })),
         Resolution::Cancelled { effective, by } => {
             json!({ "outcome": "cancelled", "timestamp": effective.to_string(), "by": by.to_string() })
         }

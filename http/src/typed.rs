@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use plimsoll::Plimsoll;
 use plimsoll::codec::{Datum, decode_value};
-use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{Query, ReadMode, Scan};
+use plimsoll::key::{Key, Value};
+use plimsoll::protocol::{Query, ReadMode, Refusal, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::table::catalog::TABLES;
 use plimsoll::table::{KeyType, name_in, range_of};
 use plimsoll_core::internal::annex_at;
 use serde_json::{Value as Json, json};
+
+use crate::exact;
 
 /// Shows rows. It learns the key type of each table from the catalog and from the rows that it sees,
 /// for deletions and for rows that do not describe themselves.
@@ -55,6 +57,25 @@ impl Typed {
         json
     }
 
+    /// The type of the keys of a table or index, by its first row or else by the catalog.
+    pub(crate) async fn key_type(
+        &mut self,
+        (database, mode): (&Plimsoll, ReadMode),
+        table: &str,
+    ) -> Result<Option<KeyType<'_>>, ReadError> {
+        let first = match database
+            .read(mode, Query::scan(Scan::forward(range_of(table), 1)))
+            .await
+        {
+            Err(ReadError::Refused(Refusal::OutOfScope { .. })) if self.0.contains_key(table) => Vec::new(),
+            first => first?.answer.ranges,
+        };
+        for (key, found) in first.iter().flatten() {
+            self.row(key, Some(&found.value));
+        }
+        Ok(self.0.get(table).map(|described| KeyType(described)))
+    }
+
     /// The stored key for a key of `table` in JSON. A text needs no quotes. The inner error says why
     /// there is no such key.
     ///
@@ -67,26 +88,21 @@ impl Typed {
         table: &str,
         text: &str,
     ) -> Result<Result<Key, String>, ReadError> {
-        let all: KeyRange = range_of(table);
-        let first = database
-            .read(ReadMode::Strict, Query::scan(Scan::forward(all.clone(), 1)))
-            .await?;
-        for (key, found) in first.answer.ranges.iter().flatten() {
-            self.row(key, Some(&found.value));
-        }
-        let Some(key_type) = self.0.get(table).map(|described| KeyType(described)) else {
-            return Ok(Err(format!(
-                "the type of the keys of table {table:?} is not known; see `plimsoll tables`"
-            )));
+        let all = range_of(table);
+        let Some(key_type) = self.key_type((database, ReadMode::Strict), table).await? else {
+            return Ok(Err(unknown_keys(table)));
         };
         let encoded = |datum: Datum| {
             let mut bytes = all.start().as_bytes().to_vec();
             key_type.encode(&datum, &mut bytes).map(|()| Key::new(bytes))
         };
-        let key = serde_json::from_str(text)
-            .ok()
+        let key = exact::key(text)
             .and_then(encoded)
             .or_else(|| encoded(Datum::Text(text.to_owned())));
         Ok(key.ok_or_else(|| format!("{text:?} is not a key of type {key_type}; write several parts as a JSON list")))
     }
+}
+
+pub(crate) fn unknown_keys(table: &str) -> String {
+    format!("the type of the keys of table {table:?} is not known; see `plimsoll tables`")
 }

@@ -10,6 +10,7 @@ use axum::response::Sse;
 use axum::response::sse::Event;
 use futures_util::future::ready;
 use futures_util::stream::{Stream, StreamExt, once, unfold};
+use plimsoll::protocol::ReadMode;
 use plimsoll::runtime::{Batch, Watch};
 use plimsoll::time::Timestamp;
 use serde::Deserialize;
@@ -25,7 +26,7 @@ use crate::typed::Typed;
 
 /// How often an event says how far the watch has come while nothing changes. It also keeps the
 /// connection open. Replicas keep changes for half a minute, so a client that is cut off has time.
-const PLACE_EVERY: Duration = Duration::from_secs(5);
+pub(crate) const PLACE_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -70,7 +71,7 @@ pub(crate) async fn watch(
         after,
     } = parameters;
     let form = Form { hex, number };
-    let typed = match table {
+    let mut typed = match table {
         Some(_) => Some(Typed::of(&database).await),
         None => None,
     };
@@ -81,7 +82,8 @@ pub(crate) async fn watch(
             from,
             to,
         }
-        .range(form)?,
+        .range(form, (&database, ReadMode::Strict), typed.as_mut())
+        .await?,
     );
     let seen = headers.get(LAST_EVENT_ID).and_then(|id| id.to_str().ok());
     if let Some(after) = seen.or(after.as_deref()) {
@@ -131,7 +133,7 @@ async fn next(
 }
 
 /// The last event of a watch that cannot continue.
-fn end(problem: &Problem) -> Event {
+pub(crate) fn end(problem: &Problem) -> Event {
     let data = json!({ "status": problem.status.as_u16(), "reason": problem.reason() });
     Event::default().event("end").data(data.to_string())
 }

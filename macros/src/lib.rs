@@ -19,6 +19,13 @@ pub fn thunk(attribute: TokenStream, item: TokenStream) -> TokenStream {
     expanded.unwrap_or_else(|error| error.into_compile_error()).into()
 }
 
+/// Makes a query of a function. See `plimsoll::prelude::query`.
+#[proc_macro_attribute]
+pub fn query(attribute: TokenStream, item: TokenStream) -> TokenStream {
+    let expanded = thunk::expand_query(attribute.into(), item.into());
+    expanded.unwrap_or_else(|error| error.into_compile_error()).into()
+}
+
 /// Makes a key of a struct or an enum. See `plimsoll::table::TableKey`.
 #[proc_macro_derive(TableKey)]
 pub fn table_key(item: TokenStream) -> TokenStream {

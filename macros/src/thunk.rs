@@ -12,7 +12,25 @@ use crate::keys::{Declared, How, Touched, What};
 
 /// Expands the attribute. An error says what is wrong, and points to its place in the source.
 pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<TokenStream> {
-    let Declared { name, version, touched } = syn::parse2(attribute)?;
+    expand_as(false, syn::parse2(attribute)?, item)
+}
+
+/// The same for `#[query]`.
+pub(crate) fn expand_query(attribute: TokenStream, item: TokenStream) -> syn::Result<TokenStream> {
+    match syn::parse2::<Declared>(attribute.clone()) {
+        Ok(declared) if declared.version.is_none() && declared.touched.is_empty() => expand_as(true, declared, item),
+        _ => Err(Error::new(
+            attribute.span(),
+            "the only option of a query is `name = \"..\"`",
+        )),
+    }
+}
+
+fn expand_as(
+    is_query: bool,
+    Declared { name, version, touched }: Declared,
+    item: TokenStream,
+) -> syn::Result<TokenStream> {
     let function: ItemFn = syn::parse2(item)?;
     check(&function.sig)?;
     let ItemFn { attrs, vis, sig, block } = function;
@@ -43,7 +61,25 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
         .partition(|attribute| attribute.path().is_ident("doc"));
     // The body's own braces would be a needless block inside the function that is written here.
     let statements = &block.stmts;
-    let made = format!("The transaction [`{kind}`] with these arguments.");
+    let (role, method, word) = if is_query {
+        (quote!(QueryFn), quote!(run), "query")
+    } else {
+        (quote!(Thunk), quote!(evaluate), "transaction")
+    };
+    let of_thunk = (!is_query).then(|| {
+        quote! {
+            const VERSION: u32 = #version;
+            const FINDS_KEYS: bool = #finds_keys;
+            const BODY_HASH: ::core::option::Option<u64> = ::core::option::Option::Some(#hash);
+
+            #[allow(unused_variables, clippy::clone_on_copy)]
+            fn footprint(&self) -> ::plimsoll::transaction::Footprint {
+                #(#bindings)*
+                ::plimsoll::transaction::Footprint::new() #(#footprint)*
+            }
+        }
+    });
+    let made = format!("The {word} [`{kind}`] with these arguments.");
     Ok(quote! {
         #(#docs)*
         #[derive(Clone, Debug, ::plimsoll::macros::Serialize, ::plimsoll::macros::Deserialize)]
@@ -53,21 +89,13 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
             #(#fields,)*
         }
 
-        impl ::plimsoll::thunk::Thunk for #kind {
+        impl ::plimsoll::thunk::#role for #kind {
             const NAME: &'static str = #name;
-            const VERSION: u32 = #version;
-            const FINDS_KEYS: bool = #finds_keys;
-            const BODY_HASH: ::core::option::Option<u64> = ::core::option::Option::Some(#hash);
             type Output = #output;
-
-            #[allow(unused_variables, clippy::clone_on_copy)]
-            fn footprint(&self) -> ::plimsoll::transaction::Footprint {
-                #(#bindings)*
-                ::plimsoll::transaction::Footprint::new() #(#footprint)*
-            }
+            #of_thunk
 
             #[allow(clippy::clone_on_copy)]
-            fn evaluate(&self, evaluation: &mut ::plimsoll::thunk::Evaluation<'_>)
+            fn #method(&self, evaluation: &mut ::plimsoll::thunk::Evaluation<'_>)
                 -> ::core::result::Result<Self::Output, ::plimsoll::transaction::Abort>
             {
                 #(#others)*

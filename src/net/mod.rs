@@ -63,6 +63,7 @@ pub use requests::{AnswerBytes, ClientConnection, RequestError};
 pub use serial::Serial;
 pub(crate) use service::Later;
 pub use service::Service;
+pub(crate) use tls::Speaks;
 pub use validity::Validity;
 
 /// The earlier name of [`EndpointError`].

@@ -13,6 +13,7 @@ use super::frames::{Frames, refuse_datagrams};
 use super::name::Caller;
 use super::places::Work;
 use super::requests::{self, AnswerBytes, Duty};
+use super::tls::Speaks;
 use crate::id::NodeId;
 use crate::protocol::message::Message;
 
@@ -29,7 +30,7 @@ pub(crate) type Handler = Box<dyn Fn(Batch) -> Vec<Later> + Send + Sync>;
 #[derive(Clone)]
 pub struct Service {
     inbox: Arc<dyn Fn(NodeId, Vec<Message>) -> bool + Send + Sync>,
-    handlers: Arc<dyn Fn(Caller, bool) -> Handler + Send + Sync>,
+    handlers: Arc<dyn Fn(Caller, Speaks) -> Handler + Send + Sync>,
 }
 
 impl Service {
@@ -84,7 +85,7 @@ impl Service {
     /// the annex of a row.
     pub(crate) fn for_batches(
         inbox: impl Fn(NodeId, Vec<Message>) -> bool + Send + Sync + 'static,
-        connect: impl Fn(Caller, bool) -> Handler + Send + Sync + 'static,
+        connect: impl Fn(Caller, Speaks) -> Handler + Send + Sync + 'static,
     ) -> Self {
         Self {
             inbox: Arc::new(inbox),
@@ -97,8 +98,8 @@ impl Service {
     }
 
     /// Makes the handler of a connection that has just begun.
-    pub(super) fn handler(&self, caller: Caller, reads_annex: bool) -> Handler {
-        (self.handlers)(caller, reads_annex)
+    pub(super) fn handler(&self, caller: Caller, speaks: Speaks) -> Handler {
+        (self.handlers)(caller, speaks)
     }
 }
 

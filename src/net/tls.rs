@@ -27,15 +27,29 @@ use crate::id::NodeId;
 /// talk to the next.
 pub(super) const PROTOCOL: &[u8] = b"plimsoll/3";
 
-/// The same protocol between ends that can read the annex of a row. It is preferred.
+/// The same protocol between ends that can read the annex of a row.
 const WITH_ANNEX: &[u8] = b"plimsoll/3+annex";
 
-/// Whether the other end of a connection can read the annex of a row.
-pub(super) fn reads_annex(connection: &quinn::Connection) -> bool {
+/// The same between ends that also know the refusals of 0.3.0. It is preferred.
+const WITH_DETAILS: &[u8] = b"plimsoll/3+details";
+
+/// What the other end of a connection can read. Each includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Speaks {
+    Plainly,
+    Annexes,
+    Details,
+}
+
+pub(super) fn speaks(connection: &quinn::Connection) -> Speaks {
     let agreed = connection
         .handshake_data()
         .and_then(|data| data.downcast::<quinn::crypto::rustls::HandshakeData>().ok());
-    agreed.is_some_and(|agreed| agreed.protocol.as_deref() == Some(WITH_ANNEX))
+    match agreed.and_then(|agreed| agreed.protocol).as_deref() {
+        Some(WITH_DETAILS) => Speaks::Details,
+        Some(WITH_ANNEX) => Speaks::Annexes,
+        _ => Speaks::Plainly,
+    }
 }
 
 /// The configuration with which a node accepts connections. It never changes, because each
@@ -47,7 +61,7 @@ pub(super) fn accepting(tended: &Arc<Tended>) -> Result<QuicServerConfig, String
         .map_err(|error| error.to_string())?
         .with_client_cert_verifier(Arc::new(CallerVerifier(Arc::clone(tended))))
         .with_cert_resolver(Arc::new(Shown(Arc::clone(tended))));
-    config.alpn_protocols = vec![WITH_ANNEX.to_vec(), PROTOCOL.to_vec()];
+    config.alpn_protocols = vec![WITH_DETAILS.to_vec(), WITH_ANNEX.to_vec(), PROTOCOL.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     QuicServerConfig::try_from(config).map_err(|error| error.to_string())
@@ -100,7 +114,7 @@ pub(super) fn calling(tended: &Arc<Tended>, node: NodeId, verdict: &Arc<Verdict>
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(Shown(Arc::clone(tended))));
-    config.alpn_protocols = vec![WITH_ANNEX.to_vec(), PROTOCOL.to_vec()];
+    config.alpn_protocols = vec![WITH_DETAILS.to_vec(), WITH_ANNEX.to_vec(), PROTOCOL.to_vec()];
     config.resumption = rustls::client::Resumption::disabled();
     QuicClientConfig::try_from(config).map_err(|error| error.to_string())
 }

@@ -3,7 +3,8 @@
 //!
 //! Each replica has six threads. One steps the [`Driver`](crate::driver::Driver) and wakes it in
 //! time, one writes the log, one evaluates, one flushes, one reads and serves snapshots, and one
-//! makes dry runs. Further threads help to evaluate what takes long. The threads talk through
+//! makes dry runs. Further threads run query functions, and help to evaluate what takes long.
+//! The threads talk through
 //! channels and decide nothing: they carry out what the machines want. A thread that panics stops
 //! its replica: the other replicas get no more frames from it, and its callers get an error.
 //!
@@ -33,10 +34,12 @@ pub use handle::catalog::{IndexCheck, TableError};
 pub use handle::database::{Committed, Plimsoll, Rows};
 pub use handle::dry_run::DryRun;
 pub use handle::error::{
-    ChangeMembersError, DryRunError, ReadError, ResolveError, StagedError, SubmitError, Unavailable, Uncertain,
-    WatchError,
+    ChangeMembersError, DryRunError, QueryError, ReadError, ResolveError, StagedError, SubmitError, Unavailable,
+    Uncertain, WatchError,
 };
+pub use handle::live::Live;
 pub use handle::plan::DeployPlan;
+pub use handle::query::Answered;
 #[doc(hidden)]
 pub use handle::report::{BuildStatus, NodeReport};
 pub use handle::snapshot::{Entries, Snapshot, TableRows};

@@ -5,9 +5,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use plimsoll::client;
+use plimsoll::driver::{Policy, Worker};
+use plimsoll::executor::Journal;
+use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
 use plimsoll::protocol::{Batch, Evaluated};
+use plimsoll::replica::{MemoryState, Notes};
+use plimsoll::store::disk::{Disk, SimulatedDisk};
 use plimsoll::thunk::{Delete, Put, Registry, ThunkList};
+use plimsoll::time::Hlc;
 use proptest::prelude::*;
 
 use crate::pipeline::{COSTLY, Replica, evaluate, worker};
@@ -188,6 +194,31 @@ fn the_worker_evaluates_again_only_what_has_read_a_changed_key() {
     assert_eq!(COUNTED.load(Ordering::Relaxed), 4);
     evaluate(&mut worker, &batch);
     assert_eq!(COUNTED.load(Ordering::Relaxed), 5);
+}
+
+/// Followers and a restart would take it for the result.
+#[test]
+fn a_speculation_is_not_journaled() {
+    let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new(1));
+    let notes = Notes::with_journal(Arc::clone(&disk), Hlc::ZERO, Some(1), Hlc::ZERO).unwrap();
+    let mut worker = Worker::noting(NodeId::new(1), MemoryState::new(registry()), Policy::default(), notes);
+    evaluate(&mut worker, &Arc::new(batch(&[&record(1, 1, &put(1, 1))], at_ms(2))));
+    let records = [10, 11].map(|ms| record(ms, ms, &take(0, false)));
+    let batch = Arc::new(batch(&records.each_ref(), at_ms(20)));
+    worker.pipeline().note_effort(COSTLY);
+    worker.pipeline().push(Arc::clone(&batch));
+    assert!(worker.helper().step() && worker.helper().step());
+    let settled = evaluate(&mut worker, &batch)
+        .settlements
+        .into_iter()
+        .map(|settled| settled.outcome);
+    let journaled = Journal::read(&*disk, at_ms(2))
+        .unwrap()
+        .into_iter()
+        .map(|(_, result)| Journal::effects_of(&result).unwrap().outcome);
+    let outcomes = Vec::from_iter(journaled);
+    assert_eq!(outcomes, Vec::from_iter(settled));
+    assert_ne!(outcomes[0], outcomes[1], "there is only one entry to take");
 }
 
 /// Lets a helper speculate [`held`] behind a put, and then has the worker evaluate both. `meanwhile`

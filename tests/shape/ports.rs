@@ -15,7 +15,7 @@ pub(crate) fn reserve() -> SocketAddr {
     let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     // Binding would not do as a check: a child that is being spawned holds copies of all sockets.
     let is_silent = |address: &SocketAddr| TcpStream::connect(address).is_err();
-    let (unused, guards) = &mut *RESERVED.lock().unwrap();
+    let (unused, guards) = &mut *RESERVED.lock().expect("no test fails while it holds this");
     loop {
         if let Some(address) = unused.map(at).find(is_silent) {
             return address;

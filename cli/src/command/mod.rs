@@ -16,6 +16,7 @@ pub(crate) mod init;
 pub(crate) mod jobs;
 pub(crate) mod man;
 pub(crate) mod members;
+pub(crate) mod query;
 pub(crate) mod read;
 pub(crate) mod rebuild;
 pub(crate) mod recover;

@@ -4,6 +4,8 @@
 //! that says what to do.
 
 pub mod failover;
+pub(crate) mod interest;
+pub(crate) mod live;
 pub mod staged;
 
 use crate::codec::{self, DecodeError, EncodeError};

@@ -26,6 +26,12 @@ pub trait Caller {
     fn share(&self) -> Option<&Arc<ClientShare>> {
         None
     }
+
+    /// Removes the changes that this watch does not want. Returns whether to answer it now.
+    #[doc(hidden)]
+    fn sift(&self, found: &mut Changes) -> bool {
+        !found.changes.is_empty()
+    }
 }
 
 /// A call to a replica. Each call is answered once, unless the replica stops before.

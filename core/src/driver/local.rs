@@ -8,16 +8,23 @@
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use super::call::Page;
+use super::call::{Answer, Page};
 use super::published::Published;
+use super::share::ClientShare;
 use super::shared::Shared;
 use super::snapshot::Snapshot;
 use super::worker::Worker;
 use crate::executor::{Lease, Pager, SnapshotError};
 use crate::limits::{PAGE_BYTES_MAX, QUERY_PARTS_MAX};
+use crate::protocol::node::witness::Testimony;
 use crate::query::{Query, ReadMode};
 use crate::replica::ReplicaState;
+use crate::store::hurry::hurried;
+use crate::thunk::View;
 use crate::time::Hlc;
+
+/// Longer answers are left to the reader's thread.
+const SHORT_BYTES: usize = 16 << 10;
 
 /// Reads a replica of this process on the calling thread. Clones read the same replica.
 #[derive(Clone)]
@@ -33,6 +40,12 @@ trait AnyState: Send + Sync {
     /// snapshot cannot be read, or not at once.
     fn read_slice(&self, at: Hlc, query: &Query) -> Option<Page>;
 
+    /// Shows `read` an evaluated snapshot. Returns whether all of it could be read at once.
+    fn show(&self, at: Hlc, read: &mut dyn FnMut(&dyn View)) -> bool;
+
+    /// The whole answer to a query, if it is short and in memory.
+    fn answer(&self, at: Hlc, query: &Query, share: Option<&Arc<ClientShare>>) -> Option<Answer>;
+
     /// See [`Shared::lease`].
     fn lease(&self, at: Hlc) -> Option<Result<Vec<Lease>, SnapshotError>>;
 }
@@ -41,6 +54,19 @@ impl<S: ReplicaState> AnyState for Shared<S> {
     fn read_slice(&self, at: Hlc, query: &Query) -> Option<Page> {
         let mut pager = Pager::slice(at, PAGE_BYTES_MAX);
         Snapshot::at_once(self, at).read(query, &mut pager).ok()
+    }
+
+    fn show(&self, at: Hlc, read: &mut dyn FnMut(&dyn View)) -> bool {
+        let snapshot = Snapshot::at_once(self, at);
+        snapshot.for_function();
+        read(&snapshot);
+        snapshot.checked(()).is_ok()
+    }
+
+    fn answer(&self, at: Hlc, query: &Query, share: Option<&Arc<ClientShare>>) -> Option<Answer> {
+        let mut pager = Pager::slice(at, self.answers().room(share).min(SHORT_BYTES));
+        let page = hurried(|| Snapshot::at_once(self, at).read(query, &mut pager))?.ok()?;
+        (!pager.is_cut()).then(|| Answer::Rows(Ok(page), self.answers().hold(share, pager.taken())))
     }
 
     fn lease(&self, at: Hlc) -> Option<Result<Vec<Lease>, SnapshotError>> {
@@ -76,17 +102,38 @@ impl LocalReader {
     /// - The state is being changed for longer than a moment.
     /// - The mode is [`ReadMode::Strict`] or [`ReadMode::Bounded`], which only the node can answer.
     pub fn read(&self, mode: ReadMode, query: &Query) -> Option<Page> {
-        let evaluated = self.published.bound()?;
-        let (bound, at) = match mode {
-            ReadMode::Snapshot => (evaluated, evaluated),
-            ReadMode::After(timestamp) => (timestamp.hlc, evaluated),
-            ReadMode::At(at) => (at, at),
-            ReadMode::Strict | ReadMode::Bounded(_) => return None,
-        };
-        if bound > evaluated || query.parts() > QUERY_PARTS_MAX {
-            return None;
-        }
+        let at = self.snapshot(mode).filter(|_| query.parts() <= QUERY_PARTS_MAX)?;
         self.state.upgrade()?.read_slice(at, query)
+    }
+
+    fn snapshot(&self, mode: ReadMode) -> Option<Hlc> {
+        let evaluated = self.published.bound()?;
+        match mode {
+            ReadMode::Snapshot => Some(evaluated),
+            ReadMode::After(timestamp) => (timestamp.hlc <= evaluated).then_some(evaluated),
+            ReadMode::At(at) => (at <= evaluated).then_some(at),
+            ReadMode::Strict | ReadMode::Bounded(_) => None,
+        }
+    }
+
+    pub(crate) fn testimony(&self) -> Option<Testimony> {
+        self.published.bound().and(self.published.notice().testimony)
+    }
+
+    /// Runs a query function, in the same cases as a [read](Self::read).
+    pub(crate) fn run<T>(&self, mode: ReadMode, run: impl Fn(Hlc, &dyn View) -> Option<T>) -> Option<T> {
+        let (at, mut result) = (
+            self.snapshot(mode).filter(|_| self.published.notice().runs_queries)?,
+            None,
+        );
+        let is_whole = self.state.upgrade()?.show(at, &mut |view| result = run(at, view));
+        result.filter(|_| is_whole)
+    }
+
+    pub(crate) fn answer(&self, at: Hlc, query: &Query, share: Option<&Arc<ClientShare>>) -> Option<Answer> {
+        self.state
+            .upgrade()?
+            .answer(self.snapshot(ReadMode::At(at))?, query, share)
     }
 
     /// Keeps the snapshot at `at` until the leases are dropped: one for each group. Returns `None`

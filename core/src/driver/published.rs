@@ -6,19 +6,32 @@
 //! caller that was told of a commit sees a bound that covers the commit. Tests: here, and in
 //! `tests/permuted.rs`.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::sync::{AtomicU64, Ordering};
+use crate::protocol::node::witness::Testimony;
 use crate::time::Hlc;
 
 /// The bound up to which everything is evaluated, as the node knows it. It is 0 while the node does
 /// not serve.
 #[derive(Debug)]
-pub(super) struct Published(AtomicU64);
+pub(super) struct Published(AtomicU64, Mutex<Notice>);
+
+/// What else those in the process may rely on while there is a bound.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Notice {
+    pub(super) testimony: Option<Testimony>,
+    /// Whether the process runs the active build.
+    pub(super) runs_queries: bool,
+}
 
 impl Published {
     pub(super) fn new() -> Arc<Self> {
-        Arc::new(Self(AtomicU64::new(0)))
+        Arc::new(Self(AtomicU64::new(0), Mutex::default()))
+    }
+
+    pub(super) fn notice(&self) -> MutexGuard<'_, Notice> {
+        self.1.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The bound up to which the replica may be read now; `None` if it may not be read.
@@ -51,6 +64,10 @@ impl Publisher {
         if self.published.0.load(Ordering::Relaxed) != bound {
             self.published.0.store(bound, Ordering::Release);
         }
+    }
+
+    pub(super) fn post(&self, notice: Notice) {
+        *self.published.notice() = notice;
     }
 
     /// Ends the replica: it is never read again.

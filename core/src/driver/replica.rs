@@ -39,7 +39,7 @@ use super::latencies::Latencies;
 use super::log::Write;
 use super::observer::Observer;
 use super::policy::Policy;
-use super::published::Publisher;
+use super::published::{Notice, Publisher};
 use super::shape::Shape;
 use super::shared::GroupSizes;
 use super::traces::Traces;
@@ -51,6 +51,7 @@ use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{Host, HostEffects, HostInput, News, Restart};
 use crate::protocol::message::Message;
 use crate::protocol::node::Node;
+use crate::protocol::node::witness::Testimony;
 use crate::protocol::{self, SyncMark};
 use crate::replica::ReplicaState;
 use crate::store::versions::Flush;
@@ -345,10 +346,20 @@ impl<C: Caller> Driver<C> {
         // This happens before the effects are carried out. So a caller that is told of a commit
         // finds it in every snapshot that is read here.
         if !self.is_in_step() {
+            let runs_queries = !self.follows(self.node.id()) && !self.builds.applied.is_fenced;
+            self.callers.publisher.post(Notice {
+                testimony: self.testify(),
+                runs_queries,
+            });
             self.callers.publish(self.host.readable(&self.node), effects);
         }
         let answers = self.callers.listeners.answers(&self.node, now.monotonic).into_iter();
         effects.extend(answers.map(|(caller, answer)| Effect::Answer(caller, answer)));
+    }
+
+    fn testify(&self) -> Option<Testimony> {
+        let is_fit = self.host.layout().is_uniform() && !self.limits.vitals.turns_away;
+        is_fit.then(|| self.node.testify(self.nodes().map(|(_, node)| node)))?
     }
 
     /// Lets the log drop what no replica needs, if that is due.

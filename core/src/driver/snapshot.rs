@@ -85,6 +85,11 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         self.heeds_fence.set(is_of_data(query));
     }
 
+    /// The same for a query function, which ends at the first read that fails.
+    pub(super) fn for_function(&self) {
+        self.heeds_fence.set(true);
+    }
+
     fn state(&self, owner: &'a Shared<S>) -> Result<RwLockReadGuard<'a, S>, SnapshotError> {
         let state = (self.look)(owner)?;
         match state.executor().is_fenced && self.heeds_fence.get() {
@@ -148,6 +153,9 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
             let tried = self.shared.read().dry_run(transaction, self.at.hlc)?;
             return Ok(tried.ok());
         }
+        if registry.is_query(&transaction.thunk) {
+            self.for_function();
+        }
         let tried = registry.try_out(transaction, self.at, self);
         self.checked(tried.map(DryRun::from).ok())
     }
@@ -168,7 +176,9 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
 /// finds its keys, or it reads outcomes.
 pub(super) fn read_by_dry_run(transaction: &Transaction, registry: &Registry) -> Option<Query> {
     let Footprint { reads, ranges, writes } = &transaction.footprint;
-    let is_declared = !registry.finds_keys(&transaction.submitted_thunk()) && !Resolve::is(&transaction.thunk);
+    let is_declared = !registry.finds_keys(&transaction.submitted_thunk())
+        && !Resolve::is(&transaction.thunk)
+        && !registry.is_query(&transaction.thunk);
     is_declared.then(|| Query {
         keys: [&reads[..], writes].concat(),
         ranges: ranges
@@ -179,6 +189,10 @@ pub(super) fn read_by_dry_run(transaction: &Transaction, registry: &Registry) ->
 }
 
 impl<S: ReplicaState> View for Snapshot<'_, S> {
+    fn is_abandoned(&self) -> bool {
+        self.failure.get().is_some() && self.heeds_fence.get()
+    }
+
     fn has_groups(&self) -> bool {
         self.shared.has_groups()
     }

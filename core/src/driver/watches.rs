@@ -125,7 +125,7 @@ impl<C: Caller> Watches<C> {
 
     fn go_on(&mut self, state: &impl Watched, search: Search, since: Hlc, caller: C) -> Option<Course<C>> {
         let (query, was_under_way) = (search.query().clone(), search.is_under_way());
-        let sought = state.search(search);
+        let (bound, sought) = (state.bound(), state.search(search));
         let is_under_way = matches!(sought, Ok(Sought::Searching(_)));
         let searches = self.searches + usize::from(is_under_way) - usize::from(was_under_way);
         if is_under_way && !was_under_way && searches > CHANGES_WALKS_MAX {
@@ -138,9 +138,13 @@ impl<C: Caller> Watches<C> {
             // This also happens if the caller is gone: the next question can use what the search
             // finds.
             Ok(Sought::Searching(search)) => Some(Course::Later(caller, search)),
-            Ok(Sought::Found(changes)) => {
-                let passed_ms = state.bound().unix_millis().saturating_sub(since.unix_millis());
-                let is_due = !changes.changes.is_empty() || passed_ms >= TELL_AFTER_MS;
+            Ok(Sought::Found(mut changes)) => {
+                let passed_ms = bound.unix_millis().saturating_sub(since.unix_millis());
+                let has_more = !changes.changes.is_empty() && changes.upto < Place::after(Timestamp::last_at(bound));
+                let is_due = caller.sift(&mut changes) || has_more || passed_ms >= TELL_AFTER_MS;
+                if self.waiting.len() >= WATCHES_WAITING_MAX {
+                    self.waiting.retain(|other| !other.caller.is_gone());
+                }
                 if is_due || self.waiting.len() >= WATCHES_WAITING_MAX {
                     return Some(Course::Answer(caller, query.after, Ok(changes)));
                 }

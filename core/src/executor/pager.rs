@@ -11,6 +11,7 @@ use crate::groups::Values;
 use crate::key::{Key, KeyRange};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES, FRAME_BYTES_MAX, QUERY_PARTS_MAX, VALUE_BYTES_MAX};
 use crate::query::{PageEnd, Query, Scan};
+use crate::table::{walk::followed_into, writing::owner_of};
 use crate::thunk::{Portion, View};
 use crate::time::Hlc;
 use crate::transaction::Versioned;
@@ -38,6 +39,7 @@ pub(crate) struct Pager {
     /// No entry is taken that would exceed this, even if the page stays empty.
     room: usize,
     taken: usize,
+    is_cut: bool,
 }
 
 impl Pager {
@@ -48,6 +50,7 @@ impl Pager {
             full: SLICE_BYTES,
             room,
             taken: 0,
+            is_cut: false,
         }
     }
 
@@ -58,6 +61,7 @@ impl Pager {
             full: SLICE_BYTES + BYTES_PER_PART * query.parts(),
             room: usize::MAX,
             taken: 0,
+            is_cut: false,
         }
     }
 
@@ -79,7 +83,23 @@ impl Pager {
     /// Returns the page, and its end if not everything has fitted. If it ends where it began, there
     /// was no room at all.
     pub(crate) fn read(&mut self, view: &impl View, query: &Query) -> (Answer, Option<PageEnd>) {
-        self.read_parts(view, (&query.keys, &query.ranges), |_| 0)
+        let (mut found, end) = self.read_parts(view, (&query.keys, &query.ranges), |_| 0);
+        if let (Some(table), [entries, rows]) = (followed_into(query), &mut found.ranges[..]) {
+            *rows = Vec::from_iter(entries.iter().map_while(|(_, entry)| {
+                let key = owner_of(&entry.value).filter(|key| table.contains(key) && !key.is_system())?;
+                let row = view
+                    .get(&key)
+                    .filter(|row| self.is_shown(&key, row))
+                    .map(|row| (key, row))?;
+                self.take(Portion::bytes_of(&row)).then_some(row)
+            }));
+        }
+        (found, end)
+    }
+
+    /// Whether an entry was left out for lack of room.
+    pub(crate) fn is_cut(&self) -> bool {
+        self.is_cut
     }
 
     /// Returns a group's part of the page. Of the single keys it reads those that it `shows`.
@@ -135,6 +155,16 @@ impl Pager {
     /// Reads a range into `entries`. Returns whether all of it has fitted.
     fn read_range(&mut self, view: &impl View, scan: &Scan, entries: &mut Vec<(Key, Versioned)>) -> bool {
         let (mut rest, mut has_more) = (scan.range.of_users(), true);
+        // A look-up of one key uses the filters of the sorted runs, which a scan cannot.
+        if let Some(key) = rest.sole_key().filter(|_| scan.limit > 0 && !self.is_full()) {
+            let found = view
+                .get(key)
+                .filter(|found| self.is_shown(key, found))
+                .map(|found| (key.clone(), found));
+            let fits = found.as_ref().is_none_or(|found| self.take(Portion::bytes_of(found)));
+            entries.extend(found.filter(|_| fits));
+            return fits && (scan.limit == 1 || !self.is_full());
+        }
         while entries.len() < scan.limit {
             // This comes first, since a group sends nothing beyond a full page.
             if self.is_full() {
@@ -144,7 +174,7 @@ impl Pager {
             }
             let portion = Portion {
                 entries: ENTRIES_AT_ONCE.min(scan.limit - entries.len()),
-                bytes: self.full - self.taken,
+                bytes: (self.full.min(self.room) - self.taken).max(1),
             };
             let step = view.scan(&rest, portion, scan.direction);
             has_more = portion.is_filled_by(&step);
@@ -178,6 +208,7 @@ impl Pager {
         if fits {
             self.taken = taken;
         }
+        self.is_cut |= !fits;
         fits
     }
 }

@@ -20,7 +20,7 @@ use crate::time::{Hlc, Monotonic, WallTime};
 /// A hash over a whole history of decrees. Two nodes in one epoch have the same value exactly if
 /// the same decrees have led both there, except for collisions of a 64-bit hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
-pub struct Chain(u64);
+pub struct Chain(pub(super) u64);
 
 impl Chain {
     /// The history with this hash.

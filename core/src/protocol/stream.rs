@@ -188,6 +188,13 @@ impl Stream {
         self.records.back().map_or(self.dropped, |last| last.hlc)
     }
 
+    /// The same among the durable records.
+    pub(crate) fn last_durable_record(&self) -> Hlc {
+        self.first_above(self.durable)
+            .checked_sub(1)
+            .map_or(self.dropped, |last| self.records[last].hlc)
+    }
+
     /// Adds the part of `append` that is not held yet. The same append may come again.
     ///
     /// The append must be one of this stream, with records that ascend and lie within its bounds.

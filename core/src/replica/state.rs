@@ -565,7 +565,9 @@ impl ReplicaState for DiskState {
             own(&mut self.source).forget();
         }
         let worth = self.executor.unflushed_bytes() + u64::from(self.executor.versions().has_to_merge());
-        let is_due = !self.is_flushing && self.versions().loss().is_none() && worth >= bytes_min;
+        let is_due = !self.is_flushing
+            && self.versions().loss().is_none()
+            && (worth >= bytes_min || self.versions().is_churning());
         is_due.then(|| {
             self.is_flushing = true;
             self.executor.begin_flush()

@@ -9,6 +9,7 @@ mod chain;
 pub mod disk;
 mod error;
 mod gaps;
+pub(crate) mod hurry;
 mod memory;
 mod outcomes;
 mod runs;

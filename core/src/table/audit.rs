@@ -3,6 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::entries::IndexEntries;
 use super::evolution::carry;
 use super::{Indexing, RowError, Table, TableKey};
 use crate::codec::{Annexed, DecodeError, Difference, is_same_row};
@@ -69,6 +70,8 @@ pub(super) trait Rows: Send + Sync {
     fn check(&self, row: &Key, value: &Value) -> Result<(), RowError>;
     /// A row that changes is read so many more `times`, which shows a random default.
     fn audit(&self, value: &Value, times: usize) -> Result<Audited, Problem>;
+    /// Adds the entries of a stored row; `None` if it cannot be read.
+    fn add_entries(&self, row: (&Key, &Value), entries: IndexEntries) -> Option<IndexEntries>;
     /// Gives a row the entries that it should have. Its value becomes `new`, or else its encoding
     /// in the present type.
     fn repair(&self, evaluation: &mut Evaluation<'_>, row: (&Key, &Value), new: Option<Value>) -> Result<(), Abort>;
@@ -82,6 +85,11 @@ where
 {
     fn has_rule(&self) -> bool {
         self.has_rule()
+    }
+
+    fn add_entries(&self, (row, value): (&Key, &Value), entries: IndexEntries) -> Option<IndexEntries> {
+        let (key, value) = catch(|| self.decode_row(row, value)).ok()?.ok()?;
+        Some(self.added_to(entries, key.borrowed(), &value))
     }
 
     fn ask_for_version(&self) -> String {

@@ -1,6 +1,9 @@
 //! What the database knows of its registered tables. It is stored and replicated as rows of
 //! [`TABLES`], which programs may read and watch.
 
+use std::cell::RefCell;
+use std::rc::Rc;
+
 use serde::{Deserialize, Serialize};
 
 use super::entries::Index;
@@ -14,7 +17,7 @@ use crate::thunk::job::JobId;
 pub const TABLES: Table<String, TableState> = Table::new("~plimsoll.tables");
 
 /// A copy of the indexes of each table that has any. Every write reads it, so it is kept short.
-pub(super) const INDEXES: Table<String, Vec<IndexState>> = Table::new("~plimsoll.indexes");
+pub(crate) const INDEXES: Table<String, Vec<IndexState>> = Table::new("~plimsoll.indexes");
 
 /// A registered table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,12 +111,38 @@ pub fn keys_of(table: &str) -> [Key; 4] {
 }
 
 /// The indexes that writes must maintain; `None` unless the table is registered with some.
-pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Option<Vec<IndexState>> {
+pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Option<Rc<[IndexState]>> {
     let stored = (evaluation.unindexed.get() != table).then(|| evaluation.catalog(&INDEXES.key(table)))?;
     if stored.is_none() {
         evaluation.unindexed.set(table);
     }
-    decode_value(&stored?).ok()
+    decode_indexes(&stored?)
+}
+
+/// Every write and lookup needs this row, so a thread remembers the last ones that it has decoded.
+pub(super) fn decode_indexes(stored: &Value) -> Option<Rc<[IndexState]>> {
+    const KEPT: usize = 16;
+    thread_local! {
+        static DECODED: RefCell<Vec<(Value, Rc<[IndexState]>)>> = const { RefCell::new(Vec::new()) };
+    }
+    DECODED.with_borrow_mut(|decoded| {
+        if let Some((_, indexes)) = decoded.iter().find(|(known, _)| known == stored) {
+            return Some(Rc::clone(indexes));
+        }
+        let indexes: Rc<[_]> = decode_value::<Vec<IndexState>>(stored).ok()?.into();
+        decoded.truncate(KEPT - 1);
+        decoded.insert(0, (stored.clone(), Rc::clone(&indexes)));
+        Some(indexes)
+    })
+}
+
+/// The version of an index, or why it cannot be read.
+pub(super) fn ready_version(indexes: Option<&[IndexState]>, index: &str) -> Result<u32, &'static str> {
+    match indexes.unwrap_or_default().iter().find(|state| state.name == index) {
+        Some(state) if state.is_ready => Ok(state.version),
+        Some(_) => Err("its build has not finished, or has failed; the catalog says which"),
+        None => Err("the catalog does not have it; declare it, and register the table"),
+    }
 }
 
 pub(super) fn is_registered(evaluation: &Evaluation<'_>, table: &str) -> bool {

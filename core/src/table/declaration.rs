@@ -89,7 +89,7 @@ impl Definition {
         stored: Option<TableState>,
         by: Declare,
     ) -> Result<Entry, Abort> {
-        let entry = self.plan(stored.clone(), by).map_err(Abort::Refused)?;
+        let mut entry = self.plan(stored.clone(), by).map_err(Abort::Refused)?;
         if stored.as_ref().is_some_and(|stored| self.is_entered_as(stored)) {
             return Ok(entry);
         }
@@ -105,10 +105,41 @@ impl Definition {
                 checked.map_err(Abort::Refused)?;
             }
         }
-        if entry.schema.is_some() {
+        if let Some(schema) = &mut entry.schema {
+            let state = &mut entry.state;
+            schema.is_filling = !is_empty
+                && by.checked != Some(true)
+                && stored
+                    .as_ref()
+                    .is_some_and(|stored| self.only_adds_indexes(stored, state));
+            for index in &state.to_clean {
+                schema.is_filling =
+                    schema.is_filling && evaluation.scan(&range_of(index), 1, Direction::Forward)?.is_empty();
+            }
+            if schema.is_filling {
+                state.to_clean.clear();
+            }
             self.check_names(evaluation, stored, is_empty)?;
         }
         Ok(entry)
+    }
+
+    /// Whether the rows have passed a build with these very types, and keep all their indexes.
+    fn only_adds_indexes(&self, stored: &TableState, planned: &TableState) -> bool {
+        let has_same_types = |before: Schema| {
+            before.types.outline == self.types.outline
+                && before.types.conversions == self.types.conversions
+                && !before.is_on_trial
+        };
+        !self.is_opaque
+            && Schema::of(stored).is_some_and(has_same_types)
+            && stored.is_described
+            && stored.building.is_none()
+            && stored.problems.is_empty()
+            && stored
+                .indexes
+                .iter()
+                .all(|index| index.is_ready && planned.indexes.contains(index))
     }
 
     pub(super) fn audit(
@@ -212,6 +243,7 @@ impl Definition {
         }
         if let Some(schema) = &mut schema {
             schema.is_rewriting &= !begins;
+            schema.is_filling &= !begins;
             if begins || by.checked.is_some() {
                 schema.checked_by = by.build;
             }

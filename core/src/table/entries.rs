@@ -1,13 +1,14 @@
 //! The entries of one row, as the rule of its table gives them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{KeyType, Table, TableKey};
-use crate::codec::{Annexed, Dialect, inexactly, without_annex};
+use super::{KeyType, Table, TableKey, with_buffer};
+use crate::codec::{Annexed, Dialect, EncodeError, empty_row, inexactly, without_annex};
 use crate::key::{Key, Value};
 use crate::thunk::Evaluation;
 use crate::time::Hlc;
@@ -53,6 +54,8 @@ pub struct IndexEntries {
     ends: Option<Hlc>,
     /// Why one of the entries cannot be written.
     pub(super) fault: Option<Abort>,
+    /// The indexes whose entries are wanted; `None` for all.
+    only: Option<Arc<[&'static str]>>,
     is_end_only: bool,
 }
 
@@ -124,17 +127,14 @@ impl IndexEntries {
         value: &V,
         kind: Kind,
     ) {
-        if self.is_end_only {
+        if self.is_end_only || self.only.as_ref().is_some_and(|only| !only.contains(&index.name())) {
             return;
         }
         let key = index.key(key);
         // Entries are built again and never converted, so they need no details.
         let _inexact = inexactly();
-        // A record of the release before fails for a value that has no plain encoding.
-        match index.encode_value(value).and_then(|encoded| match Dialect::spoken() {
-            Dialect::Current => Ok(encoded),
-            _ => index.encode_row(value).map(|encoded| encoded.value),
-        }) {
+
+        match index.encode_entry(value) {
             Ok(value) => {
                 let index = index.name();
                 self.all.insert(key, Entry { index, value, kind });
@@ -150,6 +150,14 @@ impl IndexEntries {
     pub(super) fn end_only() -> Self {
         Self {
             is_end_only: true,
+            ..Self::default()
+        }
+    }
+
+    /// Entries that note only those in these indexes.
+    pub(super) fn only_in(indexes: &Arc<[&'static str]>) -> Self {
+        Self {
+            only: Some(Arc::clone(indexes)),
             ..Self::default()
         }
     }
@@ -186,6 +194,24 @@ impl IndexEntries {
             }
         }
         Ok(())
+    }
+}
+
+impl<K, V: Serialize + DeserializeOwned> Table<K, V> {
+    fn encode_entry(&self, value: &V) -> Result<Value, EncodeError> {
+        // Nearly all entries are empty, and that encoding needs no check.
+        if std::any::type_name::<V>() == "()" && self.version == 1 {
+            return Ok(with_buffer(|key_type| {
+                (self.key_type)(key_type);
+                empty_row(key_type)
+            }));
+        }
+        // A record of level 2 fails for a value that has no plain encoding.
+        let encoded = self.encode_value(value)?;
+        match Dialect::spoken() {
+            Dialect::Current => Ok(encoded),
+            _ => Ok(self.encode_row(value)?.value),
+        }
     }
 }
 

@@ -158,12 +158,17 @@ impl<'a> KeyType<'a> {
     /// Appends the encoding of a key in the form that [`decode`](KeyType::decode) gives, after a
     /// way through JSON. Returns `None` if it is not of this type.
     pub fn encode(self, key: &Datum, out: &mut Vec<u8>) -> Option<()> {
-        let parts = self.parts()?;
+        let count = self.parts()?.len();
         let components = match key {
-            Datum::List(components) if parts.len() != 1 => &components[..],
+            Datum::List(components) if count != 1 => &components[..],
             one => std::slice::from_ref(one),
         };
-        (components.len() == parts.len()).then_some(())?;
+        (components.len() == count).then(|| self.encode_prefix(components, out))?
+    }
+
+    /// The same for the first components of a key.
+    pub(crate) fn encode_prefix(self, components: &[Datum], out: &mut Vec<u8>) -> Option<()> {
+        let parts = self.parts().filter(|parts| components.len() <= parts.len())?;
         parts.into_iter().zip(components).try_for_each(|(part, component)| {
             let text = || {
                 if let Datum::Text(text) = component {

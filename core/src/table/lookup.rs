@@ -3,12 +3,15 @@
 use serde::de::DeserializeOwned;
 
 use super::catalog::{self, INDEXES, IndexState};
+use super::cursor::{Cursor, Page};
+use super::walk::{Filling, UNLINKED, Walk};
 use super::writing::owner_of;
 use super::{Indexing, RowError, Table, TableKey, name_in};
-use crate::codec::decode_value;
 use crate::key::{Key, KeyRange, Value};
+use crate::query::Scan;
 use crate::thunk::{Direction, Evaluation};
-use crate::transaction::Abort;
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::{Abort, Versioned};
 
 /// One lookup through an index, for any reader.
 #[derive(Clone, Debug)]
@@ -31,22 +34,18 @@ impl Lookup {
 
     /// Fails unless the value at that key says so.
     pub fn check_stored(&self, stored: Option<&Value>) -> Result<(), RowError> {
-        self.check(stored.and_then(|stored| decode_value(stored).ok()))
+        self.check(stored.and_then(catalog::decode_indexes).as_deref())
     }
 
-    fn check(&self, indexes: Option<Vec<IndexState>>) -> Result<(), RowError> {
-        match indexes.iter().flatten().find(|state| state.name == self.index) {
-            Some(state) if state.is_ready => Ok(()),
-            Some(_) => Err(self.error("its build has not finished, or has failed; the catalog says which")),
-            None => Err(self.error("the catalog does not have it; declare it, and register the table")),
-        }
+    fn check(&self, indexes: Option<&[IndexState]>) -> Result<(), RowError> {
+        catalog::ready_version(indexes, &self.index)
+            .map(drop)
+            .map_err(|why| self.error(why))
     }
 
     /// The key of the row to which a stored entry belongs.
     pub fn row_of(&self, entry: &Value) -> Result<Key, RowError> {
-        owner_of(entry).ok_or_else(|| {
-            self.error("a raw write or a client of an earlier release has added an entry; raise the index's version")
-        })
+        owner_of(entry).ok_or_else(|| self.error(UNLINKED))
     }
 
     fn error(&self, why: &'static str) -> RowError {
@@ -96,9 +95,50 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         Ok(rows)
     }
 
+    /// The page of `scan` that follows the cursor `after`, or its first one. The range is one of this
+    /// table or of one of its indexes, and the limit is the size of a page.
+    ///
+    /// # Errors
+    ///
+    /// The cursor is not one of this scan. Or the same as for [`scan_by`](Table::scan_by).
+    pub fn page(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        scan: Scan,
+        after: Option<&Cursor>,
+    ) -> Result<Page<K, V>, Abort> {
+        let (mut walk, mut filling) = (Walk::paged(self.name, scan, after)?, Filling::default());
+        let undated = |value| Versioned {
+            timestamp: Timestamp::last_at(Hlc::ZERO),
+            value,
+        };
+        while let Some(query) = walk.query() {
+            let (mut keys, mut ranges) = (Vec::new(), Vec::new());
+            for key in &query.keys {
+                let value = match query.ranges.first() {
+                    Some(entries) => self
+                        .lookup(evaluation, entries.range.start())
+                        .map(|_| evaluation.catalog(key))?,
+                    None => evaluation.get(key)?,
+                };
+                keys.push(value.map(undated));
+            }
+            for scan in &query.ranges {
+                let found = evaluation.scan(&scan.range, scan.limit, scan.direction)?;
+                ranges.push(found.into_iter().map(|(key, value)| (key, undated(value))).collect());
+            }
+            let found = walk.take(keys, ranges).map_err(|stuck| stuck.of(self.name))?;
+            walk.fill(&mut filling, &found, |key, value| {
+                Ok(Some(self.decode_row(key, value)?)
+                    .filter(|(key, value)| evaluation.sees(self.end_of(key.borrowed(), value))))
+            })?;
+        }
+        Ok(filling.page)
+    }
+
     fn lookup(&self, evaluation: &Evaluation<'_>, entry: &Key) -> Result<Lookup, Abort> {
         let lookup = Lookup::new(self.name, entry);
-        match lookup.check(catalog::indexes_of(evaluation, self.name)) {
+        match lookup.check(catalog::indexes_of(evaluation, self.name).as_deref()) {
             Ok(()) => Ok(lookup),
             Err(_) if evaluation.is_marked && catalog::is_building(evaluation, self.name, &lookup.index) => {
                 Err(Abort::Void {

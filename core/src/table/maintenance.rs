@@ -5,6 +5,9 @@
 //! the entries that no row lists, and only if no row had a problem does the third rewrite values.
 //! At level 3, and for rows without an annex, the first pass rewrites them.
 //!
+//! Where nothing has changed but that indexes are added, one pass adds their entries and checks
+//! nothing.
+//!
 //! Each transaction does one batch, saves its cursor and schedules the next. Writes maintain an
 //! index from the transaction that enters it on, so a pass need see each row only once. Tests:
 //! `tests/table/catalog.rs`, `tests/table/model.rs`, and under faults `sim/tests/tables.rs`.
@@ -13,12 +16,13 @@ use std::time::Duration;
 
 use super::catalog::{self, INDEXES, TABLES, TableState};
 use super::definition::Definition;
+use super::entries::IndexEntries;
 use super::schema::{Entry, Schema};
-use super::writing::owner_of;
+use super::writing::{link, owner_of};
 use super::{KeyType, Taken, name_in, range_of};
 use crate::codec::{self, Annexed, decode_value, is_same_row};
 use crate::key::{Key, KeyRange, Value};
-use crate::thunk::{Direction, Evaluation, Maintenance};
+use crate::thunk::{Direction, Evaluation, Maintenance, Portion};
 use crate::transaction::{Abort, ThunkId};
 
 /// A batch ends once it has cost so much, which is some hundred short rows.
@@ -29,7 +33,14 @@ const SWITCH_COST: u64 = 32 << 10;
 /// Rows are read so many at a time, since each may have a megabyte.
 const ROWS_AT_ONCE: usize = 4;
 
-/// Other transactions have the database to themselves for this long between two batches.
+/// Filling indexes is several times cheaper for its cost. Without groups it reads so much at once.
+const FILLING_TIMES: u64 = 6;
+const FILLED_AT_ONCE: Portion = Portion {
+    entries: 32,
+    bytes: 64 << 10,
+};
+
+/// The time between two batches at level 3. From level 4 on the driver alone paces them.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// How many problems are named.
@@ -77,7 +88,8 @@ impl Definition {
             stored => self.declare(evaluation, stored, decode_value(arguments).unwrap_or_default())?,
         };
         self.save_indexes(evaluation, &entry)?;
-        let mut until = evaluation.cost() + cost;
+        let is_filling = is_batch && entry.is_filling() && !evaluation.has_groups();
+        let mut until = evaluation.cost() + if is_filling { FILLING_TIMES * cost } else { cost };
         // A program that declares several tables may yet be refused one, so no value changes at
         // once.
         let is_rewriting = |entry: &Entry| entry.schema.as_ref().is_some_and(|schema| schema.is_rewriting);
@@ -97,7 +109,8 @@ impl Definition {
         {
             self.advance(Self::migrate, evaluation, (&mut entry, &mut until))?;
         }
-        let (job, next) = (catalog::job_of(self.name), evaluation.now().hlc.plus(PAUSE));
+        let pause = if entry.schema.is_some() { Duration::ZERO } else { PAUSE };
+        let (job, next) = (catalog::job_of(self.name), evaluation.now().hlc.plus(pause));
         let (state, thunk) = (
             entry.pack(),
             if entry.schema.is_some() {
@@ -136,7 +149,7 @@ impl Definition {
 
     fn save_indexes(&self, evaluation: &mut Evaluation<'_>, entry: &Entry) -> Result<(), Abort> {
         let state = &entry.state;
-        if catalog::indexes_of(evaluation, self.name).unwrap_or_default() == state.indexes
+        if *catalog::indexes_of(evaluation, self.name).unwrap_or_default() == state.indexes
             && catalog::is_registered(evaluation, self.name)
         {
             return Ok(());
@@ -159,10 +172,28 @@ impl Definition {
                 return Ok(());
             }
         };
-        let found = next_of(evaluation, table, &mut entry.state.next)?;
+        let is_new = |name: &&str| {
+            entry
+                .state
+                .indexes
+                .iter()
+                .any(|index| index.name == *name && !index.is_ready)
+        };
+        let filled = entry
+            .is_filling()
+            .then(|| self.declared.iter().map(|index| index.name).filter(is_new).collect());
+        let found = match filled {
+            Some(_) if !evaluation.has_groups() => many_of(evaluation, table, &mut entry.state.next)?,
+            _ => next_of(evaluation, table, &mut entry.state.next)?,
+        };
         for (key, value) in &found {
             if entry.state.is_cleaning {
                 self.clean(evaluation, key, value, &entry.state)?;
+            } else if let Some(indexes) = &filled
+                && let Some(entries) = self.rows.add_entries((key, value), IndexEntries::only_in(indexes))
+                && link(evaluation, (key, value), entries)?
+            {
+                continue;
             } else if let Err(abort) = self.pass(evaluation, (key, value), entry) {
                 self.note_problem(evaluation, key, abort, &mut entry.state)?;
             }
@@ -257,6 +288,7 @@ impl Definition {
     /// A row with a problem has got none of its entries, so no new index is complete then.
     fn end_pass(&self, Entry { state, schema }: &mut Entry) {
         let passed = state.building.take();
+        schema.iter_mut().for_each(|schema| schema.is_filling = false);
         if !state.problems.is_empty() {
             return;
         }
@@ -306,12 +338,25 @@ fn note(state: &mut TableState, problem: String) {
 
 /// The next rows of a table from `next` on. It moves `next` behind them, or clears it at the end.
 fn next_of(evaluation: &mut Evaluation<'_>, table: &str, next: &mut Option<Key>) -> Result<Vec<(Key, Value)>, Abort> {
-    let all = range_of(table);
-    let rest = next
-        .take()
-        .zip(all.end())
-        .map(|(next, end)| KeyRange::new(next, end.clone()));
-    let found = evaluation.scan(&rest.unwrap_or(all), ROWS_AT_ONCE, Direction::Forward)?;
+    let found = evaluation.scan(&rest_of(table, next), ROWS_AT_ONCE, Direction::Forward)?;
     *next = found.get(ROWS_AT_ONCE - 1).map(|(last, _)| last.next());
     Ok(found)
+}
+
+/// The same in larger steps.
+fn many_of(evaluation: &mut Evaluation<'_>, table: &str, next: &mut Option<Key>) -> Result<Vec<(Key, Value)>, Abort> {
+    let found = evaluation.portion(&rest_of(table, next), FILLED_AT_ONCE)?;
+    *next = found
+        .last()
+        .filter(|_| FILLED_AT_ONCE.is_filled_by(&found))
+        .map(|(last, _)| last.next());
+    Ok(found.into_iter().map(|(key, found)| (key, found.value)).collect())
+}
+
+fn rest_of(table: &str, next: &mut Option<Key>) -> KeyRange {
+    let all = range_of(table);
+    next.take()
+        .zip(all.end())
+        .map(|(next, end)| KeyRange::new(next, end.clone()))
+        .unwrap_or(all)
 }

@@ -66,6 +66,7 @@
 
 mod audit;
 pub mod catalog;
+mod cursor;
 pub(crate) mod declaration;
 mod definition;
 mod entries;
@@ -81,8 +82,10 @@ mod remembered;
 pub mod rows;
 mod schema;
 pub mod tuple;
-mod writing;
+pub(crate) mod walk;
+pub(crate) mod writing;
 
+pub use cursor::{Cursor, InvalidCursor, Page};
 pub use definition::{Definition, Migration};
 pub use index::{Index, IndexEntries, IndexedTable, Indexes, Indexing, Taken};
 pub use key::{KeyError, TableKey};
@@ -188,6 +191,9 @@ pub enum RowError {
         /// Why not.
         why: &'static str,
     },
+    /// The cursor does not continue this scan.
+    #[error(transparent)]
+    Cursor(#[from] InvalidCursor),
 }
 
 fn unreadable(key: &Key, error: &DecodeError) -> String {

@@ -33,7 +33,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     /// then the error is [`Abort::Malformed`], which names the table and the key.
     pub fn get(&self, evaluation: &mut Evaluation<'_>, key: K::Borrowed<'_>) -> Result<Option<V>, Abort> {
         let found = self.stored(evaluation, key)?;
-        Ok(found.filter(|value| self.is_seen(key, value, evaluation.now().hlc)))
+        Ok(found.filter(|value| evaluation.sees(self.end_of(key, value))))
     }
 
     /// Whether there is a row at `key`, including writes of this transaction.
@@ -102,14 +102,13 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         limit: usize,
         direction: Direction,
     ) -> Result<Vec<(K, V)>, Abort> {
-        let now = evaluation.now().hlc;
         let (mut rows, mut rest) = (Vec::new(), range.clone());
         loop {
             let missing = limit - rows.len();
             let found = evaluation.scan(&rest, missing, direction)?;
             for (key, value) in &found {
                 let (key, value) = self.decode_row(key, value)?;
-                if self.is_seen(key.borrowed(), &value, now) {
+                if evaluation.sees(self.end_of(key.borrowed(), &value)) {
                     rows.push((key, value));
                 }
             }
@@ -196,7 +195,7 @@ impl<K: TableKey, V, I: Indexing<K, V>> Table<K, V, I> {
         self.added_to(IndexEntries::default(), key, value)
     }
 
-    fn added_to(&self, mut entries: IndexEntries, key: K::Borrowed<'_>, value: &V) -> IndexEntries {
+    pub(super) fn added_to(&self, mut entries: IndexEntries, key: K::Borrowed<'_>, value: &V) -> IndexEntries {
         self.own_rule.inspect(|rule| rule(value, &mut entries));
         self.indexes.rule().inspect(|rule| rule(key, value, &mut entries));
         entries

@@ -43,6 +43,8 @@ pub(super) struct Schema {
     pub(super) is_one_way: bool,
     /// Whether rows were rewritten in that way since the conversions last changed.
     pub(super) has_converted: bool,
+    /// Whether the build only fills indexes that began empty, for rows that are known to be right.
+    pub(super) is_filling: bool,
     /// Whether the build is in its last pass.
     pub(super) is_rewriting: bool,
     /// The build of the program that has checked all rows last, if their type is opaque.
@@ -74,6 +76,10 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    pub(super) fn is_filling(&self) -> bool {
+        self.state.building.is_some() && self.schema.as_ref().is_some_and(|schema| schema.is_filling)
+    }
+
     pub(super) fn unpack(mut state: TableState) -> Self {
         let schema = Schema::of(&state);
         state.samples.drain(..usize::from(schema.is_some()));

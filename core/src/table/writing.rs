@@ -24,8 +24,39 @@ pub(super) fn is_legacy(evaluation: &Evaluation<'_>, stored: Option<&Value>) -> 
 }
 
 /// The key of the row to which a stored entry belongs, if it says so.
-pub(super) fn owner_of(entry: &Value) -> Option<Key> {
+pub(crate) fn owner_of(entry: &Value) -> Option<Key> {
     Annexed::of(entry.as_bytes())?.links().next()
+}
+
+/// Adds entries to a stored row and leaves its others alone. Returns `false`, without a write, if
+/// the row needs a [repair](Writer::repair) instead.
+pub(super) fn link(
+    evaluation: &mut Evaluation<'_>,
+    (row, stored): (&Key, &Value),
+    entries: IndexEntries,
+) -> Result<bool, Abort> {
+    let Some(annexed) =
+        Annexed::of(stored.as_bytes()).filter(|annexed| annexed.expiry == entries.end() && entries.fault.is_none())
+    else {
+        return Ok(false);
+    };
+    let (mut links, mut writes) = (Vec::from_iter(annexed.links()), Vec::new());
+    for (key, entry) in entries.all.into_iter().filter(|(key, _)| !links.contains(key)) {
+        let is_free = entry.kind == Kind::Plain || entry.kind == Kind::Unique && evaluation.get(&key)?.is_none();
+        let Some(value) = Annexed::of(entry.value.as_bytes()).filter(|_| is_free) else {
+            return Ok(false);
+        };
+        writes.push((key, value.with(annexed.expiry, std::slice::from_ref(row))));
+    }
+    if !writes.is_empty() {
+        links.extend(writes.iter().map(|(key, _)| key.clone()));
+        links.sort_unstable();
+        evaluation.put(row, annexed.with(annexed.expiry, &links))?;
+    }
+    writes
+        .into_iter()
+        .try_for_each(|(key, value)| evaluation.put(&key, value))
+        .map(|()| true)
 }
 
 /// What a write needs to know of a table.
@@ -178,7 +209,7 @@ impl Writer<'_> {
             None if self.rule.is_some() && self.declared.is_empty() || self.rule.is_none() && !has_entries => {
                 return Ok(());
             }
-            None if catalog::is_registered(evaluation, table) => Vec::new(),
+            None if catalog::is_registered(evaluation, table) => [].into(),
             None if self.rule.is_some() => return Ok(()),
             None => {
                 return Err(Abort::Malformed(format!(

@@ -49,12 +49,17 @@ impl Effects {
 pub(super) struct Metered<'a> {
     pub(super) view: &'a dyn View,
     cost: u64,
+    pub(super) limit: u64,
 }
 
 impl<'a> Metered<'a> {
     /// A snapshot over `view`, where `cost` bytes were touched before.
     pub(super) fn new(view: &'a dyn View, cost: u64) -> Self {
-        Self { view, cost }
+        Self {
+            view,
+            cost,
+            limit: EVALUATION_COST_MAX,
+        }
     }
 
     /// The bytes touched so far.
@@ -66,10 +71,8 @@ impl<'a> Metered<'a> {
     /// [`Abort::TooCostly`], and so does every later call.
     pub(super) fn charge(&mut self, bytes: usize) -> Result<(), Abort> {
         self.cost = self.cost.saturating_add(bytes as u64);
-        match self.cost > EVALUATION_COST_MAX {
-            true => Err(Abort::TooCostly {
-                limit: EVALUATION_COST_MAX,
-            }),
+        match self.cost > self.limit {
+            true => Err(Abort::TooCostly { limit: self.limit }),
             false => Ok(()),
         }
     }

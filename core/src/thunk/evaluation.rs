@@ -11,6 +11,7 @@ use rand::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use uuid::Uuid;
 
+use super::access::{Access, Touch};
 use super::cost::Metered;
 use super::invocation::{Invocation, Rules};
 use super::job::JobId;
@@ -24,7 +25,7 @@ use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::time::Timestamp;
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
 
 /// The context of one evaluation: what the thunk may touch, what it has written so far, and the
@@ -39,6 +40,9 @@ pub struct Evaluation<'a> {
     thunk: ThunkId,
     id: TransactionId,
     now: Timestamp,
+    /// From when on the result may differ only because time has passed, as far as the thunk and the
+    /// rules of its tables say.
+    pub(super) until: Cell<Hlc>,
     writes: Writes,
     /// How many nested thunks are being evaluated at the moment.
     calls: usize,
@@ -64,27 +68,6 @@ pub struct Evaluation<'a> {
     fault: Option<Abort>,
 }
 
-/// What a thunk may touch.
-#[derive(Clone)]
-pub(super) enum Access<'a> {
-    /// What this footprint declares.
-    Declared(&'a Footprint),
-    /// The same, but a scan that reaches its limit needs only the part of its range that it passes.
-    Discovered(&'a Footprint),
-    /// Any key of users in these ranges, and in this group if there is one.
-    Within(&'a [KeyRange], Option<GroupId>),
-    /// Any key of users. What is touched is added to this footprint.
-    Noted(Footprint),
-}
-
-/// One access of a thunk.
-#[derive(Clone, Copy)]
-enum Touch<'a> {
-    Reads(&'a Key),
-    Scans(&'a KeyRange),
-    Writes(&'a Key),
-}
-
 impl<'a> Evaluation<'a> {
     /// The context of `transaction` at `now`, over the snapshot just below.
     #[deprecated(since = "0.2.0", note = "use `Registry::evaluate`")]
@@ -107,6 +90,7 @@ impl<'a> Evaluation<'a> {
             thunk: invocation.thunk.clone(),
             id: invocation.id,
             now: invocation.now,
+            until: Cell::new(Hlc::MAX),
             writes: Writes::default(),
             calls: 0,
             undo: Vec::new(),
@@ -123,7 +107,28 @@ impl<'a> Evaluation<'a> {
 
     /// The transaction's timestamp. A thunk has no other time.
     pub fn now(&self) -> Timestamp {
+        self.until.set(self.now.hlc);
         self.now
+    }
+
+    /// Whether a row that expires at `end` is seen.
+    pub(crate) fn sees(&self, end: Option<Hlc>) -> bool {
+        let Some(end) = end else { return true };
+        if self.now.hlc < end {
+            self.until.set(self.until.get().min(end));
+        }
+        self.now.hlc < end
+    }
+
+    pub(super) fn is_query(&self) -> bool {
+        matches!(self.access, Access::Reading)
+    }
+
+    /// Stored entries, for a transaction that may read everything and has not written in `range`.
+    pub(crate) fn portion(&mut self, range: &KeyRange, portion: Portion) -> Result<Vec<(Key, Versioned)>, Abort> {
+        let found = self.view.view.scan(range, portion, Direction::Forward);
+        self.charge(ACCESS_COST + found.iter().map(Portion::bytes_of).sum::<usize>())?;
+        Ok(found)
     }
 
     /// The transaction's id, as its caller knows it.
@@ -387,6 +392,7 @@ impl<'a> Evaluation<'a> {
             Access::Declared(footprint) | Access::Discovered(footprint) => footprint.may_write(key),
             Access::Within(ranges, _) => ranges.iter().any(|allowed| allowed.contains(key)),
             Access::Noted(_) => true,
+            Access::Reading => false,
         }
     }
 
@@ -540,6 +546,11 @@ impl<'a> Evaluation<'a> {
         let is_allowed = match &mut self.access {
             Access::Declared(footprint) | Access::Discovered(footprint) => touch.is_declared_by(footprint),
             _ if key.is_system() => return Err(self.fail(system_key(&self.thunk, key))),
+            Access::Reading if matches!(touch, Touch::Writes(_)) => {
+                let text = format!("query {} writes the key {key}, which only a thunk can", self.thunk.name);
+                return Err(self.fail(Abort::Malformed(text)));
+            }
+            Access::Reading => true,
             Access::Within(ranges, _) => match touch {
                 Touch::Scans(range) => range.is_empty() || ranges.iter().any(|allowed| allowed.covers(range)),
                 Touch::Reads(_) | Touch::Writes(_) => ranges.iter().any(|allowed| allowed.contains(key)),
@@ -609,47 +620,6 @@ impl<'a> Evaluation<'a> {
 
     fn fail(&mut self, abort: Abort) -> Abort {
         self.fault.get_or_insert(abort).clone()
-    }
-}
-
-impl<'a> Touch<'a> {
-    /// The key, or the first key of the range.
-    fn key(self) -> &'a Key {
-        match self {
-            Self::Reads(key) | Self::Writes(key) => key,
-            Self::Scans(range) => range.start(),
-        }
-    }
-
-    fn verb(self) -> &'static str {
-        match self {
-            Self::Reads(_) => "reads",
-            Self::Scans(_) => "scans",
-            Self::Writes(_) => "writes",
-        }
-    }
-
-    fn is_declared_by(self, footprint: &Footprint) -> bool {
-        match self {
-            Self::Reads(key) => footprint.may_read(key),
-            Self::Scans(range) => footprint.may_scan(range),
-            Self::Writes(key) => footprint.may_write(key),
-        }
-    }
-
-    fn is_in(self, group: GroupId, view: &dyn View) -> bool {
-        match self {
-            Self::Reads(key) | Self::Writes(key) => view.is_in(group, key),
-            Self::Scans(range) => view.is_all_in(group, range),
-        }
-    }
-
-    fn added_to(self, footprint: Footprint) -> Footprint {
-        match self {
-            Self::Reads(key) => footprint.read(key.clone()),
-            Self::Scans(range) => footprint.scan(range.clone()),
-            Self::Writes(key) => footprint.write(key.clone()),
-        }
     }
 }
 

@@ -50,7 +50,7 @@ impl Registry {
     /// assert_eq!(arguments, Ok(plimsoll::codec::encode_value(&Put { entries }).unwrap()));
     /// ```
     pub fn arguments_from(&self, thunk: &ThunkId, from: &mut dyn Deserializer<'_>) -> Result<Value, FormatError> {
-        let code = self.code(thunk)?;
+        let code = self.any_code(thunk)?;
         let arguments = converted(|| code.arguments_from(from));
         arguments.map_err(|error| FormatError::Arguments {
             thunk: thunk.clone(),
@@ -65,7 +65,7 @@ impl Registry {
     ///
     /// The thunk is not registered, or this is no output of it.
     pub fn output_from(&self, thunk: &ThunkId, from: &mut dyn Deserializer<'_>) -> Result<Value, FormatError> {
-        let code = self.code(thunk)?;
+        let code = self.any_code(thunk)?;
         let output = converted(|| code.output_from(from));
         output.map_err(|error| FormatError::Output {
             thunk: thunk.clone(),
@@ -80,7 +80,7 @@ impl Registry {
     ///
     /// The thunk is not registered, the bytes are no output of it, or the format cannot express it.
     pub fn output_into(&self, thunk: &ThunkId, output: &Value, into: &mut dyn Serializer) -> Result<(), FormatError> {
-        let code = self.code(thunk)?;
+        let code = self.any_code(thunk)?;
         let written = converted(|| code.output_into(output, into));
         written.map_err(|error| FormatError::Output {
             thunk: thunk.clone(),

@@ -8,9 +8,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::access::Access;
 use super::build::Build;
 use super::cost::{Effects, Metered};
-use super::evaluation::Access;
 use super::invocation::{Invocation, Rules};
 use super::{Evaluation, FootprintError, Guards, Registry, Reservations, Thunk, UnknownThunk, View};
 use crate::codec;

@@ -15,6 +15,7 @@
 //! serving. [`Registry::evaluate_twice`] finds such thunks earlier. Embedded databases use it in
 //! debug builds.
 
+mod access;
 #[cfg(feature = "arrow")]
 pub mod arrow;
 pub(crate) mod build;
@@ -32,6 +33,7 @@ mod level;
 mod live;
 pub(crate) mod marks;
 mod operator;
+pub(crate) mod query;
 mod registry;
 mod required;
 mod reservation;
@@ -67,6 +69,7 @@ pub use guards::{Guards, Seen};
 pub use job::Agenda;
 pub use level::Level;
 pub use operator::{Operator, OperatorError};
+pub use query::QueryFn;
 /// The traits with the methods of [`Evaluation::rng`]. Their version is fixed, and so are their
 /// results.
 #[doc(no_inline)]

@@ -1,6 +1,7 @@
 //! The thunks that a node knows, by name and version.
 
 mod arguments;
+mod queries;
 mod switch;
 mod tables;
 mod wrapped;
@@ -8,6 +9,7 @@ mod wrapped;
 pub(crate) use tables::Maintenance;
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -15,9 +17,9 @@ use std::sync::Arc;
 use ahash::RandomState;
 use indexmap::IndexMap;
 
+use super::access::Access;
 use super::build::{Build, is_switch};
 use super::cost::{Effects, Metered};
-use super::evaluation::Access;
 use super::invocation::{Invocation, Rules};
 use super::live::Live;
 use super::twice;
@@ -41,6 +43,7 @@ pub const RESERVED_PREFIX: &str = "plimsoll.";
 pub struct Registry {
     /// Ascending. Each evaluation looks for its thunk, which is quicker by hash than by order.
     thunks: IndexMap<ThunkId, Arc<dyn Code>, RandomState>,
+    queries: BTreeMap<ThunkId, Arc<dyn Code>>,
     evaluates_twice: bool,
     /// The layout of a database with groups, of which only handles make use.
     layout: Option<Arc<dyn Any + Send + Sync>>,
@@ -86,6 +89,9 @@ pub enum RegistryError {
         /// What is wrong, and what to do.
         why: String,
     },
+    /// A query function of this name is registered already.
+    #[error("query {0} is already registered; rename one of the two")]
+    QueryTwice(&'static str),
 }
 
 /// No such thunk is registered.
@@ -196,17 +202,12 @@ impl Registry {
     }
 
     fn add_with<T: Thunk>(&mut self, arguments: Option<Box<dyn Arguments>>) -> Result<&mut Self, RegistryError> {
-        if T::NAME.is_empty() || T::NAME.len() > THUNK_NAME_BYTES_MAX {
-            return Err(RegistryError::Name {
-                name: T::NAME.into(),
-                bytes: T::NAME.len(),
-            });
-        }
+        check_name(T::NAME)?;
         self.add_code(ThunkId::of::<T>(), Arc::new(CodeOf::<T>(arguments, PhantomData)))
     }
 
     fn add_code(&mut self, id: ThunkId, code: Arc<dyn Code>) -> Result<&mut Self, RegistryError> {
-        if self.thunks.contains_key(&id) {
+        if self.thunks.contains_key(&id) || self.is_query(&id) {
             return Err(RegistryError::Twice(id));
         }
         if self.thunks.len() + usize::from(self.build.is_some()) >= THUNKS_MAX {
@@ -403,6 +404,9 @@ impl Registry {
             footprint,
             ..
         } = transaction;
+        if let Some(queried) = self.run_query(transaction, (now.hlc, view), None) {
+            return Ok(queried.into_effects());
+        }
         let wrapped = Wrapped::of(thunk, arguments).filter(|wrapped| !wrapped.yields());
         let mut invocation = match &wrapped {
             None if is_switch(thunk) => {
@@ -481,6 +485,11 @@ impl Registry {
         })
     }
 
+    /// The same as [`code`](Self::code), for a query too.
+    pub(super) fn any_code(&self, id: &ThunkId) -> Result<&dyn Code, UnknownThunk> {
+        self.queries.get(id).map_or_else(|| self.code(id), |code| Ok(&**code))
+    }
+
     pub(super) fn code(&self, thunk: &ThunkId) -> Result<&dyn Code, UnknownThunk> {
         self.thunks.get(thunk).map(Arc::as_ref).ok_or_else(|| {
             let of_name = self.thunks.keys().filter(|known| known.name == thunk.name);
@@ -489,6 +498,16 @@ impl Registry {
                 versions: of_name.map(|known| known.version).collect(),
             }
         })
+    }
+}
+
+fn check_name(name: &str) -> Result<(), RegistryError> {
+    match name.len() {
+        1..=THUNK_NAME_BYTES_MAX => Ok(()),
+        bytes => Err(RegistryError::Name {
+            name: name.into(),
+            bytes,
+        }),
     }
 }
 
@@ -585,6 +604,11 @@ impl<T: Thunk> Code for CodeOf<T> {
         let thunk =
             codec::decode_value::<T>(arguments).map_err(|error| Abort::Malformed(format!("arguments: {error}")))?;
         let typed = thunk.evaluate(evaluation)?;
+        if evaluation.is_query()
+            && let Some(named) = codec::call::by_name(&typed)
+        {
+            return Ok(named);
+        }
         let output = codec::encode_value_within(&typed, OUTPUT_BYTES_MAX).map_err(|error| match error {
             EncodeError::Oversized { bytes, limit } => Abort::TooLarge {
                 what: "the output".into(),

@@ -13,7 +13,8 @@ use crate::net::Caller;
 use crate::protocol::{Query, Refusal};
 use crate::role::{Role, Scope};
 use crate::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Wrapped};
-use crate::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
+use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::internal::reads::lists_indexes_in;
 
 /// The log target of administrative requests, both answered and refused.
 pub(crate) const ADMINISTRATION: &str = "plimsoll::administration";
@@ -29,7 +30,7 @@ fn needed(request: &Request) -> Role {
         Request::Trace(_) | Request::Code | Request::Health => Role::Reader,
         Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups => Role::Reader,
         Request::Results(..) => Role::Node,
-        Request::Builds | Request::Healing => Role::Reader,
+        Request::Builds | Request::Healing | Request::Testimony | Request::Written(_) => Role::Reader,
         Request::Typed(call) if call.dry_run.is_some() => Role::Reader,
         Request::Submit { .. } | Request::Typed(_) => Role::Writer,
         Request::Change(_) | Request::Resume(_) | Request::Scrub => Role::Admin,
@@ -65,7 +66,9 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
             Request::Trace(_) | Request::Code | Request::Health | Request::Process | Request::Results(..) => Ok(()),
             Request::Layout | Request::Groups | Request::Resume(_) | Request::Typed(_) | Request::Builds => Ok(()),
-            Request::Healing | Request::Scrub => Ok(()),
+            Request::Healing | Request::Scrub | Request::Testimony => Ok(()),
+            // The answer has only keys that the caller may read.
+            Request::Written(_) => Ok(()),
         };
     }
     let needed = needed(request);
@@ -86,7 +89,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
 /// Checks whether a caller may read this.
 pub(crate) fn check_query(caller: &Caller, query: &Query) -> Result<(), Refusal> {
     let ranges = query.ranges.iter().map(|scan| &scan.range);
-    check_touched(caller, query.keys.iter(), ranges)
+    check_touched(caller, query.keys.iter().filter(|key| !may_read(caller, key)), ranges)
 }
 
 /// Checks whether a caller may see everything in a range.
@@ -144,9 +147,22 @@ pub(crate) fn check_confined(caller: &Caller, settlement: &Settlement) -> Result
 /// Checks whether a caller may see the result of a dry run whose thunk
 /// [finds its keys](crate::thunk::Thunk::FINDS_KEYS). They must all lie in the caller's scope.
 pub(crate) fn check_found(caller: &Caller, tried: &Tried) -> Result<(), Refusal> {
-    let Some(run) = tried else { return Ok(()) };
-    let keys = run.found.reads.iter().chain(&run.found.writes);
-    check_touched(caller, keys, run.found.ranges.iter())
+    tried.as_ref().map_or(Ok(()), |run| check_footprint(caller, &run.found))
+}
+
+/// The same for the keys themselves.
+pub(crate) fn check_footprint(caller: &Caller, Footprint { reads, ranges, writes }: &Footprint) -> Result<(), Refusal> {
+    let reads = reads.iter().filter(|key| !may_read(caller, key));
+    // A key may come from a range that the caller must not see.
+    check_touched(caller, [].iter(), ranges.iter())?;
+    check_touched(caller, reads.chain(writes), [].iter())
+}
+
+/// Whether a caller may read a key. A lookup in a table needs the list of its indexes.
+pub(crate) fn may_read(caller: &Caller, key: &Key) -> bool {
+    caller
+        .client()
+        .is_none_or(|client| client.scope.has_key(key) || lists_indexes_in(&client.scope, key))
 }
 
 /// Checks whether all of this lies in the scope of a caller. The reservations are allowed to every

@@ -1,36 +1,33 @@
 //! Replicas elsewhere. Each is called over the network, in the same way as a replica of this
 //! process.
 
-use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc::Receiver;
-use tokio::sync::{Mutex, Notify, watch};
+use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::{AbortHandle, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::common::Common;
 use super::directory::Directory;
 use super::typing::Typing;
 use super::wire::{Request, Response, decode, encode};
 use crate::driver::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
-use crate::groups::Layout;
-use crate::id::{Epoch, GroupId};
-use crate::id::{GenesisId, NodeId};
+use crate::id::NodeId;
 use crate::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
 use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError};
 use crate::protocol::{Refusal, Reply};
-use crate::runtime::mail::code::Code;
 
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::mail::calls::Origin;
 use crate::thunk::Registry;
+use plimsoll_core::internal::reads::Testimony;
 
 /// How many calls go to the connection at once.
 const CALLS_AT_ONCE: usize = 1_024;
@@ -51,73 +48,12 @@ const QUIET_MAX: Duration = Duration::from_millis(200);
 /// How long to wait for that sign, in addition to three round trips.
 const SIGN_PATIENCE: Duration = Duration::from_millis(100);
 
+/// How long a strict read waits for a testimony, in addition to two round trips.
+const TESTIMONY_PATIENCE: Duration = Duration::from_millis(10);
+
 /// How long connecting to a node may take while calls wait for it, before the node counts as
 /// silent.
 const CONNECTING_MAX: Duration = Duration::from_millis(600);
-
-/// The members of a group, and their epoch.
-type Members = (Epoch, Arc<[NodeId]>);
-
-/// What the connections of one handle share.
-#[derive(Default)]
-pub(crate) struct Common {
-    /// The cluster that answered this handle first. A node of another cluster has other data, even
-    /// if one authority has signed the certificates of both.
-    cluster: OnceLock<GenesisId>,
-    /// The groups of that cluster, if it has any. They are known before any call reaches it.
-    layout: OnceLock<Option<Layout>>,
-    /// The members of each group, in the latest epoch that a node has reported.
-    members: RwLock<BTreeMap<GroupId, Members>>,
-    /// The thunks of a client's handle. Nodes that ask each other have none here.
-    code: Option<Arc<Code>>,
-    /// How many calls are under way, at all nodes together.
-    calls: AtomicUsize,
-    /// Tells that there are calls after a time without any, or that the cluster is known.
-    changed: Notify,
-}
-
-impl Common {
-    pub(crate) fn of_client(code: Arc<Code>) -> Self {
-        Self {
-            code: Some(code),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn layout(&self) -> Option<&Layout> {
-        self.layout.get()?.as_ref()
-    }
-
-    /// Whether a node has said if there are groups.
-    pub(crate) fn knows_layout(&self) -> bool {
-        self.layout.get().is_some()
-    }
-
-    fn on_layout(&self, layout: Option<Layout>) {
-        if let (Some(code), Some(layout)) = (&self.code, &layout) {
-            code.on_groups(&Arc::new(layout.clone()));
-        }
-        if let Some(layout) = self.layout.get_or_init(|| layout) {
-            let first = |group| (group, Epoch::FIRST, layout.members(group));
-            self.on_members(layout.map().all().iter().map(first));
-        }
-    }
-
-    /// The members of a group, as far as they are known.
-    pub(crate) fn members(&self, group: GroupId) -> Option<Arc<[NodeId]>> {
-        let known = self.members.read().unwrap_or_else(PoisonError::into_inner);
-        known.get(&group).map(|(_, members)| Arc::clone(members))
-    }
-
-    fn on_members<'a>(&self, told: impl Iterator<Item = (GroupId, Epoch, &'a [NodeId])>) {
-        let mut known = self.members.write().unwrap_or_else(PoisonError::into_inner);
-        for (group, epoch, members) in told {
-            if known.get(&group).is_none_or(|(latest, _)| *latest < epoch) {
-                known.insert(group, (epoch, members.into()));
-            }
-        }
-    }
-}
 
 /// How calls reach one node.
 pub(crate) struct Remote {
@@ -230,6 +166,35 @@ impl Remote {
         }
     }
 
+    /// The same as a call, during which the node is watched for silence.
+    pub(crate) async fn counted_request(self: &Arc<Self>, request: &Request) -> Result<Response, NoResponse> {
+        let _counted = Counted::begin(self);
+        self.request(request).await
+    }
+
+    /// Asks for the node's testimony now. There is none unless it comes promptly.
+    pub(crate) fn testimony(self: Arc<Self>) -> impl Future<Output = Option<Testimony>> {
+        let ((reply, answer), mut patience) = (oneshot::channel(), TESTIMONY_PATIENCE);
+        match self.checked() {
+            Some(connection) => {
+                patience += 2 * connection.shortest_round_trip();
+                connection.request_all([(encode(&Request::Testimony), move |answer| drop(reply.send(answer)))]);
+            }
+            // This connects for later reads.
+            None => drop(tokio::spawn(async move {
+                timeout(CONNECT_PATIENCE, self.connect_for(&Request::Testimony))
+                    .await
+                    .is_ok()
+            })),
+        }
+        async move {
+            let Ok(Response::Testimony(testimony)) = decode(&timeout(patience, answer).await.ok()?.ok()?.ok()?) else {
+                return None;
+            };
+            testimony
+        }
+    }
+
     /// Decodes the reply to a request. `is_read` is [that](Request::is_read) of the request.
     fn response_of(&self, reply: Result<Bytes, RequestError>, is_read: bool) -> Result<Response, NoResponse> {
         let node = self.node;
@@ -271,7 +236,7 @@ impl Remote {
     async fn connect_for(&self, request: &Request) -> Result<ClientConnection, NoResponse> {
         let connection = self.connect().await.map_err(NoResponse::Refused)?;
         // A node of another cluster has other data, and other neighbours.
-        if request.is_of_data() || matches!(request, Request::Silent(_)) {
+        if request.is_of_data() || matches!(request, Request::Silent(_) | Request::Testimony) {
             self.check_cluster(&connection).await?;
         }
         Ok(connection)
@@ -501,6 +466,7 @@ impl Remote {
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
             | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_) | Response::Layout(_))
             | Ok(Response::OtherSignature | Response::Builds(_) | Response::Healing(_))
+            | Ok(Response::Testimony(_) | Response::Written(_))
             | Err(NoResponse::Unknown) => None,
         }
     }

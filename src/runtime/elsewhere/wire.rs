@@ -10,7 +10,7 @@ use super::directory::Directory;
 use crate::client;
 use crate::codec::{decode_plain, decode_value, encode_plain, without_annex};
 use crate::driver::{Answer, Call, CodeStatus, GroupLoad, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
-use crate::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
+use crate::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, Known, SnapshotError, Status};
 use crate::id::{GenesisId, GroupId, NodeId, TransactionId};
 use crate::key::Key;
 use crate::key::Value;
@@ -19,8 +19,9 @@ use crate::runtime::process::ProcessStatus;
 use crate::thunk::{Registry, Resolve};
 use crate::time::Hlc;
 use crate::transaction::{ThunkId, Transaction};
-use plimsoll_core::internal::builds::Rollout;
+use plimsoll_core::internal::builds::{Build, Rollout};
 use plimsoll_core::internal::healing::HealingStatus;
+use plimsoll_core::internal::reads::{Poll, Testimony, remove_detail};
 
 /// A request to a node. A release that does not know a variant answers that it is malformed, so
 /// new ones are added at the end.
@@ -75,7 +76,14 @@ pub(crate) enum Request {
     Healing,
     /// Has it check all its files now. Answered like `Healing`.
     Scrub,
+    /// Asks what a snapshot must cover to be strict.
+    Testimony,
+    /// Asks which keys of the client's live queries are written.
+    Written(Poll),
 }
+
+/// Those keys, and the active build.
+pub(crate) type Written = (Result<Changes, SnapshotError>, Option<Build>);
 
 /// A transaction or dry run of a program's thunk, from a caller that may run another build.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -108,6 +116,7 @@ impl Request {
                 | Self::Layout
                 | Self::Builds
                 | Self::Healing
+                | Self::Testimony
         )
     }
 
@@ -188,6 +197,9 @@ pub(crate) enum Response {
     OtherSignature,
     Builds(Rollout),
     Healing(HealingStatus),
+    Testimony(Option<Testimony>),
+    /// `None` if the node cannot say.
+    Written(Option<Written>),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.
@@ -204,6 +216,19 @@ impl Response {
             // The release before has no groups in a cluster.
             Self::Layout(None) | Self::Malformed(_) => Some(None),
             _ => None,
+        }
+    }
+
+    /// Leaves typed refusals as a client of 0.2.0 reads them.
+    pub(crate) fn remove_details(&mut self) {
+        match self {
+            Self::Reply(Reply::Settled(settlement)) => remove_detail(&mut settlement.outcome),
+            Self::Status(Status {
+                known: Known::Settled { outcome, .. },
+                ..
+            }) => remove_detail(outcome),
+            Self::Tried(Ok((_, Some(run)))) => remove_detail(&mut run.outcome),
+            _ => {}
         }
     }
 
@@ -268,6 +293,14 @@ pub(crate) fn encode(value: &impl Encode) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(128);
     encode_plain(value, &mut bytes);
     bytes
+}
+
+/// Why a node does not admit the call of a query that it lacks.
+pub(crate) fn unknown_query(id: &ThunkId) -> String {
+    format!(
+        "neither a query {} nor a thunk {id} is registered on this node",
+        id.name
+    )
 }
 
 /// Makes the transaction of a request. The error says in words what is wrong with the request.

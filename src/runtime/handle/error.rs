@@ -10,7 +10,7 @@ use crate::codec::{DecodeError, EncodeError};
 use crate::executor::SnapshotError;
 use crate::id::TransactionId;
 use crate::key::Key;
-use crate::limits::VERSION_RETENTION;
+use crate::limits::{LIVE_QUERIES_MAX, VERSION_RETENTION};
 use crate::protocol::{Doubt, Refusal};
 use crate::table::RowError;
 use crate::time::{Hlc, Timestamp};
@@ -307,4 +307,44 @@ pub enum ChangeMembersError {
     /// made.
     #[error("there is no replica {0} in this process")]
     NoReplica(u32),
+}
+
+/// Why a query function has no output. It has changed nothing in any case.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum QueryError {
+    /// The function has refused, panicked, tried to write, or exceeded a limit.
+    #[error("aborted: {}", key_types::in_words(abort))]
+    #[non_exhaustive]
+    Aborted {
+        /// The snapshot that it saw.
+        at: Hlc,
+        /// Why.
+        abort: Abort,
+    },
+    /// The database does not have the function.
+    #[error("query {0} is not registered; add `.query::<Q>()` where the replicas are opened")]
+    NotRegistered(String),
+    /// The arguments have no encoding.
+    #[error("cannot encode the query's arguments: {0}")]
+    Arguments(#[from] EncodeError),
+    /// No snapshot was read. Trying again is safe.
+    #[error(transparent)]
+    NotRun(#[from] ReadError),
+    /// The replica's function returns another type.
+    #[error("the output cannot be decoded as this query's: {0}")]
+    Output(#[from] DecodeError),
+    /// The handle has [`LIVE_QUERIES_MAX`] live queries already.
+    #[error("the limit of {LIVE_QUERIES_MAX} different live queries is reached; end some, or use another node")]
+    TooManyLive,
+}
+
+impl QueryError {
+    /// The reason that the function gave when it [refused](Abort::because), if it is of this type.
+    pub fn reason<E: DeserializeOwned>(&self) -> Option<E> {
+        match self {
+            Self::Aborted { abort, .. } => abort.reason(),
+            _ => None,
+        }
+    }
 }

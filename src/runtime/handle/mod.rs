@@ -4,10 +4,14 @@ pub(crate) mod catalog;
 pub(crate) mod database;
 pub(crate) mod dry_run;
 pub(crate) mod error;
+mod feed;
 mod groups;
 pub(super) mod key_types;
 mod limited;
+pub(crate) mod live;
 pub(crate) mod plan;
+pub(crate) mod query;
+mod quorum;
 mod race;
 mod read;
 mod register;
@@ -18,9 +22,11 @@ mod shutdown;
 pub(crate) mod snapshot;
 pub(crate) mod staged;
 pub(crate) mod standing;
+mod subscribed;
 mod tables;
 mod together;
 pub(crate) mod watch;
+mod witnesses;
 
 /// A future that is compiled once, in this crate, if a function that is never inlined makes it. The
 /// body of an `async fn` is compiled in every crate that awaits it, with all that it calls.

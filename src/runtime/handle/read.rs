@@ -3,12 +3,16 @@
 //! A replica of this process is read on the caller's thread, without a message, wherever that is
 //! possible: see [`LocalReader`](crate::driver::LocalReader).
 
+use std::borrow::Cow;
+
+use plimsoll_core::internal::reads::first_expiry;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
 use super::Compiled;
 use super::database::{Plimsoll, Rows};
 use super::error::ReadError;
+use super::quorum::Dated;
 use crate::client::failover::Kind;
 use crate::driver::{Answer, Call, Page};
 use crate::executor;
@@ -38,15 +42,80 @@ impl Plimsoll {
     /// the question which snapshot a strict read sees. A read that takes longer than a snapshot is
     /// kept ends with [`SnapshotError::Collected`](crate::executor::SnapshotError::Collected).
     pub async fn read(&self, mode: ReadMode, query: Query) -> Result<Rows, ReadError> {
-        let mut pages = Pages::new(mode, query);
-        let (mut at, mut answer) = (Hlc::ZERO, executor::Answer::default());
-        let mut is_within_range = false;
-        while let Some(page) = pages.next(self).await? {
-            at = page.at;
-            answer.append(page.found, is_within_range);
-            is_within_range = page.end.is_some_and(|end| end.within.is_some());
+        Ok(self.read_quickly(mode, &query).await?.0)
+    }
+
+    /// The same, with [its horizon](super::shared::Shared::quickly).
+    #[inline(never)]
+    pub(super) fn read_quickly<'a>(
+        &'a self,
+        mode: ReadMode,
+        query: &'a Query,
+    ) -> Compiled<'a, Result<(Rows, Hlc), ReadError>> {
+        let read = move |mode| async move {
+            let found = self.read_whole(mode, query).await?;
+            let scanned = found.answer.ranges.iter().flatten().map(|(_, found)| found);
+            Ok(Dated {
+                at: found.at,
+                until: first_expiry(found.answer.keys.iter().flatten().chain(scanned)),
+                found,
+            })
+        };
+        Box::pin(async move {
+            match query.parts() {
+                // What will be read at this snapshot is not known.
+                0 => Ok((read(mode).await?.found, Hlc::ZERO)),
+                _ => self.shared.quickly(mode, read).await,
+            }
+        })
+    }
+
+    pub(super) async fn read_whole(&self, mode: ReadMode, query: &Query) -> Result<Rows, ReadError> {
+        let Page {
+            at,
+            found: mut answer,
+            mut end,
+        } = self.read_page(mode, query).await?;
+        let mut rest = Cow::Borrowed(query);
+        while let Some(last) = end {
+            rest = Cow::Owned(rest.behind(&last));
+            yield_now().await;
+            let page = self.read_page(ReadMode::At(at), &rest).await?;
+            answer.append(page.found, last.within.is_some());
+            end = page.end;
         }
         Ok(Rows { at, answer })
+    }
+
+    /// The mode in which a replica of this process may be able to read without a call.
+    pub(super) async fn local_mode(&self, mode: ReadMode) -> Result<ReadMode, ReadError> {
+        // A read on this thread waits for nothing. Without this, a task that reads again and again
+        // would keep its thread from all other tasks.
+        consume_budget().await;
+        Ok(match mode {
+            ReadMode::Strict => Box::pin(self.shared.strict_snapshot())
+                .await?
+                .map_or(mode, ReadMode::At),
+            ReadMode::Snapshot => self.shared.snapshot_mode(),
+            mode => mode,
+        })
+    }
+
+    async fn read_page(&self, mut mode: ReadMode, query: &Query) -> Result<Page, ReadError> {
+        self.check_query(query).map_err(ReadError::Refused)?;
+        if query.parts() > 0 || mode != ReadMode::Strict {
+            mode = self.local_mode(mode).await?;
+        }
+        let page = match self.shared.read_here(|reader| reader.read(mode, query)) {
+            Some(page) => page,
+            // To copy this large future would be much of the cost of a read on this thread.
+            None => Box::pin(ask(self, mode, query)).await?,
+        };
+        match mode {
+            ReadMode::Strict => self.shared.saw_present(page.at),
+            _ => self.shared.saw(page.at),
+        }
+        Ok(page)
     }
 
     /// Returns the newest value of a key, or `None` if there is none. Sees everything that the
@@ -103,37 +172,10 @@ impl Pages {
             let Some(query) = &self.rest else {
                 return Ok(None);
             };
-            database.check_query(query).map_err(ReadError::Refused)?;
-            // A read on this thread waits for nothing. Without this yield, a task that reads again
-            // and again would keep its thread from all other tasks.
-            match self.is_begun {
-                true => yield_now().await,
-                false => consume_budget().await,
+            if self.is_begun {
+                yield_now().await;
             }
-            let shared = database.shared();
-            if self.mode == ReadMode::Strict
-                && query.parts() > 0
-                && let Some(at) = Box::pin(shared.strict_snapshot()).await?
-            {
-                self.mode = ReadMode::At(at);
-            }
-            if self.mode == ReadMode::Snapshot {
-                self.mode = shared.snapshot_mode();
-            }
-            let found = match self.mode {
-                // Only a node can say which snapshot that is.
-                ReadMode::Strict => None,
-                mode => shared.read_here(mode, query),
-            };
-            let page = match found {
-                Some(page) => page,
-                // To copy this large future would be much of the cost of a read on this thread.
-                None => Box::pin(ask(database, self.mode, query)).await?,
-            };
-            match self.mode {
-                ReadMode::Strict => shared.saw_present(page.at),
-                _ => shared.saw(page.at),
-            }
+            let page = database.read_page(self.mode, query).await?;
             self.mode = ReadMode::At(page.at);
             self.rest = page.end.as_ref().map(|end| query.behind(end));
             self.is_begun = true;

@@ -12,13 +12,15 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
 use super::error::{ReadError, Unavailable};
+use super::subscribed::Subscribed;
 use super::together::StrictReads;
+use super::witnesses::Witnesses;
 use crate::client::failover::{Reach, Router};
-use crate::driver::{Budget, Page};
+use crate::driver::{Budget, LocalReader};
 use crate::groups::{GroupId, Layout};
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
-use crate::protocol::{Query, ReadMode, Refusal};
+use crate::protocol::{ReadMode, Refusal};
 use crate::runtime::elsewhere::remote::Remote;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
@@ -108,6 +110,8 @@ pub(crate) struct Shared {
     wrap_at_ms: AtomicU64,
     began: Instant,
     strict_reads: StrictReads,
+    pub(super) witnesses: Witnesses,
+    pub(super) live: Arc<Subscribed>,
     /// The newest timestamp that any answer has named, in milliseconds since the Unix epoch.
     newest_ms: AtomicU64,
     /// By how many milliseconds this machine's clock was last found ahead of a database elsewhere.
@@ -167,6 +171,8 @@ impl Shared {
             wrap_at_ms: AtomicU64::new(0),
             began: Instant::now(),
             strict_reads: StrictReads::default(),
+            witnesses: Witnesses::default(),
+            live: Arc::default(),
             newest_ms: AtomicU64::new(0),
             ahead_ms: AtomicI64::new(0),
             answered: AtomicU64::new(0),
@@ -292,16 +298,16 @@ impl Shared {
             .collect()
     }
 
-    /// Reads a page on this thread, without a call. Returns `None` if no replica of this process
+    /// Reads on this thread, without a call. Returns `None` if no replica of this process
     /// can: then ask one.
     ///
     /// Each thread prefers one replica. So it has less to keep in its processor's caches, and two
     /// threads do not pass a lock back and forth.
-    pub(super) fn read_here(&self, mode: ReadMode, query: &Query) -> Option<Page> {
+    pub(super) fn read_here<T>(&self, read: impl Fn(&LocalReader) -> Option<T>) -> Option<T> {
         let (before, from) = self.own.split_at(number_of_thread().checked_rem(self.own.len())?);
         from.iter()
             .chain(before)
-            .find_map(|replica| replica.calls.read_here(mode, query))
+            .find_map(|replica| read(replica.calls.reader().get()?))
     }
 
     /// The mode of a snapshot read that passes over lagging replicas of this process: those without

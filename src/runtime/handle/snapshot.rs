@@ -17,7 +17,7 @@ use crate::driver::LocalReader;
 use crate::executor::{Answer, Lease, SnapshotError};
 use crate::key::{Key, Value};
 use crate::protocol::{Query, ReadMode, Scan};
-use crate::table::{Indexing, Table, TableKey};
+use crate::table::{Cursor, Indexing, Page, Table, TableKey};
 use crate::time::Hlc;
 use crate::transaction::Versioned;
 
@@ -169,6 +169,47 @@ impl Snapshot {
             entries: self.scan(scan),
             row: PhantomData,
         }
+    }
+
+    /// Returns the row of a table that has this key in one of its indexes.
+    ///
+    /// # Errors
+    ///
+    /// Like those of [`Plimsoll::row_by`].
+    pub async fn row_by<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>, J: TableKey, W>(
+        &self,
+        table: Table<K, V, I>,
+        index: Table<J, W>,
+        key: J::Borrowed<'_>,
+    ) -> Result<Option<(K, V)>, ReadError> {
+        self.database.row_by(ReadMode::At(self.at), table, index, key).await
+    }
+
+    /// Returns the rows of a table whose entries a scan of one of its indexes finds.
+    ///
+    /// # Errors
+    ///
+    /// Like those of [`Plimsoll::rows_by`].
+    pub async fn rows_by<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        table: Table<K, V, I>,
+        scan: Scan,
+    ) -> Result<Vec<(K, V)>, ReadError> {
+        self.database.rows_by(ReadMode::At(self.at), table, scan).await
+    }
+
+    /// Returns one [page](Plimsoll::page) of a table or of one of its indexes.
+    ///
+    /// # Errors
+    ///
+    /// Like those of [`Plimsoll::page`].
+    pub async fn page<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        table: Table<K, V, I>,
+        scan: Scan,
+        after: Option<&Cursor>,
+    ) -> Result<Page<K, V>, ReadError> {
+        self.database.page(ReadMode::At(self.at), table, scan, after).await
     }
 
     /// Returns the entries that a scan finds, one after the other.

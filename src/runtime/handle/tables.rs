@@ -2,14 +2,24 @@
 
 use std::sync::PoisonError;
 
+use plimsoll_core::internal::reads::{Filling, Found, Walk, end_of, first_expiry};
 use serde::de::DeserializeOwned;
 
+use super::Compiled;
 use super::database::Plimsoll;
 use super::error::ReadError;
-use crate::key::Key;
-use crate::protocol::{Query, ReadMode, Scan};
-use crate::table::{Indexing, Lookup, RowError, Table, TableKey};
+use super::quorum::Dated;
+use crate::groups::Layout;
+use crate::protocol::{Query, ReadMode, Refusal, Scan};
+use crate::table::{Cursor, Indexing, Page, RowError, Table, TableKey};
 use crate::time::Hlc;
+
+/// The rows of a walk, and their snapshot.
+struct Walked<'a> {
+    rest: Walk<'a>,
+    found: Vec<Found>,
+    at: Hlc,
+}
 
 impl Plimsoll {
     /// Returns one row of a table at a snapshot, or `None` if there is none.
@@ -20,18 +30,30 @@ impl Plimsoll {
     /// stored value is not of the table's type.
     pub async fn row<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
         &self,
-        mode: ReadMode,
+        mut mode: ReadMode,
         table: Table<K, V, I>,
         key: K::Borrowed<'_>,
     ) -> Result<Option<V>, ReadError> {
-        let stored = table.key(key);
-        let rows = self.read(mode, Query::keys([stored.clone()])).await?;
-        let found = rows.answer.keys.into_iter().next().flatten();
-        if found.is_none() {
-            Box::pin(self.probe(table, rows.at)).await?;
+        let query = Query::keys([table.key(key)]);
+        loop {
+            let (rows, horizon) = self.read_quickly(mode, &query).await?;
+            let Some(found) = rows.answer.keys.into_iter().next().flatten() else {
+                Box::pin(self.probe(table, rows.at)).await?;
+                return Ok(None);
+            };
+            let row = table.decode_value(&query.keys[0], &found.value)?;
+            match end_of(&table, key, &row) {
+                Some(end) if end <= rows.at => return Ok(None),
+                // Only the rule knows when a row of an earlier release expires.
+                Some(end) if end <= horizon => mode = self.promised().await?,
+                _ => return Ok(Some(row)),
+            }
         }
-        let row = found.map(|versioned| table.decode_value(&stored, &versioned.value));
-        Ok(row.transpose()?.filter(|row| table.is_seen(key, row, rows.at)))
+    }
+
+    /// The mode of a strict read that takes a promise, and so has the present time.
+    pub(super) async fn promised(&self) -> Result<ReadMode, ReadError> {
+        Ok(ReadMode::At(self.read(ReadMode::Strict, Query::default()).await?.at))
     }
 
     /// Compares the key type of a table with that of its first row, once. Under another type, every
@@ -85,24 +107,7 @@ impl Plimsoll {
         table: Table<K, V, I>,
         scan: Scan,
     ) -> Result<Vec<(K, V)>, ReadError> {
-        let lookup = Lookup::new(table.name(), scan.range.start());
-        let query = Query {
-            keys: vec![lookup.catalog_key()],
-            ranges: vec![scan],
-        };
-        let found = self.read(mode, query).await?;
-        lookup.check_stored(found.answer.keys.iter().flatten().next().map(|found| &found.value))?;
-        let entries = found.answer.ranges.iter().flatten();
-        let keys = entries
-            .map(|(_, entry)| lookup.row_of(&entry.value))
-            .collect::<Result<Vec<Key>, _>>()?;
-        let stored = self.read(ReadMode::At(found.at), Query::keys(keys.clone())).await?;
-        let mut rows = Vec::new();
-        for (key, stored) in keys.iter().zip(stored.answer.keys) {
-            let row = stored.map(|stored| table.decode_row(key, &stored.value)).transpose()?;
-            rows.extend(row.filter(|(key, value)| table.is_seen(key.borrowed(), value, found.at)));
-        }
-        Ok(rows)
+        Ok(self.walk(mode, table, Walk::new(table.name(), scan, true)).await?.rows)
     }
 
     /// Returns the rows of a table that a scan finds at a snapshot. For example,
@@ -117,29 +122,89 @@ impl Plimsoll {
     /// Like those of [`row`](Plimsoll::row).
     pub async fn rows<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
         &self,
+        mode: ReadMode,
+        table: Table<K, V, I>,
+        scan: Scan,
+    ) -> Result<Vec<(K, V)>, ReadError> {
+        Ok(self.walk(mode, table, Walk::new(table.name(), scan, false)).await?.rows)
+    }
+
+    /// Returns the page of `scan` that follows the cursor `after`, or its first one. The range is one
+    /// of the table or of one of its indexes, and the limit is the size of a page.
+    ///
+    /// # Errors
+    ///
+    /// Like those of [`rows_by`](Plimsoll::rows_by), or the cursor is not one of this scan.
+    pub async fn page<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        mode: ReadMode,
+        table: Table<K, V, I>,
+        scan: Scan,
+        after: Option<&Cursor>,
+    ) -> Result<Page<K, V>, ReadError> {
+        self.walk(mode, table, Walk::paged(table.name(), scan, after)?).await
+    }
+
+    async fn walk<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
         mut mode: ReadMode,
         table: Table<K, V, I>,
-        mut scan: Scan,
-    ) -> Result<Vec<(K, V)>, ReadError> {
-        let (limit, mut rows) = (scan.limit, Vec::new());
-        loop {
-            let found = self.read(mode, Query::scan(scan.clone())).await?;
-            let entries = found.answer.ranges.into_iter().next().unwrap_or_default();
-            for (key, versioned) in &entries {
-                let (key, value) = table.decode_row(key, &versioned.value)?;
-                if table.is_seen(key.borrowed(), &value, found.at) {
-                    rows.push((key, value));
-                }
-            }
-            match entries.last() {
-                // Some of the rows have expired, and more may follow behind the last one.
-                Some((last, _)) if entries.len() == scan.limit && rows.len() < limit => {
-                    scan.range = scan.range.beyond(last, scan.direction);
-                    scan.limit = limit - rows.len();
-                    mode = ReadMode::At(found.at);
-                }
-                _ => return Ok(rows),
+        start: Walk<'_>,
+    ) -> Result<Page<K, V>, ReadError> {
+        let (mut walk, mut filling) = (start.clone(), Filling::default());
+        while !walk.is_done() {
+            let (Walked { rest, found, at }, horizon) = self.walk_on(mode, table.name(), &walk).await?;
+            let mut first_end = Hlc::MAX;
+            (walk, mode) = (rest, ReadMode::At(at));
+            walk.fill(&mut filling, &found, |key, value| {
+                let (key, value) = table.decode_row(key, value)?;
+                let end = end_of(&table, key.borrowed(), &value).unwrap_or(Hlc::MAX);
+                first_end = first_end.min(end);
+                Ok((at < end).then_some((key, value)))
+            })?;
+            // Only the rule knows when a row of an earlier release expires.
+            if first_end <= horizon && horizon > Hlc::ZERO {
+                (walk, filling, mode) = (start.clone(), Filling::default(), self.promised().await?);
             }
         }
+        Ok(filling.page)
+    }
+
+    /// Takes a walk to its end.
+    #[inline(never)]
+    fn walk_on<'a, 'w>(
+        &'a self,
+        mode: ReadMode,
+        table: &'static str,
+        walk: &'a Walk<'w>,
+    ) -> Compiled<'a, Result<(Walked<'w>, Hlc), ReadError>> {
+        Box::pin(self.shared.quickly(mode, move |mut mode| async move {
+            let (mut rest, mut found, mut at) = (walk.clone(), Vec::new(), Hlc::ZERO);
+            // With groups elsewhere, every group of the table would be asked, and none could follow.
+            rest.follows = self.layout().is_none_or(Layout::is_uniform);
+            while let Some(query) = rest.query() {
+                match self.read_whole(mode, &query).await {
+                    // The scope may have only some rows of the table.
+                    Err(ReadError::Refused(Refusal::OutOfScope { .. })) if rest.follows => rest.follows = false,
+                    rows => {
+                        let rows = rows?;
+                        let more = rest
+                            .take(rows.answer.keys, rows.answer.ranges)
+                            .map_err(|stuck| stuck.of(table))?;
+                        if found.is_empty() {
+                            found = more
+                        } else {
+                            found.extend(more)
+                        }
+                        (at, mode) = (rows.at, ReadMode::At(rows.at));
+                    }
+                }
+            }
+            Ok(Dated {
+                at,
+                until: first_expiry(found.iter().map(|row| &row.stored)),
+                found: Walked { rest, found, at },
+            })
+        }))
     }
 }

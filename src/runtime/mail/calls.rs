@@ -10,6 +10,7 @@ use tokio::sync::mpsc::{Permit, Receiver, Sender, channel};
 use tokio::sync::oneshot;
 
 use crate::driver::{self, Answer, Call, ClientShare, Gate, Intent, LocalReader, NotLetIn, Page, Ticket};
+use crate::executor::Changes;
 use crate::id::NodeId;
 use crate::net;
 use crate::net::{AnswerBytes, Duty};
@@ -18,6 +19,7 @@ use crate::time::Hlc;
 use crate::time::Now;
 use crate::transaction::Transaction;
 use plimsoll_core::internal::healing::{self, HealingStatus};
+use plimsoll_core::internal::reads::Sieve;
 
 /// How many calls may wait until a replica takes them in.
 const CALLS_MAX: usize = 4_096;
@@ -50,6 +52,7 @@ enum Waiter {
 pub(crate) struct Caller {
     waiter: Waiter,
     pub(crate) origin: Origin,
+    sieve: Option<Sieve>,
     /// The share of the client elsewhere for which the call is made.
     share: Option<Arc<ClientShare>>,
     /// The gate of the replica, which counts refusals.
@@ -86,6 +89,12 @@ impl driver::Caller for Caller {
     fn share(&self) -> Option<&Arc<ClientShare>> {
         self.share.as_ref()
     }
+
+    fn sift(&self, found: &mut Changes) -> bool {
+        self.sieve
+            .as_ref()
+            .map_or(!found.changes.is_empty(), |sieve| sieve.sift(found))
+    }
 }
 
 /// Why a replica has not taken a call. Nothing has happened.
@@ -118,6 +127,7 @@ pub(crate) struct Calls {
     share: Option<Arc<ClientShare>>,
     reader: ReaderHere,
     origin: Origin,
+    sieve: Option<Sieve>,
 }
 
 /// Where a starting replica of this process puts a reader, which reads the replica without a call.
@@ -135,6 +145,7 @@ impl Calls {
             share: None,
             reader: Arc::default(),
             origin: Origin::default(),
+            sieve: None,
         };
         (way, calls)
     }
@@ -148,6 +159,14 @@ impl Calls {
 
     pub(crate) fn of_origin(&self, origin: Origin) -> Self {
         Self { origin, ..self.clone() }
+    }
+
+    /// The same channel for the feed of live queries.
+    pub(crate) fn sifting(&self, sieve: Sieve) -> Self {
+        Self {
+            sieve: Some(sieve),
+            ..self.clone()
+        }
     }
 
     /// Where the replica puts the reader that reads it without a call.
@@ -248,6 +267,7 @@ impl Calls {
         Caller {
             waiter,
             origin: self.origin.clone(),
+            sieve: self.sieve.clone(),
             share,
             gate,
         }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use crate::groups::Layout;
 use crate::thunk::{Registry, RegistryError, Thunk};
-use plimsoll_core::internal::builds::Rollout;
+use plimsoll_core::internal::builds::{Build, Rollout};
 
 /// The registry of the replicas and handles of one database in this process.
 pub(crate) struct Code {
@@ -36,6 +36,10 @@ impl Code {
 
     pub(crate) fn rollout(&self) -> MutexGuard<'_, Rollout> {
         self.rollout.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn active(&self) -> Option<Build> {
+        self.rollout().active.as_ref().map(|active| active.build)
     }
 
     pub(crate) fn register<T: Thunk>(&self) -> Result<(), RegistryError> {

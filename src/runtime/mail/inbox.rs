@@ -13,7 +13,9 @@ use crate::driver::{Call, Gate};
 use crate::id::NodeId;
 use crate::protocol::message::Message;
 use crate::runtime::time::ClusterClock;
+use crate::time::Hlc;
 use crate::transaction::ThunkId;
+use plimsoll_core::internal::reads::{Testimony, testimony};
 
 /// How many frames may wait for a replica. Further frames are lost.
 const INBOX_MAX: usize = 65_536;
@@ -55,6 +57,11 @@ pub(crate) struct ReplicaHandle {
 }
 
 impl ReplicaHandle {
+    /// What the replica testifies to now, for strict reads.
+    pub(crate) fn testimony(&self) -> Option<Testimony> {
+        Some(testimony(self.calls.reader().get()?)?.at(Hlc::from_unix_millis(self.clock.unix_millis()?)))
+    }
+
     /// Tells the replica to stop, and does not wait for it.
     #[allow(clippy::disallowed_methods, reason = "the roof has threads")]
     pub(crate) fn stop(&self) {

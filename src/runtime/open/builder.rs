@@ -35,7 +35,7 @@ use crate::protocol::{LogEntry, Query, ReadMode};
 use crate::replica::{MemoryState, ReplicaLog, ReplicaState};
 use crate::store::{MemoryLog, StoreError};
 use crate::table::Definition;
-use crate::thunk::{Registry, Thunk, ThunkList};
+use crate::thunk::{QueryFn, Registry, Thunk, ThunkList};
 use crate::time::Hlc;
 use plimsoll_core::internal::healing;
 
@@ -127,6 +127,12 @@ impl Builder {
     /// give all of its thunks one name by a type alias.
     pub fn thunks<T: ThunkList>(mut self) -> Self {
         self.thunks.register_all::<T>();
+        self
+    }
+
+    /// Registers a query function.
+    pub fn query<Q: QueryFn>(mut self) -> Self {
+        self.thunks.register_query::<Q>();
         self
     }
 

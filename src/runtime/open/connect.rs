@@ -16,13 +16,15 @@ use crate::groups::Layout;
 use crate::id::{GroupId, NodeId};
 use crate::net::{self, Address, Bounds, Credentials, Endpoint};
 use crate::protocol::{Query, ReadMode};
+use crate::runtime::elsewhere::common::Common;
 use crate::runtime::elsewhere::directory::Directory;
-use crate::runtime::elsewhere::remote::{Common, Remote, anywhere};
+use crate::runtime::elsewhere::remote::{Remote, anywhere};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Network, Shared, check_runtime};
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
-use crate::thunk::{Registry, Thunk, ThunkList};
+use crate::table::Definition;
+use crate::thunk::{QueryFn, Registry, Thunk, ThunkList};
 
 /// How often the nodes are asked where others are.
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -81,6 +83,19 @@ impl RemoteBuilder {
     /// give all of its thunks one name by a type alias.
     pub fn thunks<T: ThunkList>(mut self) -> Self {
         self.thunks.register_all::<T>();
+        self
+    }
+
+    /// Registers a query function. Only calls by name, as over HTTP, need that here.
+    pub fn query<Q: QueryFn>(mut self) -> Self {
+        self.thunks.register_query::<Q>();
+        self
+    }
+
+    /// Registers a table, so that the handle refuses writes that would bypass its indexes. Only the
+    /// nodes change the catalog.
+    pub fn table(mut self, table: impl Into<Definition>) -> Self {
+        self.thunks.register_table(table.into());
         self
     }
 

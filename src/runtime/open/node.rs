@@ -37,7 +37,7 @@ use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
 use crate::table::Definition;
-use crate::thunk::{Level, Registry, Thunk, ThunkList};
+use crate::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
 use plimsoll_core::internal::builds::{self, Build};
 use plimsoll_core::internal::healing;
 
@@ -176,6 +176,12 @@ impl NodeBuilder {
     /// give all of its thunks one name by a type alias.
     pub fn thunks<T: ThunkList>(mut self) -> Self {
         self.thunks.register_all::<T>();
+        self
+    }
+
+    /// Registers a query function.
+    pub fn query<Q: QueryFn>(mut self) -> Self {
+        self.thunks.register_query::<Q>();
         self
     }
 

@@ -4,8 +4,7 @@
 //! the duty to answer it, so transactions and reads need no task of their own.
 
 use std::panic::resume_unwind;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,20 +15,20 @@ use tokio::time::timeout;
 use super::serving::Served;
 use super::shares::{Client, Door, Shares};
 use crate::driver::{Answer, Call, Intent, NotLetIn, Ticket};
-use crate::executor::Changes;
+use crate::executor::{Changes, SnapshotError};
 use crate::id::{NodeId, TransactionId};
 use crate::key::Key;
 use crate::key::Value;
-use crate::net::{AnswerBytes, Caller, Duty, Endpoint, Later, Service, weight};
+use crate::net::{AnswerBytes, Caller, Duty, Endpoint, Later, Service, Speaks, weight};
 use crate::protocol::message::Message;
 use crate::protocol::{Refusal, Reply};
 use crate::replica::Genesis;
 use crate::role::{self, Scope};
 use crate::runtime::elsewhere::allowed::{
-    ADMINISTRATION, check, check_confined, check_found, check_transaction, confined,
+    ADMINISTRATION, check, check_confined, check_found, check_transaction, confined, may_read,
 };
 use crate::runtime::elsewhere::wire::Typed;
-use crate::runtime::elsewhere::wire::{Answered, Request, Response, admit, decode, encode};
+use crate::runtime::elsewhere::wire::{Answered, Request, Response, admit, decode, encode, unknown_query};
 use crate::runtime::mail::calls::Origin;
 use crate::runtime::mail::calls::{Calls, NotTaken, Respond};
 use crate::runtime::mail::inbox::Event;
@@ -37,6 +36,7 @@ use crate::thunk::Registry;
 use crate::time::Now;
 use crate::transaction::{ThunkId, Transaction};
 use plimsoll_core::internal::builds::{Active, Called};
+use plimsoll_core::internal::reads::{Interest, Poll, is_query, query_call, query_id};
 
 /// How long a client waits here for changes of a range, or for other silent nodes, before the
 /// answer is that there are none. The client itself waits longer before it gives up on the node.
@@ -73,8 +73,8 @@ fn service(served: Arc<Served>) -> Service {
         held.is_some() && frames.try_send(Event::Frame { from, messages, held }).is_ok()
     };
     let shares = Shares::default();
-    Service::for_batches(take, move |caller, reads_annex| {
-        let session = Session::new(Arc::clone(&served), shares.of(&caller), (caller, false), reads_annex);
+    Service::for_batches(take, move |caller, speaks| {
+        let session = Session::new(Arc::clone(&served), shares.of(&caller), (caller, false), speaks);
         Box::new(move |batch| {
             let arrival = session.arrival();
             let take = |(bytes, duty)| session.take(&arrival, bytes, duty);
@@ -89,9 +89,9 @@ struct Session {
     caller: Caller,
     client: Arc<Client>,
     calls: Calls,
-    reads_annex: bool,
-    /// Whether the client has shown that it knows the refusals of this release.
-    is_typed: Arc<AtomicBool>,
+    speaks: Speaks,
+    /// The keys of the client's live queries, and what ends the last question for them.
+    interest: Mutex<(Interest, Option<oneshot::Sender<()>>)>,
     respond: Respond,
     /// The same for transactions that are [`confined`].
     respond_confined: Respond,
@@ -104,8 +104,11 @@ struct Arrival {
     active: Option<Arc<Active>>,
 }
 
-fn encoded(Answered { mut response, held }: Answered, reads_annex: bool) -> AnswerBytes {
-    if !reads_annex {
+fn encoded(Answered { mut response, held }: Answered, speaks: Speaks) -> AnswerBytes {
+    if speaks < Speaks::Details {
+        response.remove_details();
+    }
+    if speaks < Speaks::Annexes {
         response.remove_annexes();
     }
     match held.bytes() {
@@ -131,7 +134,7 @@ impl Session {
         served: Arc<Served>,
         client: Arc<Client>,
         (caller, is_relayed): (Caller, bool),
-        reads_annex: bool,
+        speaks: Speaks,
     ) -> Arc<Self> {
         let origin = match caller.client() {
             _ if is_relayed => Origin::Peer,
@@ -143,15 +146,14 @@ impl Session {
             .calls
             .of_client(Arc::clone(&client.share))
             .of_origin(origin);
-        let (is_typed, node) = (Arc::<AtomicBool>::default(), calls.node);
-        let knows = Arc::clone(&is_typed);
+        let node = calls.node;
         let respond: Respond = Arc::new(move |mut answer| {
             if let Answer::Reply(Reply::Refused(refusal @ Refusal::IndexBuilding { .. })) = &mut answer
-                && !knows.load(Ordering::Relaxed)
+                && speaks < Speaks::Details
             {
                 *refusal = Refusal::Behind { node };
             }
-            encoded(answer.into(), reads_annex)
+            encoded(answer.into(), speaks)
         });
         let (counting, limited) = (calls.clone(), caller.clone());
         let kept_to_scope = move |answer| match answer {
@@ -166,8 +168,8 @@ impl Session {
             caller,
             client,
             calls,
-            reads_annex,
-            is_typed,
+            speaks,
+            interest: Mutex::default(),
             respond: Arc::clone(&respond),
             respond_confined: Arc::new(move |answer| respond(kept_to_scope(answer))),
         })
@@ -213,7 +215,7 @@ impl Session {
             Arc::clone(&self.served),
             Arc::clone(&self.client),
             (caller, true),
-            true,
+            self.speaks,
         ))
     }
 
@@ -232,7 +234,7 @@ impl Session {
         let Request::Typed(call) = request else {
             return Ok(request);
         };
-        self.is_typed.store(true, Ordering::Relaxed);
+
         let Typed {
             dry_run,
             id,
@@ -270,6 +272,11 @@ impl Session {
             Ok(Request::Submit { id, thunk, arguments }) => return self.enter(arrival, (id, thunk, arguments), duty),
             Ok(Request::Read { mode, query }) => Call::Read { mode, query },
             Ok(Request::Status(id)) => return Some(Box::pin(Arc::clone(self).look_up(id, duty))),
+            Ok(Request::Written(poll)) => return Some(Arc::clone(self).tell_written(poll, duty)),
+            Ok(Request::Testimony) => {
+                self.respond(duty, Response::Testimony(self.served.replica.testimony()));
+                return None;
+            }
             Ok(Request::Trace(id)) => Call::Trace(id),
             Ok(Request::Code) => Call::Code,
             Ok(Request::Health) => Call::Health,
@@ -298,7 +305,7 @@ impl Session {
     }
 
     fn respond(&self, duty: Duty, response: Response) {
-        duty.answer(encoded(response.into(), self.reads_annex));
+        duty.answer(encoded(response.into(), self.speaks));
     }
 
     fn refused(&self, refusal: Refusal) -> Response {
@@ -344,7 +351,7 @@ impl Session {
             }
             Door::Settled(settlement, permit) => {
                 let response = Response::Reply(Reply::Settled(settlement));
-                duty.answer(encoded(response.into(), self.reads_annex).with(permit));
+                duty.answer(encoded(response.into(), self.speaks).with(permit));
             }
             Door::Refused(refusal) => self.respond(duty, self.refused(refusal)),
         }
@@ -373,20 +380,69 @@ impl Session {
         check_transaction(&self.caller, &transaction).map(|()| transaction)
     }
 
+    /// The same for a dry run, which may call a query function.
+    fn admit_dry_run(&self, registry: &Registry, (id, thunk, arguments): Sent) -> Result<Transaction, Refusal> {
+        if is_query(registry, &thunk) {
+            let call = query_call(thunk, arguments);
+            check_transaction(&self.caller, &call).map(|()| call)
+        } else if thunk == query_id(&thunk.name) && !registry.contains(&thunk) {
+            Err(Refusal::NotAdmitted {
+                node: self.calls.node,
+                reason: unknown_query(&thunk),
+            })
+        } else {
+            self.admit(registry, (id, thunk, arguments))
+        }
+    }
+
+    /// Answers a poll for live queries. It takes the place of the one before.
+    fn tell_written(self: Arc<Self>, poll: Poll, duty: Duty) -> Later {
+        let (supersede, superseded) = oneshot::channel();
+        let asked = {
+            let (interest, last) = &mut *self.interest.lock().unwrap_or_else(PoisonError::into_inner);
+            *last = Some(supersede);
+            interest
+                .take(poll)
+                .and_then(|(query, sieve)| self.calls.sifting(sieve).send(Call::Changes(query)).ok())
+        };
+        Box::pin(async move {
+            let answer = tokio::select! {
+                answer = async { timeout(CHANGES_PATIENCE, asked?).await.ok()?.ok() } => answer,
+                _ = superseded => None,
+            };
+            let Some(Answer::Changes(mut found, held)) = answer else {
+                return self.respond(duty, Response::Written(None));
+            };
+            if let Ok(found) = &mut found {
+                found.changes.retain(|change| may_read(&self.caller, &change.key));
+            }
+            // An answer that ends within a large transaction names a key. Without one, all queries run again.
+            let found =
+                found.and_then(
+                    |found| match found.upto.key.as_ref().is_none_or(|key| may_read(&self.caller, key)) {
+                        true => Ok(found),
+                        false => Err(SnapshotError::Collected {
+                            at: found.upto.timestamp.hlc,
+                            oldest: found.upto.timestamp.hlc,
+                        }),
+                    },
+                );
+            let response = Response::Written(Some((found, self.served.code.active())));
+            duty.answer(encoded(Answered { response, held }, self.speaks));
+        })
+    }
+
     /// Answers what is known of a transaction, once the client has taken earlier outcomes.
     async fn look_up(self: Arc<Self>, id: TransactionId, duty: Duty) {
         let permit = Arc::clone(&self.client.outcomes).acquire_owned().await;
         let answered = answered(self.calls.send(Call::Status(id))).await;
-        duty.answer(encoded(answered, self.reads_annex).with(permit));
+        duty.answer(encoded(answered, self.speaks).with(permit));
     }
 
     async fn answer_later(self: Arc<Self>, request: Request, duty: Duty) {
         let (genesis, _) = self.served.started.get().expect("the request was taken");
-        let (answered, reads_annex) = (self.answer(genesis, request).await, self.reads_annex);
-        by_size(answered.held.bytes(), move || {
-            duty.answer(encoded(answered, reads_annex))
-        })
-        .await;
+        let (answered, speaks) = (self.answer(genesis, request).await, self.speaks);
+        by_size(answered.held.bytes(), move || duty.answer(encoded(answered, speaks))).await;
     }
 
     async fn answer(self: &Arc<Self>, genesis: &Genesis, request: Request) -> Answered {
@@ -401,6 +457,8 @@ impl Session {
             | Request::Status(_)
             | Request::Trace(_)
             | Request::Code
+            | Request::Testimony
+            | Request::Written(_)
             | Request::Groups
             | Request::Health => {
                 unreachable!("it was passed on at once")
@@ -426,7 +484,7 @@ impl Session {
                 arguments,
             } => {
                 let (session, bytes) = (Arc::clone(self), arguments.as_bytes().len());
-                let admit = move || session.admit(&session.served.code.current(), (id, thunk, arguments));
+                let admit = move || session.admit_dry_run(&session.served.code.current(), (id, thunk, arguments));
                 let tried = match by_size(bytes, admit).await {
                     Some(Ok(transaction)) => answered(calls.send(Call::DryRun { mode, transaction })).await,
                     Some(Err(refusal)) => self.refused(refusal).into(),

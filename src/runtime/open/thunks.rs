@@ -1,7 +1,7 @@
 //! The thunks that a builder collects until it opens.
 
 use crate::table::Definition;
-use crate::thunk::{Registry, RegistryError, Thunk, ThunkList};
+use crate::thunk::{QueryFn, Registry, RegistryError, Thunk, ThunkList};
 
 /// The thunks, or why one of them cannot be registered. Opening a database with them returns that
 /// error.
@@ -28,6 +28,15 @@ impl Thunks {
     pub(crate) fn register<T: Thunk>(&mut self) {
         if let Ok(registry) = &mut self.registry
             && let Err(error) = registry.register::<T>()
+        {
+            self.registry = Err(error);
+        }
+    }
+
+    /// Adds a query function.
+    pub(crate) fn register_query<Q: QueryFn>(&mut self) {
+        if let Ok(registry) = &mut self.registry
+            && let Err(error) = registry.query::<Q>()
         {
             self.registry = Err(error);
         }

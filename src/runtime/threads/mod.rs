@@ -4,6 +4,7 @@ pub(crate) mod event_loop;
 mod gather;
 mod load;
 mod log;
+mod pool;
 pub(crate) mod replica;
 mod ticker;
 mod turns;

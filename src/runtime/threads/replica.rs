@@ -12,10 +12,11 @@ use tokio::task::coop::unconstrained;
 use super::event_loop::{EventLoop, thread_of};
 use super::gather::Gathering;
 use super::log;
+use super::pool::Pool;
 use super::ticker::Ticker;
 use super::turns::{Inlets, Replica};
-use super::worker::{self, Asked, Order, Outlets};
-use crate::driver::{Driver, Input, LocalReader, LogWriter, MayBeFull, Reader, Work, Worker};
+use super::worker::{self, Order, Outlets};
+use crate::driver::{Driver, Input, LocalReader, LogWriter, MayBeFull, Question, Reader, Work, Worker};
 use crate::protocol::LogEntry;
 use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
@@ -39,6 +40,9 @@ const ENDING: Duration = Duration::from_secs(3);
 /// the largest. `tests/values/stack.rs` tries it with frames of a quarter of a mebibyte. Embedded
 /// databases evaluate them twice in debug builds.
 pub(crate) const EVALUATION_STACK_BYTES: usize = 64 << 20;
+
+/// Dry runs and query functions get a thread for each that evaluates, up to so many.
+const DRY_RUN_THREADS_MAX: usize = 8;
 
 /// The parts with which a replica is started.
 pub(crate) struct Parts<L, S, T> {
@@ -79,7 +83,7 @@ where
     let (writes, to_write) = mpsc::channel();
     let (work, orders) = mpsc::channel();
     let (questions, asked) = mpsc::channel();
-    let (trials, tried) = mpsc::channel();
+    let trials = Arc::<Pool>::default();
     let outlets = Outlets {
         node: id,
         folder: parts.folder,
@@ -110,9 +114,22 @@ where
     if let Some(local) = LocalReader::of_all_keys(&worker) {
         let _ = reader.set(local);
     }
-    let read_thread = start_reader(name("reader"), Reader::beside(&worker), asked, outlets.clone())?;
-    let try_thread = start_reader(name("dry-run"), Reader::beside(&worker), tried, outlets.clone())?;
+    let read_thread = start_reader(
+        name("reader"),
+        Reader::beside(&worker),
+        asked.into_iter().map_while(|asked| asked),
+        outlets.clone(),
+    )?;
     let mut helpers = Vec::new();
+    for _ in 0..parts.evaluation_threads.clamp(2, DRY_RUN_THREADS_MAX) {
+        let started = start_reader(
+            name("dry-run"),
+            Reader::beside(&worker),
+            Arc::clone(&trials).questions(),
+            outlets.clone(),
+        );
+        helpers.push(started.inspect_err(|_| trials.end())?);
+    }
     for number in 1..parts.evaluation_threads {
         let (helper, inputs) = (worker.helper(), inputs_in.clone());
         helpers.push(evaluating(name(&format!("helper-{number}"))).spawn(move || {
@@ -142,6 +159,7 @@ where
         questions,
         trials,
         flushes,
+        reader,
         clock,
         held: parts.is_held.then(Vec::new),
         pipeline: Arc::clone(&pipeline),
@@ -156,7 +174,7 @@ where
         // thread has a file of it open.
         let _ = work.send(None);
         let _ = questions.send(None);
-        let _ = trials.send(None);
+        trials.end();
         pipeline.end();
         // Only a thunk may never end. Anything else would keep the data directory locked.
 while !ends(&work_thread) && pipeline.turn().is_none() {}
@@ -165,8 +183,7 @@ let works = Some(work_thread).filter(thread::JoinHandle::is_finished);
             tracing::error!(node = %id, %record, "stopping while a transaction is still being evaluated; it will not be evaluated at the next start");
             pipeline.give_up(record, evaluated);
         }
-        let others = [try_thread].into_iter().chain(helpers);
-        let others = others.map(|thread| Some(thread).filter(ends));
+        let others = helpers.into_iter().map(|thread| Some(thread).filter(ends));
         let threads = [Some(log_thread), works, Some(flush_thread), Some(read_thread)].into_iter().chain(others);
         for thread in threads.flatten() {
             // A thread that has panicked has reported that itself.
@@ -183,12 +200,12 @@ let works = Some(work_thread).filter(thread::JoinHandle::is_finished);
 fn start_reader<S: ReplicaState + 'static>(
     thread: thread::Builder,
     reader: Reader<S, Caller>,
-    asked: mpsc::Receiver<Asked>,
+    asked: impl Iterator<Item = Question<Caller>> + Send + 'static,
     outlets: Outlets,
 ) -> std::io::Result<thread::JoinHandle<()>> {
     let inputs = outlets.driver.clone();
     evaluating(thread).spawn(move || {
-        loud(&inputs, "a reader's thread", || worker::read(reader, &asked, &outlets));
+        loud(&inputs, "a reader's thread", || worker::read(reader, asked, &outlets));
     })
 }
 

@@ -16,11 +16,12 @@ use tokio::time::timeout;
 
 use super::event_loop::EventLoop;
 use super::gather::Gathering;
+use super::pool::Pool;
 use super::ticker::Ticker;
 use super::worker::{Asked, Order};
-use crate::driver::{Call, Driver, Effect, Gate, Input, Pipeline, Work, Write};
+use crate::driver::{Call, Driver, Effect, Gate, Input, Pipeline, Question, Work, Write};
 use crate::runtime::mail::calls::Caller;
-use crate::runtime::mail::calls::{Origin, Relay};
+use crate::runtime::mail::calls::{Origin, ReaderHere, Relay};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Event;
 use crate::runtime::mail::transport::Transport;
@@ -28,6 +29,7 @@ use crate::runtime::time::{Clocks, ClusterClock, idle_time};
 use crate::store::versions::Flush;
 use crate::time::{Hlc, Monotonic};
 use plimsoll_core::internal::builds::relay_for;
+use plimsoll_core::internal::reads::answer_at_once;
 
 /// A worker that stays at one record for this long is not asked for the last flush.
 const STUCK: Duration = Duration::from_secs(1);
@@ -58,7 +60,8 @@ pub(super) struct Replica<T> {
     pub(super) writes: mpsc::Sender<Write>,
     pub(super) work: mpsc::Sender<Order>,
     pub(super) questions: mpsc::Sender<Asked>,
-    pub(super) trials: mpsc::Sender<Asked>,
+    pub(super) trials: Arc<Pool>,
+    pub(super) reader: ReaderHere,
     pub(super) flushes: mpsc::Sender<Flush>,
     pub(super) pipeline: Arc<Pipeline>,
     pub(super) gate: Arc<Gate>,
@@ -223,8 +226,17 @@ impl<T: Transport> Replica<T> {
                     Some(held) => held.push(work),
                     None => drop(self.work.send(Some(work))),
                 },
+                // Waking the reader would take longer than most reads.
+                Effect::Ask(Question::Read { at, ref query, caller })
+                    if let Some(answer) = self
+                        .reader
+                        .get()
+                        .and_then(|reader| answer_at_once(reader, at, query, &caller)) =>
+                {
+                    caller.send(answer)
+                }
                 Effect::Ask(question) => drop(self.questions.send(Some(question))),
-                Effect::Try(question) => drop(self.trials.send(Some(question))),
+                Effect::Try(question) => self.trials.ask(question),
                 Effect::Flush(flush) => drop(self.flushes.send(flush)),
                 Effect::Halt(why) => {
                     tracing::error!(node = %self.driver.node().id(), why, "stopping the replica because a component failed");

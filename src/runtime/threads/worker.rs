@@ -54,9 +54,13 @@ pub(crate) fn evaluate<S: ReplicaState>(mut worker: Worker<S>, orders: &Receiver
 }
 
 /// Reads until the replica stops or the state fails. After a failure it tells the driver why.
-pub(crate) fn read<S: ReplicaState>(mut reader: Reader<S, Caller>, asked: &Receiver<Asked>, outlets: &Outlets) {
+pub(crate) fn read<S: ReplicaState>(
+    mut reader: Reader<S, Caller>,
+    asked: impl Iterator<Item = Question<Caller>>,
+    outlets: &Outlets,
+) {
     let mut done = Vec::new();
-    while let Ok(Some(question)) = asked.recv() {
+    for question in asked {
         if let Err(error) = reader.step(question, &mut done) {
             let _ = outlets.driver.send(Input::Failed(error.to_string()));
             return;

@@ -17,7 +17,7 @@ use crate::transaction::Abort;
 #[derive(Clone)]
 pub struct Stage {
     pub(super) mailbox: Mailbox,
-    run: u32,
+    pub(super) run: u32,
 }
 
 impl Stage {

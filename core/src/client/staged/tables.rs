@@ -5,11 +5,17 @@ use serde::de::DeserializeOwned;
 use super::Stage;
 use crate::key::{Key, Value};
 use crate::protocol::Scan;
-use crate::table::{Indexing, Table, TableKey};
+use crate::table::walk::{Filling, Walk};
+use crate::table::{Cursor, Indexing, Page, RowError, Table, TableKey};
 use crate::transaction::Abort;
 
 impl Stage {
-    fn decode<K, V: DeserializeOwned, I>(&self, table: &Table<K, V, I>, key: &Key, value: &Value) -> Result<V, Abort> {
+    fn decode<K, V: DeserializeOwned, I>(
+        &self,
+        table: &Table<K, V, I>,
+        key: &Key,
+        value: &Value,
+    ) -> Result<V, RowError> {
         let reading = table.reading(key, value)?;
         if reading.is_partial {
             self.mailbox.note_partial(key);
@@ -43,25 +49,73 @@ impl Stage {
     pub async fn rows<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
         &self,
         table: Table<K, V, I>,
-        mut scan: Scan,
+        scan: Scan,
     ) -> Result<Vec<(K, V)>, Abort> {
-        let (limit, mut rows) = (scan.limit, Vec::new());
-        loop {
-            let found = self.scan(scan.range.clone(), scan.limit, scan.direction).await;
-            for (stored, value) in &found {
+        Ok(self.walk(table, Walk::new(table.name(), scan, false)).await?.rows)
+    }
+
+    /// The row of `table` that has this key in one of its indexes.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Table::get_by`].
+    pub async fn row_by<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>, J: TableKey, W>(
+        &self,
+        table: Table<K, V, I>,
+        index: Table<J, W>,
+        key: J::Borrowed<'_>,
+    ) -> Result<Option<(K, V)>, Abort> {
+        Ok(self
+            .rows_by(table, Scan::forward(index.range(key..=key), 1))
+            .await?
+            .pop())
+    }
+
+    /// The rows of `table` whose entries a scan of one of its indexes finds.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Table::scan_by`].
+    pub async fn rows_by<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        table: Table<K, V, I>,
+        scan: Scan,
+    ) -> Result<Vec<(K, V)>, Abort> {
+        Ok(self.walk(table, Walk::new(table.name(), scan, true)).await?.rows)
+    }
+
+    /// One [page](Table::page) of `table` or of one of its indexes.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Table::page`].
+    pub async fn page<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        table: Table<K, V, I>,
+        scan: Scan,
+        after: Option<&Cursor>,
+    ) -> Result<Page<K, V>, Abort> {
+        self.walk(table, Walk::paged(table.name(), scan, after)?).await
+    }
+
+    async fn walk<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        table: Table<K, V, I>,
+        mut walk: Walk<'_>,
+    ) -> Result<Page<K, V>, Abort> {
+        let mut filling = Filling::default();
+        while let Some(query) = walk.query() {
+            let answer = self.mailbox.read(self.run, query).await;
+            let found = walk
+                .take(answer.keys, answer.ranges)
+                .map_err(|stuck| stuck.of(table.name()))?;
+            walk.fill(&mut filling, &found, |stored, value| {
                 let (key, value) = (table.decode_key(stored)?, self.decode(&table, stored, value)?);
-                if self.sees(stored, table.end_of(key.borrowed(), &value)) {
-                    rows.push((key, value));
-                }
-            }
-            match found.last() {
-                // Some of the rows have ended, and there may be more after them.
-                Some((last, _)) if found.len() == scan.limit && rows.len() < limit => {
-                    scan.range = scan.range.beyond(last, scan.direction);
-                    scan.limit = limit - rows.len();
-                }
-                _ => return Ok(rows),
-            }
+                Ok(self
+                    .sees(stored, table.end_of(key.borrowed(), &value))
+                    .then_some((key, value)))
+            })?;
         }
+        Ok(filling.page)
     }
 }

@@ -14,6 +14,9 @@ use crate::key::Value;
 /// Stands between a value and its label. It is long enough not to end a value by chance.
 const MARKER: [u8; 8] = *b"\xfftypeof\xff";
 
+/// Ends a copy of the value with its names, which may follow the label, and the copy's length.
+const NAMED: [u8; 8] = *b"\xffnamed:\xff";
+
 type Label = [u8; 4];
 
 /// `encoded`, which is the encoding of a `T`, with the label of `T`.
@@ -35,8 +38,22 @@ pub(crate) fn has_other_label<T: DeserializeOwned>(value: &Value) -> bool {
     split(value).is_some_and(|(bytes, label)| label != label_of::<T>(bytes))
 }
 
+/// A labelled value together with its copy by name, for readers that do not have its type.
+pub(crate) fn with_names(labelled: &Value, named: &Value) -> Value {
+    let length = (named.as_bytes().len() as u32).to_le_bytes();
+    Value::new([labelled.as_bytes(), named.as_bytes(), &length, &NAMED].concat())
+}
+
+/// The two parts of such a value.
+pub(crate) fn split_names(value: &Value) -> Option<(&[u8], &[u8])> {
+    let (both, length) = value.as_bytes().strip_suffix(&NAMED)?.split_last_chunk()?;
+    Some(both.split_at(both.len().checked_sub(u32::from_le_bytes(*length) as usize)?))
+}
+
 pub(super) fn split(value: &Value) -> Option<(&[u8], Label)> {
-    let (rest, label) = value.as_bytes().split_last_chunk()?;
+    let (rest, label) = split_names(value)
+        .map_or(value.as_bytes(), |(labelled, _)| labelled)
+        .split_last_chunk()?;
     Some((rest.strip_suffix(&MARKER)?, *label))
 }
 

@@ -5,6 +5,7 @@ use serde::de::DeserializeOwned;
 
 use super::super::{DecodeError, EncodeError};
 use super::annex::Annexed;
+use super::description::Tag;
 use super::details::{Details, encode_names};
 use super::dialect::is_exact;
 use super::fault::Fault;
@@ -54,6 +55,11 @@ pub(crate) fn encode_row<T: Serialize + DeserializeOwned>(
             _ => return Err(error),
         }
     }
+}
+
+/// What [`encode_row`] makes of `()` without details.
+pub(crate) fn empty_row(key_type: &[u8]) -> Value {
+    Annexed::new(&[], key_type, &[], &[Tag::Unit as u8]).to_value()
 }
 
 /// Encodes a value in the manner of a stored row, so that the parts of both can be mixed.
@@ -169,5 +175,14 @@ pub(crate) fn decode_row<T: DeserializeOwned>(value: &Value, unknown: Unknown) -
             })
         }
         None => Ok((decode_plain(value)?, Survey::default())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_shortcut_for_an_empty_row_has_the_same_bytes() {
+        let _inexact = crate::codec::inexactly();
+        assert_eq!(super::empty_row(b"sQ"), super::encode_row(&(), b"sQ", 1).unwrap().value);
     }
 }

@@ -161,11 +161,12 @@ impl<C: Caller> Relay<C> {
                 Finding::Changes(changes) => changes,
                 Finding::Status(_) => Ok(Changes::none(query.after.clone())),
             });
-        match parts
+        let mut found = parts
             .collect::<Result<Vec<_>, _>>()
-            .map(|parts| Changes::merged(query, &parts))
-        {
-            Ok(found) if found.changes.is_empty() && may_wait => {
+            .map(|parts| Changes::merged(query, &parts));
+        let is_due = found.as_mut().is_ok_and(|found| call.caller.sift(found));
+        match found {
+            Ok(found) if !is_due && may_wait => {
                 query.after = found.upto;
                 self.begin_round(Relayed {
                     attempts: 0,

@@ -36,7 +36,7 @@ pub(super) struct Vitals {
     /// A mark that is not durable yet, and when that was first seen.
     awaited: Option<(SyncMark, Monotonic)>,
     /// Whether callers are sent to other members.
-    turns_away: bool,
+    pub(super) turns_away: bool,
 }
 
 impl<C: Caller> Driver<C> {

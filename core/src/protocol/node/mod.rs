@@ -38,6 +38,7 @@ mod step;
 mod stops;
 mod succession;
 mod thrift;
+pub(crate) mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;

@@ -1,6 +1,5 @@
 //! Rows of several runs, in one order.
 
-use std::cmp::Ordering;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 use std::vec;
@@ -9,7 +8,7 @@ use super::block::{Block, RowSpan};
 use super::name::{FRONT, compare, row_name};
 use super::row::Row;
 use super::run::Run;
-use crate::key::{Direction, KeyRange};
+use crate::key::KeyRange;
 use crate::store::StoreError;
 use crate::time::Hlc;
 
@@ -32,13 +31,11 @@ pub(in crate::store) fn bounds_of(range: &KeyRange) -> Bounds {
 /// How blocks are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::store) enum Reading {
-    /// One by one, and kept in the cache for later reads.
-    Kept,
-    /// Many at once, and not kept. Only forward.
+    /// Many at once, and not kept.
     Streamed,
     /// The same, without the blocks that have nothing above this time.
     StreamedAbove(Hlc),
-    /// One by one, and not kept, passing over damaged ones. Only forward.
+    /// One by one, and not kept, passing over damaged ones.
     Salvaged,
 }
 
@@ -58,26 +55,15 @@ pub(in crate::store) struct Rows {
     cursors: Vec<Cursor>,
     /// The places of the cursors that stand at a row. The last one stands at the next row of all.
     order: Vec<usize>,
-    direction: Direction,
 }
 
 impl Rows {
-    pub(in crate::store) fn new(
-        runs: &[Arc<Run>],
-        bounds: &Bounds,
-        direction: Direction,
-        reading: Reading,
-    ) -> Result<Self, StoreError> {
+    pub(in crate::store) fn new(runs: &[Arc<Run>], bounds: &Bounds, reading: Reading) -> Result<Self, StoreError> {
         let (cursors, order) = (Vec::with_capacity(runs.len()), Vec::with_capacity(runs.len()));
-        let mut rows = Self {
-            cursors,
-            order,
-            direction,
-        };
+        let mut rows = Self { cursors, order };
         for run in runs.iter().filter(|run| reading.wants(run.entry().newest.as_ref())) {
             rows.order.push(rows.cursors.len());
-            rows.cursors
-                .push(Cursor::new(Arc::clone(run), bounds.clone(), direction, reading));
+            rows.cursors.push(Cursor::new(Arc::clone(run), bounds.clone(), reading));
             rows.advance()?;
         }
         Ok(rows)
@@ -107,11 +93,8 @@ impl Rows {
     fn settle(&mut self) {
         let mut place = self.order.len() - 1;
         let name = self.cursors[self.order[place]].row().name;
-        let later = match self.direction {
-            Direction::Forward => Ordering::Greater,
-            Direction::Backward => Ordering::Less,
-        };
-        while place > 0 && compare(name, self.cursors[self.order[place - 1]].row().name) == later {
+
+        while place > 0 && compare(name, self.cursors[self.order[place - 1]].row().name).is_gt() {
             self.order.swap(place, place - 1);
             place -= 1;
         }
@@ -123,7 +106,6 @@ impl Rows {
 struct Cursor {
     run: Arc<Run>,
     bounds: Bounds,
-    direction: Direction,
     reading: Reading,
     /// Blocks that are not read yet.
     blocks: Range<usize>,
@@ -137,12 +119,11 @@ struct Cursor {
 }
 
 impl Cursor {
-    fn new(run: Arc<Run>, bounds: Bounds, direction: Direction, reading: Reading) -> Self {
+    fn new(run: Arc<Run>, bounds: Bounds, reading: Reading) -> Self {
         Self {
             blocks: blocks_of(&run, &bounds),
             run,
             bounds,
-            direction,
             reading,
 
             ahead: Vec::new().into_iter(),
@@ -161,11 +142,7 @@ impl Cursor {
     #[inline]
     fn advance(&mut self) -> Result<bool, StoreError> {
         loop {
-            let place = match self.direction {
-                Direction::Forward => self.rows.next(),
-                Direction::Backward => self.rows.next_back(),
-            };
-            if let Some(place) = place {
+            if let Some(place) = self.rows.next() {
                 self.span = self.block.span(place);
                 return Ok(true);
             }
@@ -200,17 +177,10 @@ impl Cursor {
                 .transpose()?
                 .and_then(|mut one| one.pop()));
         }
-        if self.reading != Reading::Kept {
-            if self.ahead.len() == 0 {
-                self.read_ahead()?;
-            }
-            return Ok(self.ahead.next());
+        if self.ahead.len() == 0 {
+            self.read_ahead()?;
         }
-        let number = match self.direction {
-            Direction::Forward => self.blocks.next(),
-            Direction::Backward => self.blocks.next_back(),
-        };
-        number.map(|number| self.run.block(number)).transpose()
+        Ok(self.ahead.next())
     }
 
     /// Reads the next wanted blocks that follow each other.

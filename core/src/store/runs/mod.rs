@@ -16,6 +16,7 @@ mod filter;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
+mod keys;
 mod name;
 mod probe;
 mod row;
@@ -28,6 +29,7 @@ pub(super) use cache::BlockCache;
 pub(super) use cursor::{ALL, Reading, Rows, bounds_of, has_holes};
 pub(super) use fetch::fetch;
 pub(super) use filter::{Filter, hash_of};
+pub(super) use keys::KeyCursor;
 pub(super) use name::{FRONT, RowName, compare as order_of_names, compare_keys, row_name, split_timestamp};
 pub(super) use probe::{Probe, sample};
 pub(super) use row::{Row, RowCopy};

@@ -23,6 +23,7 @@ use crate::encoding::{Decode, Encode};
 use crate::key::{Key, KeyRange};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, File};
+use crate::store::hurry;
 use crate::store::sizes::TableSizes;
 use crate::table::name_in;
 use crate::time::{Hlc, Timestamp};
@@ -159,6 +160,9 @@ pub(in crate::store) struct Run {
     cache: Arc<BlockCache>,
     is_obsolete: AtomicBool,
     flaws: flaws::Flaws,
+    /// Blocks that hold the versions of one key and nothing else, ascending. Only the process that
+    /// wrote the run knows them, which is enough because versions are soon merged away.
+    pub(super) chains: Vec<Range<usize>>,
 }
 
 impl Run {
@@ -187,6 +191,7 @@ impl Run {
             cache,
             is_obsolete: AtomicBool::new(false),
             flaws: flaws::Flaws::default(),
+            chains: Vec::new(),
         }
     }
 
@@ -356,10 +361,12 @@ impl Run {
 
     /// Returns a block, and keeps it in the cache from then on as long as there is space.
     pub(super) fn block(&self, number: usize) -> Result<Block, StoreError> {
+        hurry::spend(1)?;
         let place = (self.entry.number, number);
         if let Some(block) = self.cache.get(place) {
             return Ok(block);
         }
+        hurry::spend(usize::MAX)?;
         let mut bytes = self.cache.buffer(self.index.lengths[number] as usize);
         self.read_from(number, Arc::make_mut(&mut bytes))?;
         let block = self.verified(number, bytes)?;

@@ -1,5 +1,6 @@
 //! Writes a run.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -40,6 +41,9 @@ pub(in crate::store) struct RunWriter {
     /// The cache that keeps its blocks for reads that come soon.
     cache: Option<Arc<BlockCache>>,
     may_compress: bool,
+    /// See [`Run::chains`], and the first block that begins with the last key or a later one.
+    chains: Vec<Range<usize>>,
+    chain_start: usize,
 }
 
 impl RunWriter {
@@ -67,6 +71,8 @@ impl RunWriter {
             last: Vec::new(),
             cache: None,
             may_compress: false,
+            chains: Vec::new(),
+            chain_start: 0,
         })
     }
 
@@ -102,6 +108,7 @@ impl RunWriter {
         );
         let covers = !is_first && compare_keys(cut(&self.last).0, key).is_eq();
         if !covers {
+            self.end_chain()?;
             self.keys += 1;
             self.hashes.push(hash_of(key));
         }
@@ -130,6 +137,19 @@ impl RunWriter {
 
     pub(in crate::store) fn number(&self) -> u64 {
         self.entry.number
+    }
+
+    /// Gives the versions of the last key their blocks to themselves, if they fill more than one.
+    fn end_chain(&mut self) -> Result<(), StoreError> {
+        let blocks = self.index.name_ends.len();
+        let chain = std::mem::replace(&mut self.chain_start, blocks)..blocks;
+        if chain.len() > 1 {
+            self.chains.push(chain);
+            if !self.block.is_empty() {
+                self.end_block()?;
+            }
+        }
+        Ok(())
     }
 
     fn end_block(&mut self) -> Result<(), StoreError> {
@@ -172,6 +192,7 @@ impl RunWriter {
         if self.entry.rows == 0 {
             return Ok(None);
         }
+        self.end_chain()?;
         if !self.block.is_empty() {
             self.end_block()?;
         }
@@ -185,7 +206,8 @@ impl RunWriter {
         self.entry.index_sum = xxh3_64(index);
         self.write_buffer()?;
         self.entry.data_bytes -= self.entry.index_bytes;
-        let run = Run::new(self.entry, self.path, self.file, self.index, Arc::clone(cache));
+        let mut run = Run::new(self.entry, self.path, self.file, self.index, Arc::clone(cache));
+        run.chains = self.chains;
         Ok(Some(run))
     }
 }

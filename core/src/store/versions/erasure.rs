@@ -49,14 +49,7 @@ impl Erasure {
     pub(super) fn last_unclean(&self, runs: &[Arc<Run>]) -> Result<Option<usize>, StoreError> {
         for (place, run) in runs.iter().enumerate().rev() {
             let is_clean = self.clean_from.is_some_and(|from| run.entry().number >= from);
-            let rows = || {
-                Rows::new(
-                    &runs[place..=place],
-                    &bounds_of(&self.range),
-                    Direction::Forward,
-                    Reading::Streamed,
-                )
-            };
+            let rows = || Rows::new(&runs[place..=place], &bounds_of(&self.range), Reading::Streamed);
             if !is_clean && rows()?.peek().is_some() {
                 return Ok(Some(place));
             }

@@ -187,6 +187,15 @@ impl Layer {
         self.versions
     }
 
+    /// How many keys the next scan has to sort.
+    pub(super) fn unsorted_keys(&self) -> usize {
+        if matches!(&self.order, Order::Made(made) if made.get().is_none()) {
+            self.keys()
+        } else {
+            0
+        }
+    }
+
     /// The number of keys that have versions.
     pub(super) fn keys(&self) -> usize {
         self.chains.len()

@@ -15,7 +15,7 @@ use super::super::runs::{FRONT, Filter, Hole, Probe, Reading, Rows, Run, bounds_
 use super::{DiskVersions, read};
 use crate::encoding::{Decode, Encode};
 use crate::id::TransactionId;
-use crate::key::{Direction, Key, KeyRange, Value};
+use crate::key::{Key, KeyRange, Value};
 use crate::limits::{ENTRY_BYTES, OUTCOME_WINDOW};
 use crate::store::Versions;
 use crate::time::{Hlc, Timestamp};
@@ -81,7 +81,7 @@ fn expiry_of(key: &Key) -> Hlc {
 }
 
 fn salvaged(runs: &[Arc<Run>], keys: &KeyRange) -> Result<Rows, StoreError> {
-    Rows::new(runs, &bounds_of(keys), Direction::Forward, Reading::Salvaged)
+    Rows::new(runs, &bounds_of(keys), Reading::Salvaged)
 }
 
 impl DiskVersions {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::super::StoreError;
 use super::super::runs::{ALL, Probe, Reading, Row, RowCopy, Rows, Run, RunWriter, compare_keys};
 use super::erasure::Erasure;
-use crate::key::Direction;
 use crate::time::{Hlc, Timestamp};
 
 /// A merge of runs that follow each other into one run.
@@ -42,7 +41,7 @@ impl Merge {
         let due = erasures.iter().filter(|erasure| erasure.clean_from.is_some());
         Ok(Self {
             inputs: runs.iter().map(|run| run.entry().number).collect(),
-            rows: Rows::new(runs, &ALL, Direction::Forward, Reading::Streamed)?,
+            rows: Rows::new(runs, &ALL, Reading::Streamed)?,
             output: Output {
                 writer,
                 is_oldest,

@@ -35,6 +35,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::disk::Disk;
 use super::gaps::{Gaps, Slot};
+use super::hurry;
 use super::runs::{self, Reading, Run};
 use super::{History, OutcomeTable, OutcomeVisitor, Portion, Space, StoreError, TableSizes, VersionVisitor, Versions};
 use crate::id::{NodeId, TransactionId};
@@ -63,6 +64,9 @@ const FETCHED_MAX: usize = 256;
 /// The most memory of the hot rows. Doubling their table holds up evaluation, for longer the larger
 /// it is.
 const HOT_BYTES_MAX: u64 = 64 << 20;
+
+/// See [`DiskVersions::is_churning`].
+const CHURN_BYTES: u64 = 16 << 20;
 
 /// A range is deleted key by key if its rows on disk take less than a thousandth of all, within
 /// these bounds. So there are few erasures, each of which frees much.
@@ -202,6 +206,11 @@ impl DiskVersions {
         self.active.memory_bytes()
     }
 
+    /// Whether a few keys have so many unflushed versions that waiting for more would save no work.
+    pub(crate) fn is_churning(&self) -> bool {
+        self.active.bytes() >= CHURN_BYTES && self.active.versions() >= 4 * self.active.keys() as u64
+    }
+
     /// The space on the disk, if it tells.
     pub fn space(&self) -> Option<Space> {
         self.reader
@@ -251,7 +260,7 @@ impl DiskVersions {
         // Only snapshots below its bound read a retained layer. The versions of a checkpoint that
         // is being received lie above the bound.
         let is_evaluated = layer.highest().is_none_or(|highest| highest.hlc <= self.evaluated);
-        let covered = match is_evaluated && self.retained.has_room_for(&layer) {
+        let covered = match is_evaluated && self.retained.has_room_for(&layer, self.reader.live_bytes()) {
             true => Covered::Retained { above: self.flushed() },
             false => Covered::Written,
         };
@@ -327,11 +336,13 @@ impl DiskVersions {
 
     /// The result of a read of the last flush. After a failure it is empty.
     fn read<T: Default>(&self, read: impl FnOnce(&Reader) -> Result<T, StoreError>) -> T {
-        if self.store.failure().is_some() {
+        if self.store.failure().is_some() || hurry::has_given_up() {
             return T::default();
         }
         read(&self.reader).unwrap_or_else(|error| {
-            self.on_failed_read(error);
+            if !hurry::has_given_up() {
+                self.on_failed_read(error);
+            }
             T::default()
         })
     }
@@ -353,6 +364,7 @@ impl DiskVersions {
         runs: &[Arc<Run>],
         (range, at, direction): (&KeyRange, Timestamp, Direction),
     ) -> Result<read::Slots<'_>, StoreError> {
+        hurry::spend(self.unflushed().map(Layer::unsorted_keys).sum())?;
         let (unflushed, retained) = (self.unflushed(), self.retained.seen_at(at));
         let unflushed = unflushed.map(|layer| read::directed(layer.scan(range, at), direction));
         let retained = retained.map(|packed| read::directed(packed.scan(range, at), direction));

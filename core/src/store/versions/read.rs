@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::super::chain::Version;
 use super::super::gaps::Slot;
-use super::super::runs::{FRONT, Reading, Row, Rows, Run, bounds_of, compare_keys, row_name};
-use super::super::{OutcomeVisitor, StoreError, VersionVisitor};
+use super::super::runs::{FRONT, KeyCursor, Reading, Row, Rows, Run, compare_keys, row_name};
+use super::super::{OutcomeVisitor, StoreError, VersionVisitor, hurry};
 use super::arena::{Borrowed, owned};
 use super::erasure::{Erasure, add_deletions};
 use super::reader::Reader;
@@ -47,40 +47,13 @@ fn version_of(row: Row<'_>) -> Version {
     (row.at(), row.value().map(Value::new))
 }
 
-/// What a snapshot sees of the keys on disk, one after the other, deletions included.
-struct SeenRows {
-    rows: Rows,
-    at: Timestamp,
-}
-
-impl SeenRows {
-    fn new(runs: &[Arc<Run>], range: &KeyRange, at: Timestamp, direction: Direction) -> Result<Self, StoreError> {
-        Ok(Self {
-            rows: Rows::new(runs, &bounds_of(range), direction, Reading::Kept)?,
-            at,
-        })
-    }
-
-    /// Moves past the rows of `key`, if they come next. Returns the newest of them at or below the
-    /// snapshot.
-    #[inline]
-    fn take(&mut self, key: &[u8]) -> Result<Option<Version>, StoreError> {
-        let mut seen: Option<Version> = None;
-        while let Some(row) = self.rows.peek().filter(|row| compare_keys(row.key(), key).is_eq()) {
-            if row.at() <= self.at && seen.as_ref().is_none_or(|(seen, _)| *seen < row.at()) {
-                seen = Some(version_of(row));
-            }
-            self.rows.advance()?;
-        }
-        Ok(seen)
-    }
-}
-
 /// The keys of a range in layers, newest first, and on the disk below them, each with what a
 /// snapshot sees of it.
 pub(super) struct Slots<'a> {
     layers: Vec<Peekable<InMemory<'a>>>,
-    on_disk: SeenRows,
+    /// Those of the runs that have keys left, newest first.
+    on_disk: Vec<KeyCursor>,
+    at: Timestamp,
     direction: Direction,
 }
 
@@ -92,20 +65,34 @@ impl<'a> Slots<'a> {
     ) -> Result<Self, StoreError> {
         let mut layers: Vec<_> = layers.map(Iterator::peekable).collect();
         layers.retain_mut(|layer| layer.peek().is_some());
+        let mut on_disk = Vec::new();
+        for run in runs {
+            on_disk.extend(Some(KeyCursor::new(run, range, direction)?).filter(|cursor| cursor.key().is_some()));
+        }
         Ok(Self {
             layers,
-            on_disk: SeenRows::new(runs, range, at, direction)?,
+            on_disk,
+            at,
             direction,
         })
     }
 
     /// Moves past `key`, which comes next.
     fn pass(&mut self, key: Key) -> Result<Slot, StoreError> {
-        // The newest layer that has the key hides all others. Each layer moves past the key.
-        let mut seen = self.on_disk.take(key.as_bytes())?;
-        for layer in self.layers.iter_mut().rev() {
-            if let Some((_, version)) = layer.next_if(|(name, _)| *name == key.as_bytes()) {
-                seen = Some(owned(version));
+        hurry::spend(1)?;
+        // The newest layer or run that has a version hides all others. Each moves past the key.
+        let (mut seen, bytes) = (None, key.as_bytes());
+        for layer in &mut self.layers {
+            if let Some((_, version)) = layer.next_if(|(name, _)| *name == bytes) {
+                seen.get_or_insert_with(|| owned(version));
+            }
+        }
+        for cursor in &mut self.on_disk {
+            if cursor.key().is_some_and(|next| compare_keys(next, bytes).is_eq()) {
+                if seen.is_none() {
+                    seen = cursor.reached((bytes, self.at), version_of)?;
+                }
+                cursor.pass(bytes)?;
             }
         }
         let seen = seen.and_then(|(timestamp, value)| value.map(|value| Versioned { timestamp, value }));
@@ -118,7 +105,7 @@ impl Iterator for Slots<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let heads = self.layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0));
-        let keys = heads.chain(self.on_disk.rows.peek().map(Row::key));
+        let keys = heads.chain(self.on_disk.iter().filter_map(KeyCursor::key));
         let key = Key::new(match self.direction {
             Direction::Forward => keys.min()?,
             Direction::Backward => keys.max()?,
@@ -224,7 +211,7 @@ impl Kept<'_, '_> {
 /// All rows behind the one with this name, to be read once.
 fn rows_behind(runs: &[Arc<Run>], name: Option<Vec<u8>>, reading: Reading) -> Result<Rows, StoreError> {
     let bounds = (name.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-    Rows::new(runs, &bounds, Direction::Forward, reading)
+    Rows::new(runs, &bounds, reading)
 }
 
 /// Shows the outcomes on disk, see [`History::settled`](super::super::History::settled).

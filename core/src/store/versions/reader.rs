@@ -73,6 +73,14 @@ impl Reader {
             .map(|run| run.entry().data_bytes + run.entry().index_bytes)
     }
 
+    /// About how many of them belong to the newest version of a key in its run.
+    pub(super) fn live_bytes(&self) -> u64 {
+        let entries = self.versions.iter().map(|run| run.entry());
+        entries
+            .map(|run| run.data_bytes / run.rows.max(1) * run.rows.saturating_sub(run.garbage))
+            .sum()
+    }
+
     /// The space on `disk`, if it tells. `unflushed` is what the next flush adds.
     pub(super) fn space(&self, disk: &dyn Disk, unflushed: u64) -> Option<Space> {
         Some(Space::new(disk.free_bytes()?, self.sizes(), unflushed))

@@ -16,6 +16,9 @@ use super::reader::Reader;
 use crate::store::runs::Run;
 use crate::time::{Hlc, Timestamp};
 
+/// What even the smallest database may keep, if its budget allows.
+const BYTES_OF_ANY: u64 = 96 << 20;
+
 /// The keys of a layer that have covered versions. The newest versions of all keys are on disk.
 #[derive(Debug)]
 struct Retained {
@@ -69,9 +72,9 @@ impl RetainedLayers {
         self.bytes_max = bytes_max;
     }
 
-    /// Whether another layer can be kept.
-    pub(super) fn has_room_for(&self, layer: &Layer) -> bool {
-        self.bytes + layer.memory_bytes() < self.bytes_max
+    /// Whether another layer can be kept beside so much live data.
+    pub(super) fn has_room_for(&self, layer: &Layer, live_bytes: u64) -> bool {
+        self.bytes + layer.memory_bytes() < self.bytes_max.min(BYTES_OF_ANY.max(live_bytes))
     }
 
     /// Keeps the covered `versions` of a layer that was flushed at the evaluated bound `upto`. The

@@ -69,7 +69,7 @@ impl<T: Thunk> Arguments for ArgumentsOf<T> {
 
 impl Registry {
     fn arguments(&self, thunk: &ThunkId) -> Option<&dyn Arguments> {
-        self.thunks.get(thunk)?.arguments()
+        self.thunks.get(thunk).or_else(|| self.queries.get(thunk))?.arguments()
     }
 
     /// Replaces the arguments of the program's thunk, inside the wrapper if there is one.
@@ -98,7 +98,7 @@ impl Registry {
 
     pub(crate) fn by_position(&self, thunk: &ThunkId, arguments: &Value) -> Option<Value> {
         self.rewritten((thunk, arguments), |thunk, _, named| {
-            self.code(thunk).ok()?.encoded_again(named)
+            self.any_code(thunk).ok()?.encoded_again(named)
         })
     }
 

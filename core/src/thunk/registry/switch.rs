@@ -3,9 +3,9 @@
 use super::{RESERVED_PREFIX, Registry, run_once};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::THUNKS_MAX;
+use crate::thunk::access::Access;
 use crate::thunk::build::{Active, Build};
 use crate::thunk::cost::Effects;
-use crate::thunk::evaluation::Access;
 use crate::thunk::invocation::{Invocation, Rules};
 use crate::thunk::live::Live;
 use crate::thunk::marks::RESTORING;
@@ -32,7 +32,9 @@ impl Registry {
     }
 
     pub(crate) fn has_program(&self) -> bool {
-        !self.tables.is_empty() || self.ids().any(|thunk| !thunk.name.starts_with(RESERVED_PREFIX))
+        !self.tables.is_empty()
+            || !self.queries.is_empty()
+            || self.ids().any(|thunk| !thunk.name.starts_with(RESERVED_PREFIX))
     }
 
     /// Evaluates a switch. Several nodes may submit one, so it must follow the one that they knew.

@@ -2,9 +2,10 @@
 
 use super::{FootprintError, Registry, UnknownThunk};
 use crate::key::{Key, KeyRange};
+use crate::thunk::access::Access;
 use crate::thunk::build::Build;
 use crate::thunk::cost::{Effects, Metered};
-use crate::thunk::evaluation::{Access, system_key};
+use crate::thunk::evaluation::system_key;
 use crate::thunk::invocation::Invocation;
 use crate::thunk::{Keys, Reservations, View, Wrapped};
 use crate::time::Timestamp;

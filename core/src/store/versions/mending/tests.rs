@@ -6,6 +6,7 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::*;
 use crate::id::NodeId;
+use crate::key::Direction;
 use crate::store::disk::SimulatedDisk;
 use crate::store::versions::Standing;
 use crate::store::{History, MemoryVersions};

@@ -1,0 +1,172 @@
+//! What the shells need for strict reads, query functions and typed scans.
+
+use serde::de::DeserializeOwned;
+
+use crate::codec::{self, Datum, DecodeError, EncodeError};
+use crate::driver::{Answer, Caller, LocalReader};
+use crate::executor::DryRun;
+use crate::id::TransactionId;
+use crate::key::{Direction, Key, KeyRange, Value};
+use crate::limits::RECORD_BYTES_MAX;
+use crate::protocol::node::Node;
+use crate::query::{Query, ReadMode};
+use crate::role::Scope;
+use crate::table::catalog::INDEXES;
+use crate::table::{Indexing, KeyType, Table, TableKey, range_of};
+use crate::thunk::{Effects, QueryFn, Registry, Resolution};
+use crate::time::Hlc;
+use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
+
+pub use crate::client::interest::{Interest, Poll, Sieve};
+pub use crate::client::live::{Due, Subscriptions};
+pub use crate::protocol::node::witness::{Present, Testimony};
+pub use crate::table::walk::{Filling, Found, Stuck, Walk};
+pub use crate::thunk::query::{Basis, Queried, first_expiry, query_id};
+
+/// A query that costs more, which takes about a millisecond, does not run on its caller's thread.
+const LOCAL_COST_MAX: u64 = 1 << 20;
+
+/// What a replica of this process testifies to now.
+pub fn testimony(reader: &LocalReader) -> Option<Testimony> {
+    reader.testimony()
+}
+
+/// The same for a node without a driver.
+pub fn testimony_of(node: &Node) -> Option<Testimony> {
+    node.testify([node].into_iter())
+}
+
+/// What the reader's thread would answer, if that takes neither long nor the disk.
+pub fn answer_at_once(reader: &LocalReader, at: Hlc, query: &Query, caller: &impl Caller) -> Option<Answer> {
+    reader.answer(at, query, caller.share())
+}
+
+/// Whether a registry has a query function of this id.
+pub fn is_query(registry: &Registry, id: &ThunkId) -> bool {
+    registry.is_query(id)
+}
+
+/// The dry run that calls a query function.
+pub fn query_call(thunk: ThunkId, arguments: Value) -> Transaction {
+    Transaction {
+        id: TransactionId::from_u128(0),
+        thunk,
+        arguments,
+        footprint: Footprint::new(),
+    }
+}
+
+/// The encoded arguments of a query function, which any build reads.
+///
+/// # Errors
+///
+/// They have no encoding.
+pub fn arguments<Q: QueryFn>(query: &Q) -> Result<Value, EncodeError> {
+    codec::call::by_name(query).map_or_else(|| codec::encode_value_within(query, RECORD_BYTES_MAX), Ok)
+}
+
+/// The output of a query function, from any build.
+///
+/// # Errors
+///
+/// It is not of this type.
+pub fn output<O: DeserializeOwned>(output: &Value) -> Result<O, DecodeError> {
+    codec::call::decode_output(output)
+}
+
+/// The run of a query function that a dry run reports.
+pub fn queried(
+    at: Hlc,
+    DryRun {
+        outcome,
+        writes,
+        cost,
+        found,
+    }: DryRun,
+) -> Option<Queried> {
+    Queried::of_effects(at, Effects { outcome, writes, cost }, found)
+}
+
+fn affordable<O>(run: Queried<O>) -> Option<Queried<O>> {
+    (!matches!(run.result, Err(Abort::TooCostly { .. }))).then_some(run)
+}
+
+/// Runs a query function on this thread. Returns `None` if this replica cannot, and `Some(None)` if
+/// it takes too long for that.
+pub fn run_here<Q: QueryFn>(reader: &LocalReader, mode: ReadMode, query: &Q) -> Option<Option<Queried<Q::Output>>> {
+    let id = query_id(Q::NAME);
+    reader
+        .run(mode, |at, view| {
+            Some(Queried::run((&id, None), (at, view), LOCAL_COST_MAX, |evaluation| {
+                query.run(evaluation)
+            }))
+        })
+        .map(affordable)
+}
+
+/// The same for a call.
+pub fn call_here(
+    reader: &LocalReader,
+    mode: ReadMode,
+    registry: &Registry,
+    call: &Transaction,
+) -> Option<Option<Queried>> {
+    reader
+        .run(mode, |at, view| {
+            registry.run_query(call, (at, view), Some(LOCAL_COST_MAX))
+        })
+        .map(affordable)
+}
+
+/// When a row expires by the rule of its table.
+pub fn end_of<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+    table: &Table<K, V, I>,
+    key: K::Borrowed<'_>,
+    value: &V,
+) -> Option<Hlc> {
+    table.end_of(key, value)
+}
+
+/// Whether `key` says which indexes a table has, of whose rows some lie in `scope`.
+pub fn lists_indexes_in(scope: &Scope, key: &Key) -> bool {
+    INDEXES.decode_key(key).is_ok_and(|table| {
+        scope
+            .keys
+            .iter()
+            .any(|prefix| !KeyRange::prefix(prefix.clone()).within(&range_of(&table)).is_empty())
+    })
+}
+
+/// What all keys of `table` begin with that have these first components.
+pub fn key_prefix(table: &str, key_type: KeyType<'_>, components: &[Datum]) -> Option<Key> {
+    let mut bytes = range_of(table).start().as_bytes().to_vec();
+    key_type.encode_prefix(components, &mut bytes).map(|()| Key::new(bytes))
+}
+
+/// What a scan has left of `range` behind `last`, which may be any key.
+pub fn rest_of(range: &KeyRange, last: &Key, direction: Direction) -> KeyRange {
+    range.beyond(last, direction).within(range)
+}
+
+/// The variant and fields of a typed refusal.
+pub fn detail_of(abort: &Abort) -> Option<Datum> {
+    let Abort::Declined { reason, .. } = abort else {
+        return None;
+    };
+    codec::decode_value(&Value::new(codec::split_names(reason)?.1)).ok()
+}
+
+/// Takes those out of an outcome, also out of that of a resolve, for a client of 0.2.0.
+pub fn remove_detail(outcome: &mut Outcome) {
+    match outcome {
+        Outcome::Aborted(abort) => abort.remove_names(),
+        Outcome::Committed(output) => {
+            if codec::holds_annex(output.as_bytes())
+                && let Ok(Resolution::Aborted { effective, mut abort }) = codec::decode_value(output)
+            {
+                abort.remove_names();
+                *output = codec::encode_value(&Resolution::Aborted { effective, abort }).expect("it has only shrunk");
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The query functions of a registry. Nodes do not declare them, and no record can name one.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use super::{CodeOf, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
+use crate::limits::QUERY_COST_MAX;
+use crate::thunk::query::{AsThunk, Queried, QueryFn, query_id};
+use crate::thunk::view::View;
+use crate::time::Hlc;
+use crate::transaction::{ThunkId, Transaction};
+
+impl Registry {
+    /// Adds a query function.
+    ///
+    /// # Errors
+    ///
+    /// The name is taken or not allowed. Then nothing has changed.
+    pub fn query<Q: QueryFn>(&mut self) -> Result<&mut Self, RegistryError> {
+        let id = query_id(Q::NAME);
+        check_name(Q::NAME)?;
+        if Q::NAME.starts_with(RESERVED_PREFIX) {
+            return Err(RegistryError::Reserved { name: Q::NAME.into() });
+        } else if self.any_code(&id).is_ok() {
+            return Err(RegistryError::QueryTwice(Q::NAME));
+        }
+        self.queries.insert(
+            id,
+            Arc::new(CodeOf::<AsThunk<Q>>(Some(arguments::of::<AsThunk<Q>>()), PhantomData)),
+        );
+        Ok(self)
+    }
+
+    /// The names of the registered query functions, ascending.
+    pub fn queries(&self) -> impl Iterator<Item = &str> {
+        self.queries.keys().map(|id| &*id.name)
+    }
+
+    pub(crate) fn is_query(&self, id: &ThunkId) -> bool {
+        self.queries.contains_key(id)
+    }
+
+    /// Runs a call, if it is one of a query.
+    pub(crate) fn run_query(
+        &self,
+        call: &Transaction,
+        snapshot: (Hlc, &dyn View),
+        cost_max: Option<u64>,
+    ) -> Option<Queried> {
+        let (code, cost_max) = (self.queries.get(&call.thunk)?, cost_max.unwrap_or(QUERY_COST_MAX));
+        Some(Queried::run(
+            (&call.thunk, self.build),
+            snapshot,
+            cost_max,
+            |evaluation| code.evaluate(&call.arguments, evaluation),
+        ))
+    }
+}

@@ -1,0 +1,178 @@
+//! Ranges of keys, of a table or of an index, page by page.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use plimsoll::key::{Direction, Key, Value};
+use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::runtime::{Entries, Snapshot};
+use plimsoll::table::{Cursor, range_of};
+use plimsoll::transaction::Versioned;
+use plimsoll_core::internal::reads::{Found, Walk, rest_of};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::Door;
+use crate::access::Allowed;
+use crate::flight::{COUNTED_FROM, Need};
+use crate::limits::PAGE_BYTES;
+use crate::parameters::{Form, Parameters, Span, read_mode};
+use crate::problem::Problem;
+use crate::typed::Typed;
+
+/// Entries of one answer, unless the request says otherwise, and at most.
+const LIMIT: usize = 100;
+const LIMIT_MAX: usize = 10_000;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ScanParameters {
+    #[serde(default)]
+    mode: Option<String>,
+    #[serde(default)]
+    hex: bool,
+    #[serde(default)]
+    number: bool,
+    /// Only the rows of this table, with their types.
+    table: Option<String>,
+    /// In the order of this index of the table, to whose keys the bounds then apply.
+    index: Option<String>,
+    prefix: Option<String>,
+    from: Option<String>,
+    to: Option<String>,
+    /// The `next` of the answer before.
+    after: Option<String>,
+    limit: Option<usize>,
+    /// From the last key to the first.
+    #[serde(default)]
+    reverse: bool,
+}
+
+/// Where the entries of a page come from.
+enum Source<'a> {
+    Range(Entries),
+    Index(Walk<'a>, std::vec::IntoIter<Found>),
+}
+
+impl Source<'_> {
+    /// The next entry, and in an index the position behind it.
+    async fn next(&mut self, snapshot: &Snapshot) -> Result<Option<(Key, Versioned, Option<Cursor>)>, Problem> {
+        let (walk, ready) = match self {
+            Self::Range(entries) => return Ok(entries.next().await?.map(|(key, stored)| (key, stored, None))),
+            Self::Index(walk, ready) => (walk, ready),
+        };
+        while ready.len() == 0
+            && let Some(query) = walk.query()
+        {
+            let answer = snapshot.read(query).await?;
+            *ready = walk.take(answer.keys, answer.ranges).map_err(Problem::bad)?.into_iter();
+        }
+        Ok(ready.next().map(|row| {
+            let behind = walk.behind(&row);
+            (row.key, row.stored, Some(behind))
+        }))
+    }
+}
+
+/// `GET /v1/scan`: entries in the order of keys, page by page at one snapshot.
+pub(crate) async fn scan(
+    State(door): State<Arc<Door>>,
+    Allowed(database): Allowed,
+    Parameters(parameters): Parameters<ScanParameters>,
+) -> Result<Response, Problem> {
+    let ScanParameters {
+        mode: how,
+        hex,
+        number,
+        table,
+        index,
+        prefix,
+        from,
+        to,
+        after,
+        limit,
+        reverse,
+    } = parameters;
+    let form = Form { hex, number };
+    let limit = limit.unwrap_or(LIMIT);
+    if !(1..=LIMIT_MAX).contains(&limit) {
+        return Err(Problem::bad(format!("`limit` must be from 1 to {LIMIT_MAX}")));
+    }
+    let mut typed = match table {
+        Some(_) => Some(Typed::of(&database).await),
+        None => None,
+    };
+    let snapshot = database.snapshot(read_mode(how.as_deref())?).await?;
+    let (source, direction) = (
+        (&database, ReadMode::At(snapshot.at())),
+        if reverse {
+            Direction::Backward
+        } else {
+            Direction::Forward
+        },
+    );
+    let span = Span {
+        table: index.clone().or(table.clone()),
+        prefix,
+        from,
+        to,
+    };
+    let range = match (&index, &mut typed) {
+        (Some(_), None) => return Err(Problem::bad("`index` needs its `table`")),
+        // Only its entries say of which type its keys are.
+        (Some(index), Some(typed)) => match typed.key_type(source, index).await? {
+            Some(_) => span.range(form, source, Some(typed)).await?,
+            None => range_of(index),
+        },
+        (None, typed) => span.range(form, source, typed.as_mut()).await?,
+    };
+    let (mut scan, cursor) = (
+        Scan {
+            range,
+            limit,
+            direction,
+        },
+        after.as_deref().filter(|after| index.is_some() && !after.is_empty()),
+    );
+    let cursor = cursor.map(str::parse).transpose().map_err(Problem::bad)?;
+    let mut found = match table.as_deref().filter(|_| index.is_some()) {
+        Some(table) => Source::Index(
+            Walk::paged(table, scan, cursor.as_ref()).map_err(Problem::bad)?,
+            Default::default(),
+        ),
+        None => {
+            if let Some(last) = after {
+                scan.range = rest_of(&scan.range, &Form { hex: true, ..form }.key(&last)?, direction);
+            }
+            Source::Range(snapshot.scan(scan))
+        }
+    };
+    let (held, mut count, mut next) = (door.flight.begin(), 0, None);
+    let mut page = format!(r#"{{"at":"{}","entries":["#, snapshot.at()).into_bytes();
+    while next.is_none()
+        && let Some((key, versioned, behind)) = found.next(&snapshot).await?
+    {
+        let mut entry = match &mut typed {
+            Some(typed) => typed.row(&key, Some(&versioned.value)),
+            None => json!({ "key": key, "value": form.json(&key, &versioned.value) }),
+        };
+        entry["timestamp"] = json!(versioned.timestamp.to_string());
+        page.extend((count > 0).then_some(b','));
+        serde_json::to_writer(&mut page, &entry).expect("a vector takes everything");
+        count += 1;
+        // When memory is short, a page ends early. Only its first entry cannot be left for later.
+        let has_room = match count {
+            _ if page.len() < COUNTED_FROM => true,
+            1 => held.charge(page.len(), Need::Required).map(|()| true)?,
+            _ => held
+                .charge(page.len().next_multiple_of(COUNTED_FROM), Need::Optional)
+                .is_ok(),
+        };
+        next = (count == limit || page.len() >= PAGE_BYTES || !has_room)
+            .then(|| behind.map_or_else(|| Value::new(key.as_bytes()).hex(), |behind| behind.to_string()));
+    }
+    page.extend(format!(r#"],"next":{}}}"#, json!(next)).bytes());
+    Ok(([(CONTENT_TYPE, "application/json")], page).into_response())
+}

@@ -1,0 +1,253 @@
+//! Live queries: a new result whenever what a query function has read changes.
+
+use std::fmt;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::Shared;
+use futures_util::stream::{Stream, unfold};
+use plimsoll_core::internal::reads::{self, Due, query_call, query_id};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use super::database::Plimsoll;
+use super::error::{QueryError, ReadError};
+use super::query::Answered;
+use super::shared::check_runtime;
+use super::subscribed::{Run, State, Topic};
+use super::{Compiled, feed};
+use crate::key::Value;
+use crate::limits::LIVE_QUERIES_MAX;
+use crate::protocol::{ReadMode, Refusal};
+use crate::thunk::QueryFn;
+use crate::time::Hlc;
+use crate::transaction::Abort;
+
+/// The pause before a query runs again that could not run.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// A subscription to a query function. Dropping it ends the subscription.
+///
+/// Each result is that of one snapshot, and no snapshot is older than the one before. A subscriber
+/// that is slow skips results, and gets the current one when it asks.
+pub struct Live<O> {
+    subscriber: Subscriber,
+    decode: fn(Answered<Value>) -> Result<Answered<O>, QueryError>,
+}
+
+struct Subscriber {
+    database: Plimsoll,
+    topic: Topic,
+    id: u64,
+    /// The last result that was returned.
+    returned: Option<Result<Value, Abort>>,
+    /// The run that it waits for, which a dropped call leaves for the next one.
+    run: Option<Shared<Run>>,
+    /// When to try again after an error.
+    retry_at: Option<Instant>,
+}
+
+impl Plimsoll {
+    /// Subscribes to a query function. The first result is strict, and another follows whenever a
+    /// write, an expiry or a deploy changes it. The subscription outlives the failure of any node.
+    ///
+    /// # Errors
+    ///
+    /// The query cannot run, or the handle has [`LIVE_QUERIES_MAX`] others. That the function
+    /// aborts is a result, which [`Live::next`] returns.
+    pub async fn live<Q: QueryFn>(&self, query: &Q) -> Result<Live<Q::Output>, QueryError> {
+        let Live { subscriber, .. } = self.live_encoded(Q::NAME, reads::arguments(query)?).await?;
+        Ok(Live {
+            subscriber,
+            decode: Answered::decoded,
+        })
+    }
+
+    /// The same for a query that is known by name, with encoded arguments and outputs.
+    #[doc(hidden)]
+    #[inline(never)]
+    pub fn live_encoded<'a>(
+        &'a self,
+        name: &'a str,
+        arguments: Value,
+    ) -> Compiled<'a, Result<Live<Value>, QueryError>> {
+        Box::pin(async move {
+            check_runtime().map_err(ReadError::from)?;
+            let client = self.client.as_ref().and_then(|caller| caller.client().cloned());
+            let subscriber = Subscriber::join(self, (query_id(name), arguments, client))?;
+            subscriber.run_in(ReadMode::Strict).await?;
+            Ok(Live { subscriber, decode: Ok })
+        })
+    }
+}
+
+impl<O> Live<O> {
+    /// Returns the current result as soon as it differs from the last one that was returned.
+    ///
+    /// The future may be dropped at any time: nothing is lost, and the next call goes on.
+    ///
+    /// # Errors
+    ///
+    /// The function has aborted, or could not run within the handle's deadline. The subscription
+    /// goes on in either case.
+    pub async fn next(&mut self) -> Result<Answered<O>, QueryError> {
+        (self.decode)(self.subscriber.next().await?)
+    }
+
+    /// The same results and errors as a stream, which ends when the database has stopped.
+    pub fn into_stream(self) -> impl Stream<Item = Result<Answered<O>, QueryError>> + Send {
+        unfold(self, async |mut live| match live.next().await {
+            Err(QueryError::NotRun(ReadError::Unavailable(_))) => None,
+            next => Some((next, live)),
+        })
+    }
+}
+
+impl<O> fmt::Debug for Live<O> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Live").field(&self.subscriber.topic.0.name).finish()
+    }
+}
+
+impl Subscriber {
+    fn join(database: &Plimsoll, topic: Topic) -> Result<Self, QueryError> {
+        let State {
+            ids, last_id, queries, ..
+        } = &mut *database.shared.live.state();
+        if ids.len() >= LIVE_QUERIES_MAX && !ids.contains_key(&topic) {
+            return Err(QueryError::TooManyLive);
+        }
+        *last_id += 1;
+        let id = *ids.entry(topic.clone()).or_insert(*last_id);
+        queries.entry(id).or_default().subscribers += 1;
+        Ok(Self {
+            database: database.clone(),
+            topic,
+            id,
+            returned: None,
+            run: None,
+            retry_at: None,
+        })
+    }
+
+    /// Runs the query, and leaves the result for all its subscribers.
+    fn run_in(&self, mode: ReadMode) -> Run {
+        let (database, id, call) = (
+            self.database.clone(),
+            self.id,
+            query_call(self.topic.0.clone(), self.topic.1.clone()),
+        );
+        Box::pin(async move {
+            let (shared, began) = (&database.shared, Instant::now());
+            let run = loop {
+                match database.run_query(mode, &call, false).await {
+                    // One write may outdate thousands of queries, and a node may be shutting down.
+                    Err(QueryError::NotRun(ReadError::Refused(
+                        Refusal::Overloaded { .. } | Refusal::Resigned { .. },
+                    ))) if began.elapsed() < database.deadline() => sleep(RETRY_PAUSE).await,
+                    run => break run?,
+                }
+            };
+            let State {
+                subscriptions, queries, ..
+            } = &mut *shared.live.state();
+            if let Some(slot) = queries.get_mut(&id)
+                && subscriptions.on_run(id, &run.basis, shared.now())
+            {
+                slot.latest = Some((run.basis.at, run.result));
+                slot.changed.notify_waiters();
+            }
+            if subscriptions.has_news() {
+                shared.live.news.notify_one();
+            }
+            Ok(())
+        })
+    }
+
+    #[inline(never)]
+    fn next(&mut self) -> Compiled<'_, Result<Answered<Value>, QueryError>> {
+        Box::pin(async move {
+            check_runtime().map_err(ReadError::from)?;
+            let shared = Arc::clone(&self.database.shared);
+            let changed = Arc::clone(&shared.live.state().queries[&self.id].changed);
+            loop {
+                if let Some(at) = self.retry_at {
+                    sleep_until(at).await;
+                }
+                let mut changed = pin!(changed.notified());
+                changed.as_mut().enable();
+                let due = self.look(&mut shared.live.state());
+                if let Some(run) = &mut self.run {
+                    let ended = run.await;
+                    (self.run, self.retry_at) = (None, ended.is_err().then(|| Instant::now() + RETRY_PAUSE));
+                    // The result after an error shows that it has passed, even if it is the same.
+                    ended.inspect_err(|_| self.returned = None)?;
+                }
+                // Under constant writes a result is outdated at once, and must be returned anyway.
+                if let Some((at, result)) = self.news() {
+                    return Answered::of(at, result);
+                } else if let Due::At(at) = due {
+                    let _ = timeout_at(shared.instant(at), changed).await;
+                }
+            }
+        })
+    }
+
+    /// Sees to it that the feed runs, and the query if it is due.
+    fn look(
+        &mut self,
+        State {
+            subscriptions,
+            queries,
+            feed,
+            ..
+        }: &mut State,
+    ) -> Due {
+        let shared = &self.database.shared;
+        // The runtime of an earlier subscriber may have ended.
+        if feed.as_ref().is_none_or(|feed| feed.is_finished()) {
+            *feed = Some(tokio::spawn(feed::run(Arc::clone(shared))).abort_handle());
+        }
+        let due = subscriptions.due(self.id, shared.now());
+        if let (Due::Now(mode), None, Some(slot)) = (due, &self.run, queries.get_mut(&self.id)) {
+            let begun = slot
+                .run
+                .as_ref()
+                .and_then(|run| run.upgrade())
+                .filter(|run| run.peek().is_none());
+            slot.run = self
+                .run
+                .insert(begun.unwrap_or_else(|| self.run_in(mode).shared()))
+                .downgrade();
+        }
+        due
+    }
+
+    fn news(&mut self) -> Option<(Hlc, Result<Value, Abort>)> {
+        let (at, result) = self.database.shared.live.state().queries[&self.id].latest.clone()?;
+        (self.returned.replace(result.clone()).as_ref() != Some(&result)).then_some((at, result))
+    }
+}
+
+impl Drop for Subscriber {
+    fn drop(&mut self) {
+        let State {
+            subscriptions,
+            ids,
+            queries,
+            ..
+        } = &mut *self.database.shared.live.state();
+        let slot = queries.get_mut(&self.id).expect("a query outlives its subscribers");
+        slot.subscribers -= 1;
+        if slot.subscribers == 0 {
+            queries.remove(&self.id);
+            ids.remove(&self.topic);
+            subscriptions.remove(self.id);
+        }
+        // The feed holds the database, which must stop with its last handle.
+        if queries.is_empty() {
+            self.database.shared.live.news.notify_one();
+        }
+    }
+}

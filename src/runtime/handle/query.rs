@@ -1,0 +1,173 @@
+//! Calls query functions: on this thread if a replica here can run one quickly, and otherwise as a
+//! dry run.
+
+use std::time::Duration;
+
+use plimsoll_core::internal::reads::{self, Queried, query_call, query_id};
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
+
+use super::Compiled;
+use super::database::Plimsoll;
+use super::error::{QueryError, ReadError};
+use super::quorum::Dated;
+use crate::key::Value;
+use crate::protocol::{ReadMode, Refusal};
+use crate::runtime::elsewhere::wire::unknown_query;
+use crate::thunk::QueryFn;
+use crate::time::Hlc;
+use crate::transaction::{Abort, Transaction};
+
+/// The pause before a query runs again whose index is being built.
+const BUILDING_PAUSE: Duration = Duration::from_millis(50);
+
+/// A result of a query function.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Answered<O> {
+    /// The snapshot that it saw.
+    pub at: Hlc,
+    /// What it returned.
+    pub output: O,
+}
+
+impl<O> Answered<O> {
+    pub(super) fn of(at: Hlc, result: Result<O, Abort>) -> Result<Self, QueryError> {
+        result
+            .map(|output| Self { at, output })
+            .map_err(|abort| QueryError::Aborted { at, abort })
+    }
+}
+
+impl Answered<Value> {
+    pub(super) fn decoded<O: DeserializeOwned>(self) -> Result<Answered<O>, QueryError> {
+        Ok(Answered {
+            at: self.at,
+            output: reads::output(&self.output)?,
+        })
+    }
+}
+
+fn awaited_index<O>(run: &Queried<O>) -> Option<&String> {
+    if let Err(Abort::Void { index, .. }) = &run.result {
+        index.as_ref()
+    } else {
+        None
+    }
+}
+
+impl Plimsoll {
+    /// Runs a query function over a snapshot with everything that the database had answered, to any
+    /// client, before this call. Nothing is logged.
+    ///
+    /// # Errors
+    ///
+    /// See [`QueryError`].
+    pub async fn query<Q: QueryFn>(&self, query: &Q) -> Result<Q::Output, QueryError> {
+        Ok(self.query_at(ReadMode::Strict, query).await?.output)
+    }
+
+    /// Like [`Plimsoll::query`], over any snapshot.
+    ///
+    /// # Errors
+    ///
+    /// See [`QueryError`].
+    pub async fn query_at<Q: QueryFn>(&self, mode: ReadMode, query: &Q) -> Result<Answered<Q::Output>, QueryError> {
+        tokio::task::coop::consume_budget().await;
+        if let Some(run) = self.query_at_once(mode, query) {
+            return Answered::of(run.basis.at, run.result);
+        }
+        self.query_encoded(mode, Q::NAME, reads::arguments(query)?)
+            .await?
+            .decoded()
+    }
+
+    /// Runs a query without encoding anything, if nobody has to be asked.
+    fn query_at_once<Q: QueryFn>(&self, mode: ReadMode, query: &Q) -> Option<Queried<Q::Output>> {
+        let (mode, present) = self.shared.mode_at_once(mode).filter(|_| self.client.is_none())?;
+        reads::is_query(&self.registry(), &query_id(Q::NAME)).then_some(())?;
+        let run = self.shared.read_here(|reader| reads::run_here(reader, mode, query))??;
+        (present.admits(run.basis.at, run.basis.until) && awaited_index(&run).is_none()).then_some(run)
+    }
+
+    /// The same for a query that is known by name, with encoded arguments and output.
+    #[doc(hidden)]
+    #[inline(never)]
+    pub fn query_encoded<'a>(
+        &'a self,
+        mode: ReadMode,
+        name: &'a str,
+        arguments: Value,
+    ) -> Compiled<'a, Result<Answered<Value>, QueryError>> {
+        Box::pin(async move {
+            let run = self
+                .run_query(mode, &query_call(query_id(name), arguments), true)
+                .await?;
+            Answered::of(run.basis.at, run.result)
+        })
+    }
+
+    /// Runs a call, and waits for an index that it needs. Only with `by_testimony` may the snapshot
+    /// of a strict one lie in the past.
+    pub(super) async fn run_query(
+        &self,
+        mode: ReadMode,
+        call: &Transaction,
+        by_testimony: bool,
+    ) -> Result<Queried, QueryError> {
+        let (began, unknown) = (Instant::now(), || {
+            QueryError::NotRegistered(call.thunk.name.to_string())
+        });
+        self.check_transaction(call).map_err(ReadError::Refused)?;
+        loop {
+            let run = match by_testimony {
+                true => self
+                    .shared
+                    .quickly(mode, |mode| self.run_once(mode, call))
+                    .await
+                    .map(|(run, _)| run),
+                false => self.run_once(mode, call).await.map(|dated| dated.found),
+            };
+            let run = match run {
+                Err(ReadError::Refused(Refusal::NotAdmitted { reason, .. }))
+                    if reason == unknown_query(&call.thunk) =>
+                {
+                    None
+                }
+                run => run?,
+            };
+            match run.as_ref().and_then(awaited_index).cloned() {
+                None => return run.ok_or_else(unknown),
+                Some(_) if began.elapsed() < self.deadline() && !matches!(mode, ReadMode::At(_)) => {
+                    sleep(BUILDING_PAUSE).await
+                }
+                Some(index) => return Err(ReadError::Refused(Refusal::IndexBuilding { index }).into()),
+            }
+        }
+    }
+
+    /// There is no run if the replica lacks the query.
+    async fn run_once(&self, mode: ReadMode, call: &Transaction) -> Result<Dated<Option<Queried>>, ReadError> {
+        let (mode, registry) = (self.local_mode(mode).await?, self.registry());
+        let found = match self
+            .shared
+            .read_here(|reader| reads::call_here(reader, mode, &registry, call))
+            .flatten()
+        {
+            Some(run) => self
+                .check_read(&run.basis.read)
+                .map(|()| Some(run))
+                .map_err(ReadError::Refused)?,
+            None => self
+                .try_out(mode, call)
+                .await
+                .map(|(at, run)| reads::queried(at, run?))?,
+        };
+        let (at, until) = found
+            .as_ref()
+            .map(|run| (run.basis.at, run.basis.until))
+            .unwrap_or_default();
+        self.shared.saw(at);
+        Ok(Dated { found, at, until })
+    }
+}

@@ -1,0 +1,62 @@
+//! What the live queries of a handle share with their feed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures_util::future::{BoxFuture, WeakShared};
+use plimsoll_core::internal::reads::Subscriptions;
+use tokio::sync::Notify;
+use tokio::task::AbortHandle;
+
+use super::error::QueryError;
+use crate::key::Value;
+use crate::role::Client;
+use crate::time::Hlc;
+use crate::transaction::{Abort, ThunkId};
+
+/// Subscribers share a query if all of this is equal.
+pub(super) type Topic = (ThunkId, Value, Option<Client>);
+
+/// A run of a query, which goes on while any of its subscribers waits for it.
+pub(super) type Run = BoxFuture<'static, Result<(), QueryError>>;
+
+#[derive(Default)]
+pub(super) struct Subscribed {
+    state: Mutex<State>,
+    /// Tells the feed of new keys.
+    pub(super) news: Notify,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) subscriptions: Subscriptions,
+    pub(super) ids: BTreeMap<Topic, u64>,
+    pub(super) last_id: u64,
+    pub(super) queries: BTreeMap<u64, Slot>,
+    /// The task of the feed, while there are queries.
+    pub(super) feed: Option<AbortHandle>,
+}
+
+/// One query.
+#[derive(Default)]
+pub(super) struct Slot {
+    pub(super) subscribers: usize,
+    /// Its last result with the snapshot of that. No other is kept.
+    pub(super) latest: Option<(Hlc, Result<Value, Abort>)>,
+    pub(super) run: Option<WeakShared<Run>>,
+    pub(super) changed: Arc<Notify>,
+}
+
+impl Subscribed {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Wakes the subscribers of the queries that `event` outdates.
+    pub(super) fn outdate(&self, event: impl FnOnce(&mut Subscriptions) -> BTreeSet<u64>) {
+        let mut state = self.state();
+        for id in event(&mut state.subscriptions) {
+            state.queries[&id].changed.notify_waiters();
+        }
+    }
+}

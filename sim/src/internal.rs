@@ -20,3 +20,8 @@ pub fn begin_at<C: Clients>(world: &mut World<C>, level: Level) {
 pub fn let_rot<C: Clients>(world: &mut World<C>, spread: Spread, seed: u64) {
     world.let_rot(spread, Seed(seed).stream("rot"));
 }
+
+/// Makes strict reads quorum reads where that is possible, and adds a client with live queries.
+pub fn add_readers<C: Clients>(world: &mut World<C>, seed: u64) {
+    world.add_subscriber(Seed(seed).stream("subscriber"));
+}

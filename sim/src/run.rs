@@ -28,6 +28,7 @@ use crate::report::{Report, RunFacts};
 use crate::scenario::{CutConfig, Planted, Problem, Scenario};
 use crate::swarm;
 use crate::topology::Topology;
+use crate::world::subscriber::Neighbours;
 use crate::world::{
     Breach, Content, Crash, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Run, TraceEntry, World,
 };
@@ -184,7 +185,9 @@ pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Res
         }]
     })?;
     let fleet = Fleet::new(settings(scenario, topology, seed), scripts);
-    World::new(scenario, seed, fleet, &Arc::new(registry_for(&scenario.workload)))
+    let mut registry = registry_for(&scenario.workload);
+    registry.query::<Neighbours>().expect("its name is free");
+    World::new(scenario, seed, fleet, &Arc::new(registry))
 }
 
 /// Returns the counters of a replica. Returns `None` if a value does not have the form of a

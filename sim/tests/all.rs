@@ -21,6 +21,7 @@ mod open;
 mod outages;
 mod pages;
 mod planted;
+mod reads;
 mod tables;
 mod tight;
 mod tpcc;
@@ -30,4 +31,18 @@ mod upgrade;
 fn some_of(seeds: std::ops::Range<u64>) -> std::ops::Range<u64> {
     let percent = std::env::var("SEEDS_PERCENT").map_or(100, |text| text.parse().expect("SEEDS_PERCENT is a number"));
     seeds.start..seeds.start + ((seeds.end - seeds.start) * percent / 100).max(5)
+}
+
+/// The scenarios and seeds that `SEEDS` names, like `swarm:1..9,groups-swarm:1..5`, or else these.
+fn chosen_seeds(default: &str) -> Vec<(String, std::ops::Range<u64>)> {
+    let parse = |part: &str| {
+        let (name, seeds) = part.split_once(':')?;
+        let (first, end) = seeds.split_once("..")?;
+        Some((name.to_owned(), first.parse().ok()?..end.parse().ok()?))
+    };
+    let chosen = std::env::var("SEEDS").unwrap_or(default.to_owned());
+    chosen
+        .split(',')
+        .map(|part| parse(part).expect("SEEDS names scenarios and ranges"))
+        .collect()
 }

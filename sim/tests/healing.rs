@@ -63,10 +63,8 @@ fn sweep(name: &str, seeds: Range<u64>) {
 
 #[test]
 fn damaged_replicas_heal_each_other() {
-    let chosen = std::env::var("SEEDS").unwrap_or("swarm:1..9,groups-swarm:1..5".to_owned());
-    for (name, seeds) in chosen.split(',').map(|part| part.split_once(':').unwrap()) {
-        let (first, end) = seeds.split_once("..").unwrap();
-        sweep(name, first.parse().unwrap()..end.parse().unwrap());
+    for (name, seeds) in crate::chosen_seeds("swarm:1..9,groups-swarm:1..5") {
+        sweep(&name, seeds);
     }
 }
 

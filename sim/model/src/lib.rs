@@ -21,4 +21,5 @@ pub mod search;
 pub mod settings;
 pub mod state;
 pub mod step;
+mod testimony;
 pub mod walk;

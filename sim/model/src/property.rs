@@ -183,6 +183,9 @@ impl fmt::Display for Broken {
 /// Adds the invariants that the state as a whole breaks to those that its last step broke.
 pub fn judge(settings: &Settings, state: &mut State) {
     let mut broken = state.broken;
+    if settings.reads > 0 && state.understated.admits_a_stale_read(&state.hosts, &state.history) {
+        broken.add(Invariant::StrictRead);
+    }
     judge_positions(state, &mut broken);
     judge_watermarks(settings, state, &mut broken);
     for decrees in state.history.decrees.values() {

@@ -9,6 +9,7 @@ use plimsoll_core::protocol::message::Message;
 use crate::history::History;
 use crate::host::Host;
 use crate::property::{Broken, Reached};
+use crate::testimony::Understated;
 
 /// A frame in flight.
 pub struct Frame {
@@ -60,6 +61,8 @@ pub struct State {
     pub depth: u16,
     /// What has happened.
     pub reached: Reached,
+    /// Who has testified to less than somebody had seen before.
+    pub(crate) understated: Understated,
     digest: u64,
 }
 
@@ -93,6 +96,7 @@ impl State {
             failed: None,
             depth: 0,
             reached: Reached::default(),
+            understated: Understated::default(),
             digest: 0,
         }
     }
@@ -131,7 +135,7 @@ impl State {
             link.len().hash(&mut hasher);
             link.iter().for_each(|frame| hasher.write_u64(frame.hash));
         }
-        (&self.history, &self.spent, self.broken).hash(&mut hasher);
+        (&self.history, &self.spent, self.broken, &self.understated).hash(&mut hasher);
         self.digest = hasher.finish();
         self.reached = self.history.milestones;
         self
@@ -144,6 +148,7 @@ impl State {
         static NOTHING: LazyLock<Arc<History>> = LazyLock::new(Arc::default);
         Self {
             hosts: Vec::new(),
+            understated: Understated::default(),
             links: Vec::new(),
             history: NOTHING.clone(),
             ..self

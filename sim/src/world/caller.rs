@@ -1,6 +1,7 @@
 //! The receivers of a simulated node's answers.
 
 use plimsoll::driver;
+use plimsoll::executor::Changes;
 use plimsoll::id::TransactionId;
 
 /// The receiver of an answer.
@@ -29,10 +30,16 @@ pub(super) enum Caller {
     Simulator,
     /// The check that a node which is ready answers.
     Probe,
+    /// The client with live queries, and whether the call is a watch that waits for a change.
+    Subscriber { call: u64, waits: bool },
 }
 
 impl driver::Caller for Caller {
     fn is_gone(&self) -> bool {
         false
+    }
+
+    fn sift(&self, found: &mut Changes) -> bool {
+        !found.changes.is_empty() || matches!(self, Self::Subscriber { waits: false, .. })
     }
 }

@@ -40,6 +40,10 @@ impl<C: Clients> World<C> {
         }
         if let Phase::Settle(bound) = self.phase
             && self.rot.as_ref().is_none_or(|rot| rot.damaged.is_empty())
+            && self
+                .subscriber
+                .as_ref()
+                .is_none_or(|subscriber| subscriber.is_current_at(bound))
             && bounds.iter().all(|evaluated| *evaluated >= bound)
             && !self.hosts.iter().any(|host| host.is_counted_on() && host.is_changing())
         {
@@ -102,6 +106,11 @@ impl<C: Clients> World<C> {
         for host in self.members().filter(|host| host.is_changing()) {
             let name = self.outside.topology.name_of(host.place());
             awaited.push(format!("{name} has not said what became of a change of the members"));
+        }
+        if let (Phase::Settle(bound), Some(subscriber)) = (self.phase, &self.subscriber)
+            && !subscriber.is_current_at(bound)
+        {
+            awaited.push("a live query is not current".to_owned());
         }
         for machine in self.rot.iter().flat_map(|rot| &rot.damaged) {
             awaited.push(format!(

@@ -507,7 +507,7 @@ impl Host {
             }));
     }
 
-    fn breach(&mut self, rule: Rule, what: String) {
+    pub(super) fn breach(&mut self, rule: Rule, what: String) {
         let time_us = self.protocol.work(0);
         let node = self.id;
         self.breaches.push(Breach {

@@ -31,7 +31,9 @@ pub(crate) mod rot;
 mod section;
 mod storage;
 mod stranger;
+pub(crate) mod subscriber;
 pub(crate) mod tape;
+mod witnesses;
 
 #[cfg(test)]
 mod tests;
@@ -110,6 +112,7 @@ pub struct World<C> {
     is_probed: bool,
     operator: Option<deploys::Operator>,
     rot: Option<rot::Rot>,
+    subscriber: Option<subscriber::Subscriber>,
 }
 
 /// The phase of the run.
@@ -191,6 +194,7 @@ impl<C: Clients> World<C> {
             is_probed: false,
             operator: None,
             rot: None,
+            subscriber: None,
         })
     }
 
@@ -383,7 +387,8 @@ impl<C: Clients> World<C> {
                 self.look_for_the_end();
             }
             Event::Request { node, slot } => {
-                let request = self.outside.requests.take(slot);
+                let mut request = self.outside.requests.take(slot);
+                self.read_by_testimony(node.into(), &mut request.body);
                 self.note(time_us, EventKind::Request, node.into(), request.call);
                 self.outside.record(|tape| tape.on_request(time_us, request.call));
                 self.hosts[usize::from(node)].on_request(time_us, request, &mut self.outside);
@@ -391,6 +396,7 @@ impl<C: Clients> World<C> {
             Event::Response { slot } => {
                 let (client, response) = self.outside.responses.take(slot);
                 let content = content_of_response(&response);
+                self.check_testimonies(&response.body);
                 self.note(time_us, EventKind::Response, client as u32, content);
                 self.outside.record(|tape| tape.on_response(time_us, &response));
                 self.on_response(time_us, client, response);
@@ -422,6 +428,7 @@ impl<C: Clients> World<C> {
                 }
                 self.operate(time_us);
                 self.spread_rot(time_us);
+                self.step_subscriber(time_us);
                 if self.is_probed {
                     self.hosts
                         .iter_mut()

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use plimsoll::driver::Answer;
 use plimsoll::driver::SpeculationBug;
 use plimsoll::groups::Given;
 use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId};
@@ -43,6 +44,8 @@ pub(crate) type Noted = Rc<RefCell<BTreeMap<Timestamp, Transaction>>>;
 
 /// Everything outside the nodes.
 pub(super) struct Outside {
+    /// Answers on their way to the client with live queries.
+    pub(super) for_subscriber: Vec<(u64, Answer)>,
     /// The level at which the cluster begins.
     pub(super) first_level: Level,
     pub(super) topology: Topology,
@@ -148,6 +151,7 @@ impl Outside {
             #[cfg(test)]
             distort: None,
             of_schedule: None,
+            for_subscriber: Vec::new(),
             topology,
             cluster: ClusterId::new(u128::from(cluster.bits()) << u64::BITS | u128::from(cluster.bits())),
             queue: Queue::default(),

@@ -2,7 +2,7 @@
 
 use plimsoll::client;
 use plimsoll::client::failover::Miss;
-use plimsoll::driver::{Answer, Call, Done, Input, Page, Question};
+use plimsoll::driver::{Answer, Call, Done, Input, LocalReader, Page, Question};
 use plimsoll::executor::Known;
 use plimsoll::groups::Route;
 use plimsoll::id::NodeId;
@@ -20,6 +20,7 @@ use super::super::outside::Outside;
 use super::{Host, Running};
 use crate::calibration::Effort;
 use crate::port::{ClientRequest, ClientResponse, RequestBody, ResponseBody};
+use plimsoll_core::internal::reads::{Testimony, testimony};
 
 /// On a machine without calibration, the calls of handles that arrive within so long are one batch.
 const READ_EVERY_US: u64 = 100;
@@ -156,6 +157,26 @@ impl Host {
         }
     }
 
+    pub(in crate::world) fn call_as_subscriber(
+        &mut self,
+        time_us: u64,
+        (call, waits): (u64, bool),
+        asked: Call,
+        outside: &mut Outside,
+    ) {
+        self.step(
+            time_us,
+            outside.prices.call,
+            Input::Call(Caller::Subscriber { call, waits }, asked),
+            outside,
+        );
+    }
+
+    /// What it would testify if its clock were no help.
+    pub(in crate::world) fn testimony(&self) -> Option<Testimony> {
+        testimony(&LocalReader::beside(&self.running.as_ref()?.stores.worker))
+    }
+
     /// Steps the driver with the calls of handles that have arrived. Returns whether there were any.
     pub(super) fn take_calls(&mut self, time_us: u64, outside: &mut Outside) -> bool {
         let running = self
@@ -199,6 +220,7 @@ impl Host {
                 }
             }
             Caller::Answered | Caller::Simulator => {}
+            Caller::Subscriber { call, .. } => outside.for_subscriber.push((call, answer)),
             Caller::Probe => self.on_probed(at_us, &answer),
             Caller::Change => {
                 let kind = match answer {

@@ -1,0 +1,345 @@
+//! A client with live queries on the keys of the workload. Each result must be that of its snapshot,
+//! and stay right for as long as the feed vouches for it. A run ends only when all are current.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use plimsoll::driver::{Answer, Call};
+use plimsoll::executor::SnapshotError;
+use plimsoll::key::{Direction, Key, KeyRange, Value};
+use plimsoll::thunk::{Evaluation, QueryFn};
+use plimsoll::time::{Hlc, Monotonic, Timestamp};
+use plimsoll::transaction::Abort;
+use plimsoll_core::internal::reads::{self, Due, Interest, Queried, Sieve, Subscriptions};
+use plimsoll_workload::random::Stream;
+use serde::{Deserialize, Serialize};
+
+use super::host::Host;
+use super::outcome::Rule;
+use super::outside::Outside;
+use super::{Phase, World};
+use crate::port::Clients;
+
+const QUERIES: usize = 4;
+
+/// A call that has no answer after this long goes to another node.
+const PATIENCE_US: u64 = 3_500_000;
+
+type Entries = Vec<(Key, Value)>;
+
+/// Reads a key, and the first entries on one side of it. The key's value says how many.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Neighbours {
+    key: Key,
+    is_below: bool,
+}
+
+impl Neighbours {
+    fn limit(own: Option<&Value>) -> usize {
+        own.map_or(2, |value| value.as_bytes().len() % 4)
+    }
+
+    fn range(&self) -> KeyRange {
+        // The catalog lies above the workload's keys.
+        if self.is_below {
+            KeyRange::new(Key::default(), self.key.clone())
+        } else {
+            KeyRange::new(self.key.next(), "~".into())
+        }
+    }
+
+    fn expected(&self, all: &BTreeMap<Key, Value>) -> Entries {
+        let range = self.range();
+        let mut found = Vec::from_iter(all.clone().into_iter().filter(|(key, _)| range.contains(key)));
+        if self.is_below {
+            found.reverse();
+        }
+        found.truncate(Self::limit(all.get(&self.key)));
+        found
+    }
+}
+
+impl QueryFn for Neighbours {
+    const NAME: &'static str = "sim.neighbours";
+    type Output = Entries;
+
+    fn run(&self, db: &mut Evaluation<'_>) -> Result<Entries, Abort> {
+        let limit = Self::limit(db.get(&self.key)?.as_ref());
+        db.scan(
+            &self.range(),
+            limit,
+            if self.is_below {
+                Direction::Backward
+            } else {
+                Direction::Forward
+            },
+        )
+    }
+}
+
+enum Asked {
+    Run(u64),
+    Poll(Sieve, bool),
+}
+
+struct Subscription {
+    query: Neighbours,
+    result: Option<(Hlc, Entries)>,
+    /// Up to where that result is known to hold.
+    holds_until: Hlc,
+}
+
+pub(super) struct Subscriber {
+    random: Stream,
+    subscriptions: Subscriptions,
+    queries: BTreeMap<u64, Subscription>,
+    /// The last number of a query or a call.
+    last: u64,
+    /// The open calls with their deadlines.
+    calls: BTreeMap<u64, (Asked, u64)>,
+    /// The machine that serves the feed, and what it knows of the keys.
+    feed: (usize, Interest),
+    keys: BTreeSet<Key>,
+}
+
+/// What a subscriber acts on.
+struct Site<'a> {
+    hosts: &'a mut [Host],
+    outside: &'a mut Outside,
+    members: Vec<usize>,
+    time_us: u64,
+}
+
+impl Site<'_> {
+    fn now(&self) -> Monotonic {
+        Monotonic(0).plus(std::time::Duration::from_micros(self.time_us))
+    }
+
+    /// The whole database at a snapshot, from the stores themselves; `None` if they do not have it.
+    fn snapshot(&self, at: Hlc) -> Option<BTreeMap<Key, Value>> {
+        let (mut all, topology) = (BTreeMap::new(), &self.outside.topology);
+        let groups = topology.layout().map_or(vec![plimsoll::id::GroupId::ROOT], |layout| {
+            layout.map().all().iter().collect()
+        });
+        for group in groups {
+            let mut hosts = self
+                .hosts
+                .iter()
+                .filter(|host| host.is_counted_on() && host.bounds().any(|(held, bound)| held == group && bound >= at));
+            all.extend(
+                hosts
+                    .find_map(|host| host.entries(group, at))?
+                    .into_iter()
+                    .map(|(key, found)| (key, found.value)),
+            );
+        }
+        Some(all)
+    }
+
+    fn compare(&mut self, query: &Neighbours, (from, found): &(Hlc, Entries), (at, all): (Hlc, &BTreeMap<Key, Value>)) {
+        *self
+            .outside
+            .faults
+            .entry(if *from == at { "live-result" } else { "live-vouched" })
+            .or_default() += 1;
+        let expected = query.expected(all);
+        if *found != expected {
+            self.hosts[0].breach(
+                Rule::Conduct,
+                format!("the live query {query:?} has {found:?} of {from}, but {expected:?} is right at {at}"),
+            );
+        }
+    }
+}
+
+impl Subscriber {
+    pub(super) fn new(random: Stream) -> Self {
+        Self {
+            random,
+            subscriptions: Subscriptions::default(),
+            queries: BTreeMap::new(),
+            last: 0,
+            calls: BTreeMap::new(),
+            feed: Default::default(),
+            keys: ["".into(), "}".into()].into(),
+        }
+    }
+
+    pub(super) fn is_current_at(&self, bound: Hlc) -> bool {
+        self.queries.values().all(|query| query.holds_until >= bound)
+    }
+
+    fn any_member(&mut self, site: &Site<'_>) -> usize {
+        site.members[self.random.below(site.members.len() as u64) as usize]
+    }
+
+    fn replace_a_query(&mut self) {
+        if self.queries.len() == QUERIES
+            && let Some((id, _)) = self.queries.pop_first()
+        {
+            self.subscriptions.remove(id);
+        }
+        let key = self
+            .keys
+            .iter()
+            .nth(self.random.below(self.keys.len() as u64) as usize)
+            .cloned()
+            .unwrap_or_default();
+        let query = Neighbours {
+            key,
+            is_below: self.random.chance(0.5),
+        };
+        self.last += 1;
+        self.queries.insert(
+            self.last,
+            Subscription {
+                query,
+                result: None,
+                holds_until: Hlc::ZERO,
+            },
+        );
+    }
+
+    fn send(&mut self, site: &mut Site<'_>, machine: usize, call: Call, asked: Asked) {
+        self.last += 1;
+        let host = &mut site.hosts[machine];
+        host.call_as_subscriber(
+            site.time_us,
+            (self.last, matches!(asked, Asked::Poll(_, true))),
+            call,
+            site.outside,
+        );
+        self.calls.insert(
+            self.last,
+            (asked, site.time_us + if host.is_running() { PATIENCE_US } else { 0 }),
+        );
+    }
+
+    fn ask(&mut self, site: &mut Site<'_>) {
+        for id in Vec::from_iter(self.queries.keys().copied()) {
+            let is_running = self
+                .calls
+                .values()
+                .any(|(asked, _)| matches!(asked, Asked::Run(of) if *of == id));
+            if let (Due::Now(mode), false, true) = (
+                self.subscriptions.due(id, site.now()),
+                is_running,
+                self.random.chance(0.7),
+            ) {
+                let arguments = reads::arguments(&self.queries[&id].query).expect("a key has an encoding");
+                let (machine, transaction) = (
+                    self.any_member(site),
+                    reads::query_call(reads::query_id(Neighbours::NAME), arguments),
+                );
+                self.send(site, machine, Call::DryRun { mode, transaction }, Asked::Run(id));
+            }
+        }
+        if self.subscriptions.has_news() {
+            self.calls
+                .retain(|_, (asked, _)| !matches!(asked, Asked::Poll(_, true)));
+        }
+        if !self.calls.values().any(|(asked, _)| matches!(asked, Asked::Poll(..)))
+            && let Some(poll) = self.subscriptions.poll(site.now())
+        {
+            let waits = poll.waits;
+            let (query, sieve) = self.feed.1.take(poll).expect("a new replica is told all keys");
+            self.send(site, self.feed.0, Call::Changes(query), Asked::Poll(sieve, waits));
+        }
+    }
+
+    fn on_answer(&mut self, site: &mut Site<'_>, asked: Asked, answer: Option<Answer>) {
+        match (asked, answer) {
+            (Asked::Run(id), Some(Answer::Tried(Ok((at, Some(run))), _))) => {
+                self.on_run(site, id, reads::queried(at, run).expect("it is a query"))
+            }
+            (Asked::Run(_), _) => {}
+            (Asked::Poll(sieve, _), Some(Answer::Changes(Ok(mut found), _))) => {
+                sieve.sift(&mut found);
+                let upto = found.upto.timestamp;
+                self.subscriptions.on_changes(found, None, site.now());
+                if upto == Timestamp::last_at(upto.hlc) && !self.subscriptions.has_news() {
+                    self.check_vouched(site, upto.hlc);
+                }
+                if self.subscriptions.stalled_for(site.now()).as_micros() > PATIENCE_US.into() {
+                    self.fail_over(site);
+                }
+            }
+            (Asked::Poll(..), answer) => {
+                if matches!(answer, Some(Answer::Changes(Err(SnapshotError::Collected { .. }), _))) {
+                    self.subscriptions.on_lost();
+                }
+                self.fail_over(site);
+            }
+        }
+    }
+
+    fn fail_over(&mut self, site: &Site<'_>) {
+        self.subscriptions.on_failure(site.now());
+        self.feed = (self.any_member(site), Interest::default());
+    }
+
+    fn on_run(&mut self, site: &mut Site<'_>, id: u64, Queried { result, basis }: Queried) {
+        let Some(own) = self
+            .queries
+            .get_mut(&id)
+            .filter(|_| self.subscriptions.on_run(id, &basis, site.now()))
+        else {
+            return;
+        };
+        assert!(
+            own.result.as_ref().is_none_or(|(before, _)| *before <= basis.at),
+            "a live query has gone back in time"
+        );
+        let found: Entries = reads::output(&result.expect("the query never aborts")).expect("it returns entries");
+        self.keys.extend(found.iter().map(|(key, _)| key.clone()));
+        let result = own.result.insert((basis.at, found));
+        own.holds_until = basis.at;
+        if let Some(all) = site.snapshot(basis.at) {
+            site.compare(&own.query, result, (basis.at, &all));
+        }
+    }
+
+    fn check_vouched(&mut self, site: &mut Site<'_>, upto: Hlc) {
+        let mut all = None;
+        for (id, own) in self.queries.iter_mut().filter(|(_, own)| own.holds_until < upto) {
+            if let (Due::At(_), Some(result)) = (self.subscriptions.due(*id, site.now()), &own.result) {
+                own.holds_until = upto;
+                if let Some(all) = all.get_or_insert_with(|| site.snapshot(upto)) {
+                    site.compare(&own.query, result, (upto, all));
+                }
+            }
+        }
+    }
+}
+
+impl<C: Clients> World<C> {
+    pub(crate) fn add_subscriber(&mut self, random: Stream) {
+        self.subscriber = Some(Subscriber::new(random));
+    }
+
+    /// The subscriber takes its answers, some of them late, and asks again.
+    pub(super) fn step_subscriber(&mut self, time_us: u64) {
+        let members = Vec::from_iter(self.subscriber.iter().flat_map(|_| self.members()).map(Host::place));
+        let Some(own) = self.subscriber.as_mut().filter(|_| !members.is_empty()) else {
+            return;
+        };
+        let mut site = Site {
+            hosts: &mut self.hosts,
+            outside: &mut self.outside,
+            members,
+            time_us,
+        };
+        for (call, answer) in Vec::from_iter(site.outside.for_subscriber.extract_if(.., |_| own.random.chance(0.8))) {
+            if let Some((asked, _)) = own.calls.remove(&call) {
+                own.on_answer(&mut site, asked, Some(answer));
+            }
+        }
+        for (_, (asked, _)) in Vec::from_iter(own.calls.extract_if(.., |_, (_, end_us)| *end_us < time_us)) {
+            own.on_answer(&mut site, asked, None);
+        }
+        while self.phase == Phase::Load && (own.queries.len() < QUERIES || own.random.chance(0.15)) {
+            own.replace_a_query();
+        }
+        own.ask(&mut site);
+        self.look_for_the_end();
+    }
+}

@@ -65,6 +65,16 @@ export interface Options {
     /** How long a call keeps trying, 10 seconds by default. */
     deadlineMs?: number | undefined;
 }
+/** Which rows of a table to read. A bound lists the first parts of a key, of `index` if there is one. */
+export interface Rows {
+    table: string;
+    index?: string | undefined;
+    from?: readonly unknown[] | undefined;
+    /** The rows lie below this. */
+    to?: readonly unknown[] | undefined;
+    reverse?: boolean | undefined;
+    mode?: string | undefined;
+}
 /** The JSON of a response that reports a failure. */
 export interface Answer {
     reason?: string;
@@ -79,8 +89,10 @@ export declare class Failed extends Error {
     answer: Answer;
     constructor(status: number | null, answer: Answer);
 }
-/** The transaction was evaluated and changed nothing. */
+/** The transaction was evaluated and changed nothing, or the query function refused. */
 export declare class Aborted extends Failed {
+    /** The variant and fields of a typed refusal. */
+    get detail(): unknown;
 }
 /** The transaction may have taken effect, or still may: resend it under `id`, or resolve it. */
 export declare class Unknown extends Failed {
@@ -112,6 +124,8 @@ export declare class Plimsoll {
     get(key: Data, mode?: string): Promise<Uint8Array | null>;
     /** Yields the keys and values with a prefix, in order and from one snapshot. */
     scan(prefix?: Data, mode?: string): AsyncGenerator<[Bytes, Bytes], void>;
+    /** Yields the typed keys and rows of a table whose keys begin with the parts in `prefix`. */
+    scan<Key = unknown, Row = unknown>(prefix: readonly unknown[], rows: Rows): AsyncGenerator<[Key, Row], void>;
     /**
      * Yields batches of changes to keys with a prefix, each with its cursor `place`, without end.
      * It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
@@ -120,6 +134,10 @@ export declare class Plimsoll {
         changes: Change[];
         place: string;
     }, void>;
+    /** Runs a query function, and returns its output. */
+    query<Output = unknown>(name: string, args?: unknown, mode?: string): Promise<Output>;
+    /** Yields the output of a query function, and again whenever it changes, without end. */
+    live<Output = unknown>(name: string, args?: unknown): AsyncGenerator<Output, void>;
     /** Returns what one node knows of a transaction. After `none`, it may still take effect. */
     status(id: string): Promise<Outcome>;
     /** Returns a transaction's outcome. One that has none yet is cancelled for good. */

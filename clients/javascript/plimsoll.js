@@ -227,34 +227,39 @@ throw timedOut(last);const target=targets.reduce((best,other)=>other.due<best.du
 max(nextStart,target.due);if(due<=now){void start(target,now);continue}await new Promise(resolve=>{const timer=setTimeout(
 resolve,Math.min(due,end)-now);wake=()=>{clearTimeout(timer);resolve()}})}}finally{for(const control of running)
 control.abort()}}};var DOUBTS_MAX=1e4;var Failed=class extends Error{status;answer;constructor(status,answer){super(answer.
-reason??"no answer");this.status=status;this.answer=answer}};var Aborted=class extends Failed{};var Unknown=class extends Failed{id=this.
-answer.id??""};function newId(){const random=hex(crypto.getRandomValues(new Uint8Array(10)));const variant=(8+
-(parseInt(random.charAt(4),16)&3)).toString(16);const time=Date.now().toString(16).padStart(12,"0");
-const digits=`${time}7${random.slice(1,4)}${variant}${random.slice(5)}`;return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/,
-"$1-$2-$3-$4-")}function toBytes(data){if(data instanceof Uint8Array)return data;if(isHex2(data)){if(data.
-hex.length%2||/[^\da-f]/i.test(data.hex)){throw new TypeError("`hex` must have two hexadecimal digit\
-s for each byte")}return Uint8Array.from(data.hex.match(/../g)??[],pair=>parseInt(pair,16))}if(/\p{Surrogate}/u.
+reason??"no answer");this.status=status;this.answer=answer}};var Aborted=class extends Failed{get detail(){
+return this.answer.detail}};var Unknown=class extends Failed{id=this.answer.id??""};function newId(){
+const random=hex(crypto.getRandomValues(new Uint8Array(10)));const variant=(8+(parseInt(random.charAt(
+4),16)&3)).toString(16);const time=Date.now().toString(16).padStart(12,"0");const digits=`${time}7${random.
+slice(1,4)}${variant}${random.slice(5)}`;return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/,"$1-$2-$3\
+-$4-")}function toBytes(data){if(data instanceof Uint8Array)return data;if(isHex2(data)){if(data.hex.
+length%2||/[^\da-f]/i.test(data.hex)){throw new TypeError("`hex` must have two hexadecimal digits fo\
+r each byte")}return Uint8Array.from(data.hex.match(/../g)??[],pair=>parseInt(pair,16))}if(/\p{Surrogate}/u.
 test(data))throw new TypeError("the text has an unpaired surrogate");return new TextEncoder().encode(
 data)}function isHex2(data){return typeof data==="object"&&data!==null&&"hex"in data}function keyPath(key){
-return`/v1/kv/${hex(key)}?hex=true`}function baseOf(node){const page=globalThis.location?.href;const base=page!==
-void 0||node.includes("://")?node:"http://"+node;try{const url=new URL(base,page);if(/^https?:$/.test(
-url.protocol)&&!url.username)return base.replace(/\/+$/,"")}catch{}throw new TypeError(`"${node}" is\
- not a node's address; give one like http://127.0.0.1:7480`)}function objectOf(text){try{const answer=parse2(
-text);return typeof answer==="object"&&answer!==null?answer:void 0}catch{return void 0}}async function failureOf(response){
-const text=await response.text();const reason=`HTTP ${String(response.status)}: ${JSON.stringify(text.
-slice(0,200))}`;return new Failed(response.status,objectOf(text)??{reason})}async function expectJson(response,field){
-if(!response.ok)throw await failureOf(response);const answer=objectOf(await response.text());if(answer&&
-field in answer)return answer;throw new Failed(null,{reason:`invalid response from ${response.url}`})}
-function isFinal(error){if(!(error instanceof Failed)||error.status===null)return false;if(error.status===
-500)return"outcome"in error.answer;return error.status<500&&error.status!==408&&error.status!==429}function isUnsent(cause){
-if(cause instanceof AggregateError)return cause.errors.every(isUnsent);const{syscall,code}=cause??{};
-const handshake=/CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^UND_ERR_CONNECT_TIMEOUT$/;return syscall===
-"connect"||syscall==="getaddrinfo"||handshake.test(code??"")}function hadNoEffect(error){if(!(error instanceof
-Failed))return error instanceof Error&&isUnsent(error.cause);const{outcome}=error.answer;if(outcome===
-"aborted")return!error.message.startsWith("the transaction id has expired");const status=error.status??
-0;return outcome==="refused"||outcome===void 0&&status>=400&&status<500}function unknown(id,cause){const reason=`\
-the outcome of ${id} is unknown; resend it under this id, or resolve it: ${cause.message}`;return new Unknown(
-cause.status,{outcome:"unknown",id,reason})}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;constructor(nodes,{
+return`/v1/kv/${hex(key)}?hex=true`}function queryPath(route,name,args){return`/v1/${route}/${encodeURIComponent(
+name)}?args=${encodeURIComponent(stringify2(args)??"{}")}`}function rowsQuery(prefix,{table,index,from,
+to,reverse,mode}){const query={table,reverse:String(reverse??false),mode:mode??"strict"};if(index!==
+void 0)query.index=index;for(const[name,bound]of Object.entries({prefix,from,to})){const text=stringify2(
+bound??[])??"[]";if(text!=="[]")query[name]=text}return query}function baseOf(node){const page=globalThis.
+location?.href;const base=page!==void 0||node.includes("://")?node:"http://"+node;try{const url=new URL(
+base,page);if(/^https?:$/.test(url.protocol)&&!url.username)return base.replace(/\/+$/,"")}catch{}throw new TypeError(
+`"${node}" is not a node's address; give one like http://127.0.0.1:7480`)}function objectOf(text){try{
+const answer=parse2(text);return typeof answer==="object"&&answer!==null?answer:void 0}catch{return void 0}}
+async function failureOf(response){const text=await response.text();const reason=`HTTP ${String(response.
+status)}: ${JSON.stringify(text.slice(0,200))}`;return new Failed(response.status,objectOf(text)??{reason})}
+async function expectJson(response,field){if(!response.ok)throw await failureOf(response);const answer=objectOf(
+await response.text());if(answer&&field in answer)return answer;throw new Failed(null,{reason:`inval\
+id response from ${response.url}`})}function isFinal(error){if(!(error instanceof Failed)||error.status===
+null)return false;if(error.status===500)return"outcome"in error.answer;return error.status<500&&error.
+status!==408&&error.status!==429}function isUnsent(cause){if(cause instanceof AggregateError)return cause.
+errors.every(isUnsent);const{syscall,code}=cause??{};const handshake=/CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^UND_ERR_CONNECT_TIMEOUT$/;
+return syscall==="connect"||syscall==="getaddrinfo"||handshake.test(code??"")}function hadNoEffect(error){
+if(!(error instanceof Failed))return error instanceof Error&&isUnsent(error.cause);const{outcome}=error.
+answer;if(outcome==="aborted")return!error.message.startsWith("the transaction id has expired");const status=error.
+status??0;return outcome==="refused"||outcome===void 0&&status>=400&&status<500}function unknown(id,cause){
+const reason=`the outcome of ${id} is unknown; resend it under this id, or resolve it: ${cause.message}`;
+return new Unknown(cause.status,{outcome:"unknown",id,reason})}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;constructor(nodes,{
 token,deadlineMs=1e4}={}){if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an\
  array of at least one node, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){
 throw new TypeError("the token contains a line break or another invalid character")}this.nodes=[...nodes].
@@ -272,38 +277,45 @@ entries;return entry?toBytes(entry.value):null}const path=`${keyPath(bytes)}&mod
 mode)}`;return this.#race(async(node,signal)=>{const response=await fetch(node+path,{signal,headers:this.
 headers});if(response.ok)return new Uint8Array(await response.arrayBuffer());const failed=await failureOf(
 response);const isOfNode=response.headers.has("plimsoll-at")||response.type==="cors";if(response.status===
-404&&isOfNode)return null;throw failed})}async*scan(prefix="",mode="strict"){const query={prefix:hex(
-toBytes(prefix)),mode};for(;;){const page=await this.#page(query);for(const{key,value}of page.entries)
-yield[key,value];if(page.next===null)return;query.after=page.next;query.mode="at:"+page.at}}async*watch(prefix="",after){
-const query=new URLSearchParams({hex:"true",prefix:hex(toBytes(prefix))});if(after)query.set("after",
-after);for(;;){const{node,first,events}=await this.#openWatch(query);try{for(let next=first;!next.done;next=
-await events.next()){const{id,event,data}=next.value;const said=data?parse2(data):{};if(event==="end"){
-const failed=new Failed(said.status??null,said);if(isFinal(failed))throw failed;break}if(id)query.set(
-"after",id);if(said.changes)yield{changes:said.changes,place:id??""}}}finally{await events.return()}
-this.nodes.sort((a,b)=>Number(a===node)-Number(b===node));await new Promise(resolve=>setTimeout(resolve,
-BACKOFF_MIN_MS))}}async status(id){return await this.#fetch("GET","/v1/transactions/"+encodeURIComponent(
-id),"outcome")}async resolve(id){try{const path=`/v1/transactions/${encodeURIComponent(id)}/resolve`;
-return await this.#fetch("POST",path,"outcome")}catch(error){throw error instanceof Failed&&error.status!==
-400?unknown(id,error):error}}#race(attempt){const{nodes,deadlineMs}=this;const timedOut=last=>{if(last instanceof
-Failed)return last;const why=last instanceof Error?`: ${String(last.cause instanceof Error?last.cause:
-last)}`:"";return new Failed(null,{reason:`no node answers within ${String(deadlineMs)} ms${why}`})};
-return this.#racer.run({nodes,deadlineMs,attempt,isFinal,timedOut})}#fetch(method,path,field){return this.#race(
-async(node,signal)=>expectJson(await fetch(node+path,{method,signal,headers:this.headers}),field))}async#page(query){
-const parameters=new URLSearchParams({hex:"true",limit:"1000",...query});return await this.#fetch("G\
-ET",`/v1/scan?${parameters.toString()}`,"entries")}#openWatch(query){return this.#race(async(node,signal)=>{
-const response=await fetch(`${node}/v1/watch?${query.toString()}`,{signal,headers:this.headers});if(!response.
-ok)throw await failureOf(response);const events=readEvents(response);const first=await events.next();
-if(first.done)throw new Error(`${node} sent no event`);return{node,first,events}})}async#submit(method,path,body,given){
-const id=given??newId();const headers=new Headers({...this.headers,"Idempotency-Key":id});if(method===
-"POST")headers.set("Content-Type","application/json");let inDoubt=0;try{const committed=await this.#race(
-async(node,signal)=>{inDoubt++;try{const response=await fetch(node+path,{method,body:body??null,signal,
-headers});return await expectJson(response,"timestamp")}catch(error){if(hadNoEffect(error))inDoubt--;
-throw error}});this.#doubts.delete(id);return committed}catch(error){if(!(error instanceof Failed))throw error;
-const isAborted=error.answer.outcome==="aborted"&&hadNoEffect(error);if(isAborted&&!error.message.startsWith(
-"the transaction id was created")){this.#doubts.delete(id)}else if(inDoubt>0||this.#doubts.has(id)){
-this.#rememberDoubt(id);throw unknown(id,error)}throw isAborted?new Aborted(error.status,error.answer):
-error}}#rememberDoubt(id){this.#doubts.add(id);const[oldest=id]=this.#doubts;if(this.#doubts.size>DOUBTS_MAX)
-this.#doubts.delete(oldest)}};export{Aborted,Failed,Plimsoll,Unknown,newId,toBytes};
+404&&isOfNode)return null;throw failed})}async*scan(prefix,how="strict"){const query=typeof how==="s\
+tring"?{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,how);const part=(typed,raw)=>raw===
+void 0?typed:toBytes(raw);for(;;){const page=await this.#page(query);for(const entry of page.entries)
+yield[part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)];if(page.next===null)return;query.
+after=page.next;query.mode="at:"+page.at}}async*watch(prefix="",after){const query=new URLSearchParams(
+{hex:"true",prefix:hex(toBytes(prefix))});if(after)query.set("after",after);for await(const{id,said}of this.#follow(
+()=>`/v1/watch?${query.toString()}`)){if(id)query.set("after",id);if(said.changes)yield{changes:said.
+changes,place:id??""}}}async query(name,args,mode="strict"){const path=`${queryPath("query",name,args)}\
+&mode=${encodeURIComponent(mode)}`;try{return(await this.#fetch("GET",path,"output")).output}catch(error){
+const isAborted=error instanceof Failed&&error.answer.outcome==="aborted";throw isAborted?new Aborted(
+error.status,error.answer):error}}async*live(name,args){const path=queryPath("live",name,args);let last;
+for await(const{said}of this.#follow(()=>path)){if(said.outcome==="aborted")throw new Aborted(409,said);
+const text=stringify2(said.output);if(text===void 0||text===last)continue;last=text;yield said.output}}async status(id){
+return await this.#fetch("GET","/v1/transactions/"+encodeURIComponent(id),"outcome")}async resolve(id){
+try{const path=`/v1/transactions/${encodeURIComponent(id)}/resolve`;return await this.#fetch("POST",
+path,"outcome")}catch(error){throw error instanceof Failed&&error.status!==400?unknown(id,error):error}}#race(attempt){
+const{nodes,deadlineMs}=this;const timedOut=last=>{if(last instanceof Failed)return last;const why=last instanceof
+Error?`: ${String(last.cause instanceof Error?last.cause:last)}`:"";return new Failed(null,{reason:`\
+no node answers within ${String(deadlineMs)} ms${why}`})};return this.#racer.run({nodes,deadlineMs,attempt,
+isFinal,timedOut})}#fetch(method,path,field){return this.#race(async(node,signal)=>expectJson(await fetch(
+node+path,{method,signal,headers:this.headers}),field))}async#page(query){const parameters=new URLSearchParams(
+{hex:"true",limit:"1000",...query});return await this.#fetch("GET",`/v1/scan?${parameters.toString()}`,
+"entries")}async*#follow(path){for(;;){const{node,first,events}=await this.#open(path());try{for(let next=first;!next.
+done;next=await events.next()){const{id,event,data}=next.value;const said=data?parse2(data):{};if(event===
+"end"){const failed=new Failed(said.status??null,said);if(isFinal(failed))throw failed;break}yield{id,
+said}}}finally{await events.return()}this.nodes.sort((a,b)=>Number(a===node)-Number(b===node));await new Promise(
+resolve=>setTimeout(resolve,BACKOFF_MIN_MS))}}#open(path){return this.#race(async(node,signal)=>{const response=await fetch(
+node+path,{signal,headers:this.headers});if(!response.ok)throw await failureOf(response);const events=readEvents(
+response);const first=await events.next();if(first.done)throw new Error(`${node} sent no event`);return{
+node,first,events}})}async#submit(method,path,body,given){const id=given??newId();const headers=new Headers(
+{...this.headers,"Idempotency-Key":id});if(method==="POST")headers.set("Content-Type","application/j\
+son");let inDoubt=0;try{const committed=await this.#race(async(node,signal)=>{inDoubt++;try{const response=await fetch(
+node+path,{method,body:body??null,signal,headers});return await expectJson(response,"timestamp")}catch(error){
+if(hadNoEffect(error))inDoubt--;throw error}});this.#doubts.delete(id);return committed}catch(error){
+if(!(error instanceof Failed))throw error;const isAborted=error.answer.outcome==="aborted"&&hadNoEffect(
+error);if(isAborted&&!error.message.startsWith("the transaction id was created")){this.#doubts.delete(
+id)}else if(inDoubt>0||this.#doubts.has(id)){this.#rememberDoubt(id);throw unknown(id,error)}throw isAborted?
+new Aborted(error.status,error.answer):error}}#rememberDoubt(id){this.#doubts.add(id);const[oldest=id]=this.#doubts;
+if(this.#doubts.size>DOUBTS_MAX)this.#doubts.delete(oldest)}};export{Aborted,Failed,Plimsoll,Unknown,newId,toBytes};
 /*! Includes eventsource-parser:
 
 MIT License

@@ -111,7 +111,12 @@ class Failed(Exception):
 
 
 class Aborted(Failed):
-    """The transaction was evaluated and changed nothing."""
+    """The transaction was evaluated and changed nothing, or the query function refused."""
+
+    @property
+    def detail(self) -> Any:
+        """The variant and fields of a typed refusal, or None."""
+        return self.answer.get("detail")
 
 
 class Unknown(Failed):
@@ -150,6 +155,30 @@ def _as_hex(value: object) -> Hex:
 
 def _json(value: object) -> bytes:
     return json.dumps(value, default=_as_hex).encode()
+
+
+def _query_path(route: str, name: str, arguments: object, **more: str) -> str:
+    given = {} if arguments is None else {"args": _json(arguments).decode()}
+    return f"/v1/{route}/{quote(name, safe='')}?{urlencode({**given, **more})}"
+
+
+def _span(
+    prefix: Any, table: str | None, index: str | None, start: Any, end: Any, reverse: bool
+) -> dict[str, str]:
+    """The parameters of a scan. In a table, a bound is the first parts of a key."""
+    bounds = {"prefix": None if prefix in ("", [], ()) else prefix, "from": start, "to": end}
+    names = {"table": table, "index": index, "reverse": "true" if reverse else None}
+    return {name: value for name, value in names.items() if value is not None} | {
+        name: to_bytes(bound).hex() if table is None else _json(bound).decode()
+        for name, bound in bounds.items()
+        if bound is not None
+    }
+
+
+def _part(entry: dict[str, Any], name: str, is_typed: bool) -> Any:
+    if not is_typed:
+        return _plain(entry[name])
+    return entry[name] if name in entry else to_bytes(entry["raw_" + name])
 
 
 def _key_path(key: bytes) -> str:
@@ -376,13 +405,23 @@ class AsyncPlimsoll:
         return await self._race(attempt)
 
     async def scan(
-        self, prefix: Data = "", mode: str = "strict"
-    ) -> AsyncGenerator[tuple[str | bytes, str | bytes], None]:
-        """Yields the keys and values with a prefix, in order and from one snapshot.
+        self,
+        prefix: Any = "",
+        mode: str = "strict",
+        *,
+        table: str | None = None,
+        index: str | None = None,
+        start: Any = None,
+        end: Any = None,
+        reverse: bool = False,
+    ) -> AsyncGenerator[tuple[Any, Any], None]:
+        """Yields the keys and values with a prefix, or from `start` and below `end`, in order and
+        from one snapshot. Each is a `str` if it is UTF-8, and `bytes` otherwise.
 
-        Each is a `str` if it is UTF-8, and `bytes` otherwise.
+        With `table` they are typed, and a bound lists the first parts of a key of it or of `index`.
         """
-        async for page in self._pages(prefix, mode):
+        span = _span(prefix, table, index, start, end, reverse)
+        async for page in self._pages(span, mode):
             for entry in page:
                 yield entry
 
@@ -394,26 +433,43 @@ class AsyncPlimsoll:
         It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
         """
         query = {"hex": "true", "prefix": to_bytes(prefix).hex()}
-        while True:
-            node, event, events = await self._open_watch(
-                {**query, "after": after} if after else query
-            )
-            try:
-                while event.event != "end":
-                    # The cursor moves only with a complete event, so a cut one is sent again.
-                    after = event.id or after
-                    if event.data and "changes" in (data := event.json()):
-                        yield event.id, data["changes"]
-                    event = await events.__anext__()
-                end = event.json()
-                if _is_final(failed := Failed(end["status"], end)):
-                    raise failed
-            except (httpx.RequestError, OSError, StopAsyncIteration):
-                pass
-            finally:
-                await events.aclose()
-            self._nodes.leave(node)
-            await asyncio.sleep(_BACKOFF_MIN)
+        events = self._follow(
+            lambda: "/v1/watch?" + urlencode({**query, "after": after} if after else query)
+        )
+        try:
+            async for event in events:
+                # The cursor moves only with a complete event, so a cut one is sent again.
+                after = event.id or after
+                if event.data and "changes" in (data := event.json()):
+                    yield event.id, data["changes"]
+        finally:
+            await events.aclose()
+
+    async def query(self, name: str, arguments: object = None, mode: str = "strict") -> Any:
+        """Runs a query function, and returns its output."""
+        path = _query_path("query", name, arguments, mode=mode)
+        try:
+            return (await self._fetch("GET", path, "output"))["output"]
+        except Failed as failed:
+            if failed.answer.get("outcome") == "aborted":
+                raise Aborted(failed.status, failed.answer) from None
+            raise
+
+    async def live(self, name: str, arguments: object = None) -> AsyncGenerator[Any, None]:
+        """Yields the output of a query function, and again whenever it changes, without end."""
+        path, last = _query_path("live", name, arguments), b""
+        events = self._follow(lambda: path)
+        try:
+            async for event in events:
+                if not event.data:
+                    continue
+                if "output" not in (result := event.json()):
+                    raise Aborted(409, result)
+                # Each connection begins with the current result.
+                if last != (last := _json(result["output"])):
+                    yield result["output"]
+        finally:
+            await events.aclose()
 
     async def status(self, id: str) -> Outcome:
         """Returns what one node knows of a transaction. After `none`, it may still take effect."""
@@ -449,12 +505,15 @@ class AsyncPlimsoll:
         return await self._fetch("GET", path, "entries")
 
     async def _pages(
-        self, prefix: Data, mode: str
-    ) -> AsyncGenerator[list[tuple[str | bytes, str | bytes]], None]:
-        query = {"prefix": to_bytes(prefix).hex(), "mode": mode}
+        self, span: dict[str, str], mode: str
+    ) -> AsyncGenerator[list[tuple[Any, Any]], None]:
+        query, is_typed = {**span, "mode": mode}, "table" in span
         while True:
             page = await self._page(query)
-            yield [(_plain(entry["key"]), _plain(entry["value"])) for entry in page["entries"]]
+            yield [
+                (_part(entry, "key", is_typed), _part(entry, "value", is_typed))
+                for entry in page["entries"]
+            ]
             if page["next"] is None:
                 return
             query.update(after=page["next"], mode="at:" + page["at"])
@@ -467,18 +526,30 @@ class AsyncPlimsoll:
             async for event in source.aiter_sse():
                 yield event
 
-    async def _open_watch(
-        self, query: dict[str, str]
-    ) -> tuple[str, ServerSentEvent, AsyncGenerator[ServerSentEvent, None]]:
-        """Returns the node, the first event, which has the starting cursor, and the later ones."""
+    async def _follow(self, path: Callable[[], str]) -> AsyncGenerator[ServerSentEvent, None]:
+        """Yields the events of one node after the other, each asked for what `path` says then."""
 
         async def attempt(
             node: str,
         ) -> tuple[str, ServerSentEvent, AsyncGenerator[ServerSentEvent, None]]:
-            events = self._events(f"{node}/v1/watch?{urlencode(query)}")
+            events = self._events(node + path())
             return node, await events.__anext__(), events
 
-        return await self._race(attempt)
+        while True:
+            node, event, events = await self._race(attempt)
+            try:
+                while event.event != "end":
+                    yield event
+                    event = await events.__anext__()
+                end = event.json()
+                if _is_final(failed := Failed(end["status"], end)):
+                    raise failed
+            except (httpx.RequestError, OSError, StopAsyncIteration):
+                pass
+            finally:
+                await events.aclose()
+            self._nodes.leave(node)
+            await asyncio.sleep(_BACKOFF_MIN)
 
     async def _submit(
         self, method: str, path: str, body: bytes | None, id: str | None
@@ -651,13 +722,23 @@ class Plimsoll:
         return _Background.run(self._client.get(key, mode))
 
     def scan(
-        self, prefix: Data = "", mode: str = "strict"
-    ) -> Generator[tuple[str | bytes, str | bytes], None, None]:
-        """Yields the keys and values with a prefix, in order and from one snapshot.
+        self,
+        prefix: Any = "",
+        mode: str = "strict",
+        *,
+        table: str | None = None,
+        index: str | None = None,
+        start: Any = None,
+        end: Any = None,
+        reverse: bool = False,
+    ) -> Generator[tuple[Any, Any], None, None]:
+        """Yields the keys and values with a prefix, or from `start` and below `end`, in order and
+        from one snapshot. Each is a `str` if it is UTF-8, and `bytes` otherwise.
 
-        Each is a `str` if it is UTF-8, and `bytes` otherwise.
+        With `table` they are typed, and a bound lists the first parts of a key of it or of `index`.
         """
-        for page in _Background.iterate(self._client._pages(prefix, mode)):
+        span = _span(prefix, table, index, start, end, reverse)
+        for page in _Background.iterate(self._client._pages(span, mode)):
             yield from page
 
     def watch(
@@ -668,6 +749,14 @@ class Plimsoll:
         It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
         """
         yield from _Background.iterate(self._client.watch(prefix, after))
+
+    def query(self, name: str, arguments: object = None, mode: str = "strict") -> Any:
+        """Runs a query function, and returns its output."""
+        return _Background.run(self._client.query(name, arguments, mode))
+
+    def live(self, name: str, arguments: object = None) -> Generator[Any, None, None]:
+        """Yields the output of a query function, and again whenever it changes, without end."""
+        yield from _Background.iterate(self._client.live(name, arguments))
 
     def status(self, id: str) -> Outcome:
         """Returns what one node knows of a transaction. After `none`, it may still take effect."""

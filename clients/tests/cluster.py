@@ -59,8 +59,9 @@ class Cluster:
         days: int = 365,
         groups: int = 1,
         environment: Callable[[int], dict[str, str]] = lambda _: {},
+        binary: str | None = None,
     ) -> None:
-        self.directory, self.binary = directory, os.environ["PLIMSOLL"]
+        self.directory, self.binary = directory, binary or os.environ["PLIMSOLL"]
         ports = free_ports(2 * size)
         self.ports, tls_ports = ports[:size], ports[size:]
         self.urls = [f"http://127.0.0.1:{port}" for port in self.ports]

@@ -18,7 +18,13 @@ function encode(_, item) {
 async function invoke(db, method, args) {
   const found = [];
   if (method === "scan") {
+    if (args[1]?.table) Object.assign(args[1], { from: args[1].start, to: args[1].end });
     for await (const entry of db.scan(...args)) found.push(entry);
+  } else if (method === "live") {
+    for await (const output of db.live(args[0], args[1])) {
+      if (found.push(output) > args[2].length) break;
+      await db.call(...args[2][found.length - 1]);
+    }
   } else if (method === "watch") {
     for await (const { changes, place } of db.watch(args[0], args[1])) {
       found.push(...changes.map((change) => ({ ...change, cursor: place })));
@@ -37,8 +43,8 @@ async function run({ nodes, options, calls }) {
     try {
       results.push({ value: (await invoke(db, method, args)) ?? null });
     } catch (error) {
-      const { message, status, answer, id = null } = error;
-      results.push({ error: error.constructor.name, message, status, answer, id });
+      const { message, status, answer, id = null, detail = null } = error;
+      results.push({ error: error.constructor.name, message, status, answer, id, detail });
     }
   }
   return results;

@@ -2,7 +2,8 @@
 
 Each line of input is a list of jobs, which run at once, and is answered by a line. A job makes a
 client and runs its calls in order. `{"$bytes": HEX}` and `{"$int": DIGITS}` stand for what JSON
-lacks. A watch takes the number of changes to collect as its last argument.
+lacks. A watch takes the number of changes to collect as its last argument, and a live query
+the calls to make, one after each result. A scan may end with keyword arguments.
 """
 
 import asyncio
@@ -23,13 +24,16 @@ def failure(error):
     said = {"error": type(error).__name__, "message": str(error)}
     if isinstance(error, Failed):
         said.update(status=error.status, answer=error.answer, id=getattr(error, "id", None))
+        said.update(detail=getattr(error, "detail", None))
     return said
 
 
 def invoke(db, method, arguments):
     if method == "operations":
         return db.operations(*arguments[0], id=(arguments[1:] or [None])[0])
-    return getattr(db, method)(*(arguments[:-1] if method == "watch" else arguments))
+    if method == "scan" and len(arguments) == 2 and isinstance(arguments[1], dict):
+        return db.scan(arguments[0], **arguments[1])
+    return getattr(db, method)(*(arguments[:-1] if method in ("watch", "live") else arguments))
 
 
 def run_sync(job):
@@ -40,6 +44,11 @@ def run_sync(job):
                 value = invoke(db, method, arguments)
                 if method == "scan":
                     value = list(value)
+                elif method == "live":
+                    outputs, value = value, [next(value)]
+                    for call in arguments[-1]:
+                        db.call(*call)
+                        value.append(next(outputs))
                 elif method == "watch":
                     batches, value = value, []
                     for cursor, changes in batches:
@@ -60,6 +69,12 @@ async def run_async(job):
                 value = invoke(db, method, arguments)
                 if method == "scan":
                     value = [entry async for entry in value]
+                elif method == "live":
+                    outputs, value = value, [await value.__anext__()]
+                    for call in arguments[-1]:
+                        await db.call(*call)
+                        value.append(await outputs.__anext__())
+                    await outputs.aclose()
                 elif method == "watch":
                     batches, value = value, []
                     async for cursor, changes in batches:

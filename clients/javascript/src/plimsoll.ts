@@ -57,6 +57,17 @@ export interface Options {
   deadlineMs?: number | undefined;
 }
 
+/** Which rows of a table to read. A bound lists the first parts of a key, of `index` if there is one. */
+export interface Rows {
+  table: string;
+  index?: string | undefined;
+  from?: readonly unknown[] | undefined;
+  /** The rows lie below this. */
+  to?: readonly unknown[] | undefined;
+  reverse?: boolean | undefined;
+  mode?: string | undefined;
+}
+
 /** The JSON of a response that reports a failure. */
 export interface Answer {
   reason?: string;
@@ -78,8 +89,13 @@ export class Failed extends Error {
   }
 }
 
-/** The transaction was evaluated and changed nothing. */
-export class Aborted extends Failed {}
+/** The transaction was evaluated and changed nothing, or the query function refused. */
+export class Aborted extends Failed {
+  /** The variant and fields of a typed refusal. */
+  get detail(): unknown {
+    return this.answer.detail;
+  }
+}
 
 /** The transaction may have taken effect, or still may: resend it under `id`, or resolve it. */
 export class Unknown extends Failed {
@@ -116,6 +132,20 @@ function isHex(data: unknown): data is { hex: string } {
 /** Hexadecimal, because `fetch` and gateways rewrite `..` and `//` in paths. */
 function keyPath(key: Uint8Array): string {
   return `/v1/kv/${hex(key)}?hex=true`;
+}
+
+function queryPath(route: string, name: string, args: unknown): string {
+  return `/v1/${route}/${encodeURIComponent(name)}?args=${encodeURIComponent(stringify(args) ?? "{}")}`;
+}
+
+function rowsQuery(prefix: unknown, { table, index, from, to, reverse, mode }: Rows): Record<string, string> {
+  const query: Record<string, string> = { table, reverse: String(reverse ?? false), mode: mode ?? "strict" };
+  if (index !== undefined) query.index = index;
+  for (const [name, bound] of Object.entries({ prefix, from, to })) {
+    const text = stringify(bound ?? []) ?? "[]";
+    if (text !== "[]") query[name] = text;
+  }
+  return query;
 }
 
 function baseOf(node: string): string {
@@ -192,7 +222,7 @@ interface Committed {
 
 interface Page {
   at: string;
-  entries: { key: Bytes; value: Bytes }[];
+  entries: { key: Bytes; value: Bytes; raw_key?: Bytes; raw_value?: Bytes }[];
   next: string | null;
 }
 
@@ -269,11 +299,16 @@ export class Plimsoll {
   }
 
   /** Yields the keys and values with a prefix, in order and from one snapshot. */
-  async *scan(prefix: Data = "", mode = "strict"): AsyncGenerator<[Bytes, Bytes], void> {
-    const query: Record<string, string> = { prefix: hex(toBytes(prefix)), mode };
+  scan(prefix?: Data, mode?: string): AsyncGenerator<[Bytes, Bytes], void>;
+  /** Yields the typed keys and rows of a table whose keys begin with the parts in `prefix`. */
+  scan<Key = unknown, Row = unknown>(prefix: readonly unknown[], rows: Rows): AsyncGenerator<[Key, Row], void>;
+  async *scan(prefix?: unknown, how: string | Rows = "strict"): AsyncGenerator<[unknown, unknown], void> {
+    const query: Record<string, string> =
+      typeof how === "string" ? { prefix: hex(toBytes((prefix ?? "") as Data)), mode: how } : rowsQuery(prefix, how);
+    const part = (typed: unknown, raw?: Bytes) => (raw === undefined ? typed : toBytes(raw));
     for (;;) {
       const page = await this.#page(query);
-      for (const { key, value } of page.entries) yield [key, value];
+      for (const entry of page.entries) yield [part(entry.key, entry.raw_key), part(entry.value, entry.raw_value)];
       if (page.next === null) return;
       query.after = page.next;
       query.mode = "at:" + page.at;
@@ -287,26 +322,35 @@ export class Plimsoll {
   async *watch(prefix: Data = "", after?: string): AsyncGenerator<{ changes: Change[]; place: string }, void> {
     const query = new URLSearchParams({ hex: "true", prefix: hex(toBytes(prefix)) });
     if (after) query.set("after", after);
-    for (;;) {
-      const { node, first, events } = await this.#openWatch(query);
-      try {
-        for (let next = first; !next.done; next = await events.next()) {
-          const { id, event, data } = next.value;
-          const said = (data ? parse(data) : {}) as Answer & { status?: number; changes?: Change[] };
-          if (event === "end") {
-            const failed = new Failed(said.status ?? null, said);
-            if (isFinal(failed)) throw failed;
-            break;
-          }
-          // The cursor moves only with a complete event, so a cut one is sent again.
-          if (id) query.set("after", id);
-          if (said.changes) yield { changes: said.changes, place: id ?? "" };
-        }
-      } finally {
-        await events.return();
-      }
-      this.nodes.sort((a, b) => Number(a === node) - Number(b === node));
-      await new Promise((resolve) => setTimeout(resolve, BACKOFF_MIN_MS));
+    for await (const { id, said } of this.#follow(() => `/v1/watch?${query.toString()}`)) {
+      // The cursor moves only with a complete event, so a cut one is sent again.
+      if (id) query.set("after", id);
+      if (said.changes) yield { changes: said.changes as Change[], place: id ?? "" };
+    }
+  }
+
+  /** Runs a query function, and returns its output. */
+  async query<Output = unknown>(name: string, args?: unknown, mode = "strict"): Promise<Output> {
+    const path = `${queryPath("query", name, args)}&mode=${encodeURIComponent(mode)}`;
+    try {
+      return ((await this.#fetch("GET", path, "output")) as { output: Output }).output;
+    } catch (error) {
+      const isAborted = error instanceof Failed && error.answer.outcome === "aborted";
+      throw isAborted ? new Aborted(error.status, error.answer) : error;
+    }
+  }
+
+  /** Yields the output of a query function, and again whenever it changes, without end. */
+  async *live<Output = unknown>(name: string, args?: unknown): AsyncGenerator<Output, void> {
+    const path = queryPath("live", name, args);
+    let last: string | undefined;
+    for await (const { said } of this.#follow(() => path)) {
+      if (said.outcome === "aborted") throw new Aborted(409, said);
+      const text = stringify(said.output);
+      // Each connection begins with the current result.
+      if (text === undefined || text === last) continue;
+      last = text;
+      yield said.output as Output;
     }
   }
 
@@ -347,10 +391,33 @@ export class Plimsoll {
     return (await this.#fetch("GET", `/v1/scan?${parameters.toString()}`, "entries")) as Page;
   }
 
-  /** Returns the node, the first event, which has the starting cursor, and the later ones. */
-  #openWatch(query: URLSearchParams) {
+  /** Yields the events of one node after the other, each asked for what `path` says then. */
+  async *#follow(path: () => string): AsyncGenerator<{ id: string | undefined; said: Answer }, void> {
+    for (;;) {
+      const { node, first, events } = await this.#open(path());
+      try {
+        for (let next = first; !next.done; next = await events.next()) {
+          const { id, event, data } = next.value;
+          const said = (data ? parse(data) : {}) as Answer & { status?: number };
+          if (event === "end") {
+            const failed = new Failed(said.status ?? null, said);
+            if (isFinal(failed)) throw failed;
+            break;
+          }
+          yield { id, said };
+        }
+      } finally {
+        await events.return();
+      }
+      this.nodes.sort((a, b) => Number(a === node) - Number(b === node));
+      await new Promise((resolve) => setTimeout(resolve, BACKOFF_MIN_MS));
+    }
+  }
+
+  /** Returns a node, the first event of its stream, and the later ones. */
+  #open(path: string) {
     return this.#race(async (node, signal) => {
-      const response = await fetch(`${node}/v1/watch?${query.toString()}`, { signal, headers: this.headers });
+      const response = await fetch(node + path, { signal, headers: this.headers });
       if (!response.ok) throw await failureOf(response);
       const events = readEvents(response);
       const first = await events.next();

@@ -1,0 +1,153 @@
+//! PostgreSQL's side, through `psql` and `pgbench`.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use crate::application::{PAGE, User};
+use crate::workload::*;
+
+fn output_of(command: &mut Command) -> Fallible<String> {
+    let output = command.output()?;
+    ensure!(
+        output.status.success(),
+        "{command:?}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
+}
+
+fn number_after(text: &str, label: &str) -> Fallible<f64> {
+    let word = text
+        .split_once(label)
+        .and_then(|(_, rest)| rest.split_whitespace().next());
+    Ok(word.ok_or_else(|| format!("no `{label}` in: {text}"))?.parse()?)
+}
+
+#[derive(Default)]
+pub(crate) struct Postgres(Tally);
+
+impl Postgres {
+    fn sql(statements: &[&str]) -> Fallible<String> {
+        ensure!(
+            std::env::var("PGPORT").is_ok() && Path::new("pg/1/postmaster.pid").exists(),
+            "benches/typed/run starts PostgreSQL; run that"
+        );
+        output_of(
+            Command::new("psql")
+                .args(["-XAtq", "-vON_ERROR_STOP=1"])
+                .args(statements.iter().flat_map(|text| ["-c", text])),
+        )
+    }
+
+    fn timed(statement: &str) -> Fallible<f64> {
+        Ok(rows_a_second(Duration::from_secs_f64(
+            number_after(&Self::sql(&["\\timing on", statement])?, "Time: ")? / 1e3,
+        )))
+    }
+
+    fn script(call: Call) -> String {
+        let by_email = "email = 'user' || :id::text || '@example.org'";
+        let statement = match call {
+            Call::Get | Call::SnapshotGet => "select * from users where id = :id".into(),
+            Call::Unique => format!("select * from users where {by_email}"),
+            Call::Range => format!("select * from users where city = 'city-' || :city::text order by id limit {PAGE}"),
+            Call::Query => format!("select * from users where city = (select city from users where {by_email}) order by id limit {PAGE}"),
+            Call::Update => "update users set balance = balance + 1 where id = :id returning balance".into(),
+            Call::Move => "update users set balance = balance + 1, city = 'city-' || :city::text where id = :id returning balance".into(),
+            Call::Insert => "insert into users select n, 'user' || n || '@example.org', 'city-' || :city::text, 'Name ' || n, 0, n from nextval('ids') n".into(),
+            Call::Scan | Call::Mix => unreachable!(),
+        };
+        format!(
+            "\\set id random(0, {})\n\\set city random(0, {})\n{statement}\n",
+            *ROWS - 1,
+            CITIES - 1
+        )
+    }
+}
+
+impl Peer for Postgres {
+    fn load(&mut self) -> Fallible<f64> {
+        let line = |User {
+                        id,
+                        email,
+                        city,
+                        name,
+                        balance,
+                        joined,
+                    }| format!("{id}\t{email}\t{city}\t{name}\t{balance}\t{joined}\n");
+        std::fs::write("users.tsv", String::from_iter((0..*ROWS).map(user).map(line)))?;
+        // The free tenth of each page lets an update stay in its page and leave the indexes alone.
+        Self::sql(&[&format!(
+            "drop table if exists users; create table users (id bigint primary key, {COLUMNS}) with (fillfactor = 90);
+            create index on users (city, id); create sequence ids start {} owned by users.id",
+            *ROWS
+        )])?;
+        let rate = Self::timed("\\copy users from users.tsv")?;
+        Self::sql(&["vacuum analyze users"])?;
+        // pgbench does not look at results.
+        for (call, rows) in [
+            (Call::Get, 1),
+            (Call::Unique, 1),
+            (Call::Range, PAGE),
+            (Call::Query, PAGE),
+        ] {
+            let statement = Self::script(call)
+                .lines()
+                .last()
+                .unwrap_or_default()
+                .replace(":id", "7")
+                .replace(":city", "7");
+            let found = Self::sql(&[&statement])?;
+            ensure!(
+                found.starts_with("7|") && found.lines().count() == rows,
+                "{statement} has returned: {found}"
+            );
+        }
+        Ok(rate)
+    }
+
+    fn build_index(&mut self) -> Fallible<f64> {
+        Self::timed("create index concurrently on users (joined)")
+    }
+
+    fn rate(&mut self, call: Call, clients: usize, _: Duration) -> Fallible<f64> {
+        let (mut pgbench, threads) = (
+            Command::new("pgbench"),
+            clients.min(std::thread::available_parallelism()?.get()),
+        );
+        // Many new server processes need a while to warm up, so their first second does not count.
+        let seconds = if clients == 1 { 1 } else { 2 };
+        pgbench.args(format!("-n -M prepared -P 1 -c {clients} -j {threads} -T {seconds}").split(' '));
+        // Each statement is planned once, and not for each of its first five calls.
+        pgbench.env("PGOPTIONS", "-c plan_cache_mode=force_generic_plan");
+        for (call, weight) in if call == Call::Mix {
+            vec![(Call::Get, 3), (Call::Unique, 1), (Call::Update, 1)]
+        } else {
+            vec![(call, 1)]
+        } {
+            std::fs::write(format!("{call:?}.sql"), Self::script(call))?;
+            pgbench.arg(format!("--file={call:?}.sql@{weight}"));
+        }
+        let printed = output_of(&mut pgbench)?;
+        let calls = number_after(&printed, "actually processed: ")? as u64;
+        let totals = Self::sql(&["select 'rows ' || count(*) || ' sum ' || sum(balance) from users"])?;
+        let found = (
+            number_after(&totals, "rows ")? as u64,
+            number_after(&totals, "sum ")? as u64,
+        );
+        match call {
+            Call::Update | Call::Move => self.0.paid += calls,
+            Call::Insert => self.0.inserted += calls,
+            // pgbench's counts for each script are not exact.
+            Call::Mix => self.0.paid = found.1.clamp(self.0.paid + calls / 10, self.0.paid + calls / 3),
+            _ => {}
+        }
+        self.0.check("PostgreSQL", found)?;
+        let whole = number_after(&printed, "\ntps = ")?;
+        Ok(match number_after(&printed, "progress: 1.0 s, ") {
+            Ok(first) if seconds == 2 => whole.max(calls as f64 - first),
+            _ => whole,
+        })
+    }
+}

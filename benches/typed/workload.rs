@@ -1,0 +1,189 @@
+//! The calls that both sides make, and the check of their results.
+
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use crate::application::{PAGE, User};
+
+pub(crate) type Fallible<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+macro_rules! ensure {
+    ($holds:expr, $($why:tt)*) => {
+        if !$holds {
+            return Err(format!($($why)*).into());
+        }
+    };
+}
+pub(crate) use ensure;
+
+pub(crate) fn setting(name: &str, or: u64) -> u64 {
+    std::env::var(name).map_or(or, |text| text.parse().expect(name))
+}
+pub(crate) static ROWS: LazyLock<u64> = LazyLock::new(|| setting("ROWS", 100_000).max(100_000).next_multiple_of(BATCH));
+pub(crate) const BATCH: u64 = 1_000;
+pub(crate) const CITIES: u64 = 1_000;
+pub(crate) const SCANNED: u64 = 1_000;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Call {
+    /// A row by its key. This and all other reads are strict, except the next.
+    Get,
+    SnapshotGet,
+    /// A row by the unique index.
+    Unique,
+    /// Twenty rows by the plain index.
+    Range,
+    /// A row by the unique index, and then twenty of its city: a query beside one SQL statement.
+    Query,
+    /// A thousand rows in the order of their keys.
+    Scan,
+    /// Changes a field that has no index.
+    Update,
+    /// 60 % gets, 20 % unique lookups and 20 % updates.
+    Mix,
+    /// Changes an indexed field too.
+    Move,
+    Insert,
+}
+
+pub(crate) const CLUSTER: &[(&str, Call, usize)] = &[
+    ("get_1", Call::Get, 1),
+    ("get_64", Call::Get, 64),
+    ("unique_1", Call::Unique, 1),
+    ("range_1", Call::Range, 1),
+    ("range_64", Call::Range, 64),
+    ("query_1", Call::Query, 1),
+    ("update_1", Call::Update, 1),
+    ("update_64", Call::Update, 64),
+    ("mix_1", Call::Mix, 1),
+    ("mix_64", Call::Mix, 64),
+    ("move_64", Call::Move, 64),
+    ("insert_64", Call::Insert, 64),
+];
+
+/// Measured only when it is named. It is what a get costs without a word among the nodes.
+pub(crate) const CLUSTER_FLOOR: &[(&str, Call, usize)] = &[("snapshot_get_1", Call::SnapshotGet, 1)];
+pub(crate) const EMBEDDED: &[(&str, Call, usize)] = &[
+    ("get_1", Call::Get, 1),
+    ("snapshot_get_1", Call::SnapshotGet, 1),
+    ("unique_1", Call::Unique, 1),
+    ("range_1", Call::Range, 1),
+    ("query_1", Call::Query, 1),
+    ("scan_1", Call::Scan, 1),
+    ("update_1", Call::Update, 1),
+    ("update_64", Call::Update, 64),
+    ("mix_1", Call::Mix, 1),
+    ("insert_64", Call::Insert, 64),
+];
+
+pub(crate) fn email(id: u64) -> String {
+    format!("user{id}@example.org")
+}
+
+pub(crate) fn city(number: u64) -> String {
+    format!("city-{}", number % CITIES)
+}
+
+pub(crate) fn user(id: u64) -> User {
+    let name = format!("Name {}", id * 2_654_435_761 % 1_000_000_007);
+    User {
+        id,
+        email: email(id),
+        city: city(id),
+        name,
+        balance: 0,
+        joined: 1_700_000_000 + id * 7_919 % 10_000_019,
+    }
+}
+
+pub(crate) struct Random(u64);
+
+impl Random {
+    pub(crate) fn new() -> Self {
+        static SEEDS: AtomicU64 = AtomicU64::new(1);
+        Self(SEEDS.fetch_add(1, Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    }
+
+    pub(crate) fn below(&mut self, end: u64) -> u64 {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.0 >> 33) % end
+    }
+
+    /// The next call, and the user that it is about.
+    pub(crate) fn draw(&mut self, call: Call) -> (Call, u64) {
+        static INSERTED: AtomicU64 = AtomicU64::new(0);
+        match call {
+            Call::Mix => (
+                [Call::Get, Call::Get, Call::Get, Call::Unique, Call::Update][self.below(5) as usize],
+                self.below(*ROWS),
+            ),
+            Call::Scan => (call, self.below(*ROWS - SCANNED)),
+            Call::Insert => (call, *ROWS + INSERTED.fetch_add(1, Relaxed)),
+            _ => (call, self.below(*ROWS)),
+        }
+    }
+}
+
+/// What was acknowledged.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Tally {
+    pub(crate) calls: u64,
+    pub(crate) paid: u64,
+    pub(crate) inserted: u64,
+}
+
+impl Tally {
+    /// Checks the rows that a call has returned, and counts it. Nobody moves before the ranges are measured.
+    pub(crate) fn count(&mut self, call: Call, id: u64, rows: &[(u64, User)]) -> Fallible {
+        let ids = rows.iter().map(|(_, user)| user.id);
+        let is_right = match call {
+            Call::Get | Call::SnapshotGet | Call::Unique => ids.eq([id]),
+            Call::Range | Call::Query => ids.eq((0..PAGE as u64).map(|place| id % CITIES + place * CITIES)),
+            Call::Scan => ids.eq(id..id + SCANNED),
+            _ => true,
+        };
+        ensure!(
+            is_right,
+            "{call:?} of user {id} has returned {} rows, the first {:?}",
+            rows.len(),
+            rows.first()
+        );
+        self.add(Self {
+            calls: 1,
+            paid: matches!(call, Call::Update | Call::Move).into(),
+            inserted: (call == Call::Insert).into(),
+        });
+        Ok(())
+    }
+
+    pub(crate) fn add(&mut self, other: Self) {
+        *self = Self {
+            calls: self.calls + other.calls,
+            paid: self.paid + other.paid,
+            inserted: self.inserted + other.inserted,
+        };
+    }
+
+    pub(crate) fn check(self, who: &str, found: (u64, u64)) -> Fallible {
+        let right = (*ROWS + self.inserted, self.paid);
+        ensure!(
+            found == right,
+            "{who} has (rows, sum of balances) {found:?}, and has acknowledged {right:?}"
+        );
+        Ok(())
+    }
+}
+
+pub(crate) fn rows_a_second(took: Duration) -> f64 {
+    *ROWS as f64 / took.as_secs_f64()
+}
+
+pub(crate) trait Peer {
+    /// Begins again with an empty table.
+    fn load(&mut self) -> Fallible<f64>;
+    fn build_index(&mut self) -> Fallible<f64>;
+    fn rate(&mut self, call: Call, clients: usize, lasts: Duration) -> Fallible<f64>;
+}
+
+pub(crate) const COLUMNS: &str = "email text not null unique, city text not null, name text not null, balance bigint not null, joined bigint not null";

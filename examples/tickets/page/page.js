@@ -34,6 +34,14 @@ function show(hall) {
   }
 }
 
-const events = new EventSource("hall");
-events.addEventListener("message", (event) => show(JSON.parse(event.data)));
-events.addEventListener("error", () => (element("price").textContent = "Connecting…"));
+function follow() {
+  const events = new EventSource("hall");
+  events.addEventListener("message", (event) => show(JSON.parse(event.data)));
+  events.addEventListener("error", () => {
+    element("price").textContent = "Connecting…";
+    // After an error status, the browser does not try again by itself.
+    if (events.readyState === EventSource.CLOSED) setTimeout(follow, 1000);
+  });
+}
+
+follow();

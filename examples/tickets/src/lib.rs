@@ -103,6 +103,25 @@ pub fn give(tx: &mut Evaluation<'_>, seat: u32, customer: &str) -> Result<(), Ab
     ticket.save(tx)
 }
 
+/// All that the page shows.
+#[derive(Serialize, Deserialize)]
+pub struct Hall {
+    seats: u32,
+    cents: i64,
+    holds: Vec<(u32, Hold)>,
+    tickets: Vec<(u32, Ticket)>,
+}
+
+#[query(name = "shop.hall")]
+pub fn show_hall(db: &mut Evaluation<'_>) -> Result<Hall, Abort> {
+    Ok(Hall {
+        seats: SEATS,
+        cents: price(DEMAND.get(db, ())?),
+        holds: Hold::TABLE.scan(db, &Hold::TABLE.all(), usize::MAX, Direction::Forward)?,
+        tickets: Ticket::TABLE.scan(db, &Ticket::TABLE.all(), usize::MAX, Direction::Forward)?,
+    })
+}
+
 fn name(customer: &str) -> Result<String, Abort> {
     if customer.trim().is_empty() || customer.chars().count() > 40 {
         return Err(Abort::Refused("enter a name of 1 to 40 characters".into()));
@@ -114,6 +133,6 @@ pub fn registry() -> Result<Registry, RegistryError> {
     let mut registry = Registry::with_builtins();
     registry.table(Hold::TABLE)?.table(Ticket::TABLE)?.table(DEMAND)?;
     registry.register::<Reserve>()?.register::<CoolDown>()?;
-    registry.register::<Sell>()?.register::<Give>()?;
+    registry.register::<Sell>()?.register::<Give>()?.query::<ShowHall>()?;
     Ok(registry)
 }

@@ -9,11 +9,11 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{Html, IntoResponse};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use futures_util::stream::try_unfold;
+use futures_util::StreamExt;
 use plimsoll::prelude::*;
-use plimsoll::runtime::{StagedError, Watch};
-use serde::{Deserialize, Serialize};
-use tickets::{DEMAND, Hold, SEATS, Ticket, check_out, price, reserve};
+use plimsoll::runtime::{Answered, StagedError};
+use serde::Deserialize;
+use tickets::{Hall, check_out, reserve, show_hall};
 
 use crate::Result;
 
@@ -57,37 +57,9 @@ fn unavailable(error: impl Display) -> (StatusCode, String) {
     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
-/// All that the page shows.
-#[derive(Serialize)]
-struct Hall {
-    seats: u32,
-    cents: i64,
-    holds: Vec<(u32, Hold)>,
-    tickets: Vec<(u32, Ticket)>,
-}
-
-/// An error ends the stream, and the browser connects again.
+/// An error ends the stream, and the page connects again.
 async fn follow_hall(State(database): State<Plimsoll>) -> impl IntoResponse {
-    let watch = database.watch(KeyRange::prefix("shop.".into()));
-    let events = try_unfold((database, watch), async |(database, mut watch)| {
-        let event = Event::default().json_data(next_hall(&database, &mut watch).await?)?;
-        Result::Ok(Some((event, (database, watch))))
-    });
-    Sse::new(events).keep_alive(KeepAlive::default())
-}
-
-/// Reads the hall at once the first time, and later when it has changed.
-async fn next_hall(database: &Plimsoll, watch: &mut Watch) -> Result<Hall> {
-    let changed = match watch.resume() {
-        None => watch.begin().await?,
-        Some(_) => watch.next().await?.resume,
-    };
-    let at = ReadMode::At(database.snapshot(ReadMode::After(changed)).await?.at());
-    let all = |range| Scan::forward(range, SEATS as usize);
-    Ok(Hall {
-        seats: SEATS,
-        cents: price(database.row(at, DEMAND, ()).await?),
-        holds: database.rows(at, Hold::TABLE, all(Hold::TABLE.all())).await?,
-        tickets: database.rows(at, Ticket::TABLE, all(Ticket::TABLE.all())).await?,
-    })
+    let event = |hall: Answered<Hall>| Result::Ok(Event::default().json_data(hall.output)?);
+    let live = database.live(&show_hall()).await.map_err(unavailable);
+    live.map(|live| Sse::new(live.into_stream().map(move |hall| event(hall?))).keep_alive(KeepAlive::default()))
 }

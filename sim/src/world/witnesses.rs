@@ -15,7 +15,7 @@ impl<C: Clients> World<C> {
     /// The least that a majority would testify to now, whether a client can reach it or not.
     fn least_present(&self, by: fn(&Present) -> Hlc) -> Option<Present> {
         let (mut all, mut views) = (
-            Vec::from_iter(self.hosts.iter().filter_map(|host| host.testimony())),
+            Vec::from_iter(self.hosts.iter().filter_map(|host| host.testimony(&self.outside))),
             BTreeMap::<u64, Vec<Testimony>>::new(),
         );
         all.sort_by_key(|testimony| by(&testimony.present));
@@ -41,6 +41,7 @@ impl<C: Clients> World<C> {
             },
         ) = (&self.subscriber, request)
             && let Some(present) = self.least_present(|present| present.records)
+            && self.hosts[node].is_counted_on()
             && self.hosts[node].evaluated() >= Some(present.records)
         {
             *mode = ReadMode::After(Timestamp::last_at(present.records));

@@ -172,8 +172,9 @@ impl Host {
         );
     }
 
-    /// What it would testify if its clock were no help.
-    pub(in crate::world) fn testimony(&self) -> Option<Testimony> {
+    /// What it would testify if its clock were no help. Handles ask no node of another cluster.
+    pub(in crate::world) fn testimony(&self, outside: &Outside) -> Option<Testimony> {
+        (self.config.genesis == outside.genesis()).then_some(())?;
         testimony(&LocalReader::beside(&self.running.as_ref()?.stores.worker))
     }
 

@@ -36,8 +36,8 @@ pub fn witness(history: &History) -> Verdict {
 /// Fails with these anomalies:
 ///
 /// - `timestamp-shared`: two transactions at one timestamp.
-/// - `timestamp-against-real-time`: a transaction or strict read below something that had ended
-///   before it was invoked.
+/// - `timestamp-against-real-time`: a transaction below something, or a strict read below a
+///   transaction, that had ended before it was invoked.
 /// - `timestamp-below-own`: a read that does not include what its own process saw.
 /// - `unexplained-read`: the model gives another result.
 /// - `unsure-nowhere`: the observations of an unsure operation leave no moment for it.
@@ -66,6 +66,7 @@ pub fn witness_from(history: &History, counters: &BTreeMap<u64, i64>) -> Verdict
             size: silent,
         };
     }
+    let floors = real_time(&operations, &mut accusations);
     let mut claims: Vec<(Place, u32)> = Vec::new();
     for (number, operation) in operations
         .list
@@ -73,11 +74,15 @@ pub fn witness_from(history: &History, counters: &BTreeMap<u64, i64>) -> Verdict
         .enumerate()
         .filter(|(_, operation)| operation.is_ok())
     {
-        claims.extend(Place::of(operation).map(|place| (place, number as u32)));
+        // A strict read may name an older snapshot than an earlier read did, but must fit that one.
+        let later = floors[number]
+            .map(|(floor, _)| floor)
+            .filter(|floor| floor.is_read && is_strict_read(operation));
+        claims.extend(Place::of(operation).max(later).map(|place| (place, number as u32)));
     }
     claims.sort_unstable();
     unique_timestamps(&operations, &claims, &mut accusations);
-    let floors = real_time(&operations, &mut accusations);
+
     let undecided = replay(&operations, &claims, &floors, counters, &mut accusations);
     if undecided > 0 && accusations.is_empty() {
         return Verdict::Unknown {
@@ -105,6 +110,10 @@ impl Place {
             is_read: !operation.is_transaction(),
         })
     }
+}
+
+fn is_strict_read(operation: &Operation<'_>) -> bool {
+    matches!(operation.recency, Recency::Strict) && !operation.is_transaction()
 }
 
 fn unique_timestamps(operations: &Operations<'_>, claims: &[(Place, u32)], accusations: &mut Accusations) {
@@ -141,6 +150,7 @@ fn real_time(operations: &Operations<'_>, accusations: &mut Accusations) -> Vec<
     }
     let mut floors = vec![None; operations.list.len()];
     let mut highest: Option<(Place, u32)> = None;
+    let mut last_write = highest;
     let mut highest_by_process: BTreeMap<u64, (Place, u32)> = BTreeMap::new();
     for event in events.into_iter().flatten() {
         match event {
@@ -148,6 +158,7 @@ fn real_time(operations: &Operations<'_>, accusations: &mut Accusations) -> Vec<
                 let operation = &operations.list[number as usize];
                 let Some(place) = Place::of(operation) else { continue };
                 highest = highest.max(Some((place, number)));
+                last_write = last_write.max((!place.is_read).then_some((place, number)));
                 let own = highest_by_process.entry(operation.process).or_insert((place, number));
                 *own = (*own).max((place, number));
             }
@@ -160,7 +171,7 @@ fn real_time(operations: &Operations<'_>, accusations: &mut Accusations) -> Vec<
                 let (anomaly, floor, what) = match operation.recency {
                     Recency::Strict => (
                         "timestamp-against-real-time",
-                        highest,
+                        if place.is_read { last_write } else { highest },
                         "had been answered before it was invoked",
                     ),
                     Recency::AfterOwn => {

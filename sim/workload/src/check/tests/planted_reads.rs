@@ -166,6 +166,20 @@ fn claims_that_do_not_explain_a_read_are_caught() {
 }
 
 #[test]
+fn a_strict_read_below_an_earlier_read_must_fit_that_snapshot() {
+    let (write, first) = (
+        ok(0, 9, vec![append(1, 1)]).at(10),
+        ok(1, 2, vec![list(1, &[1])]).at(20),
+    );
+    let same = ok(3, 4, vec![list(1, &[1])]).at(15);
+    assert_eq!(claims(&[write.clone(), first.clone(), same]), Verdict::Pass);
+    assert_anomalies(
+        &claims(&[write, first, ok(3, 4, vec![list(1, &[])]).at(5)]),
+        &["unexplained-read"],
+    );
+}
+
+#[test]
 fn claims_against_real_time_are_caught() {
     let first = ok(0, 1, vec![append(1, 1)]).at(10);
     let lower = ok(2, 3, vec![append(2, 1)]).at(9);

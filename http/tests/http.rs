@@ -5,6 +5,7 @@
 mod batch;
 mod grouped;
 mod overview;
+mod reads;
 mod semantics;
 #[path = "../../tests/shape/mod.rs"]
 mod shape;

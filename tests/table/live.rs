@@ -128,8 +128,8 @@ async fn a_subscription_outlives_every_node_through_a_deploy_and_a_rollback() {
     assert_eq!((next(&mut live).await, next(&mut code).await), (0, 1));
     for release in [2, 1] {
         for place in 0..3 {
-            nodes[place].clone().shutdown().await;
-            nodes[place] = open(place as u32 + 1, release).await.unwrap();
+            nodes.remove(place).shutdown().await;
+            nodes.insert(place, open(place as u32 + 1, release).await.unwrap());
             room += 1;
             nodes[place].submit(&check_in([guest(1, room)])).await.unwrap();
             assert_eq!(db.query(&room_of(1)).await.unwrap(), room);

@@ -43,6 +43,9 @@ const FILLED_AT_ONCE: Portion = Portion {
 /// The time between two batches at level 3. From level 4 on the driver alone paces them.
 const PAUSE: Duration = Duration::from_millis(10);
 
+/// After a restart timestamps lead the clock for some seconds, which a batch must not wait out.
+const BACKDATED: Duration = Duration::from_secs(5);
+
 /// How many problems are named.
 const PROBLEMS_MAX: usize = 10;
 
@@ -109,8 +112,12 @@ impl Definition {
         {
             self.advance(Self::migrate, evaluation, (&mut entry, &mut until))?;
         }
-        let pause = if entry.schema.is_some() { Duration::ZERO } else { PAUSE };
-        let (job, next) = (catalog::job_of(self.name), evaluation.now().hlc.plus(pause));
+        let (job, now) = (catalog::job_of(self.name), evaluation.now().hlc);
+        let next = if entry.schema.is_some() {
+            now.minus(BACKDATED)
+        } else {
+            now.plus(PAUSE)
+        };
         let (state, thunk) = (
             entry.pack(),
             if entry.schema.is_some() {

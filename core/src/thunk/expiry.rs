@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::codec::annex_at;
+use crate::codec::{expiry_of, table_in};
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::time::Hlc;
 
@@ -20,7 +20,10 @@ const QUEUE: &[u8] = b"expires";
 /// The place in the queue of a value that was written at `at`, if it expires. `key` is stored
 /// there.
 pub(crate) fn place_of(key: &Key, value: &Value, at: Hlc) -> Option<Key> {
-    let due = annex_at(key, value)?.expiry?.max(at).plus(COLLECTED_AFTER);
+    let due = expiry_of(value)
+        .filter(|_| table_in(key.as_bytes()).is_some())?
+        .max(at)
+        .plus(COLLECTED_AFTER);
     let (due, hash) = (due.bits().to_be_bytes(), xxh3_128(key.as_bytes()).to_be_bytes());
     Some(Key::new([&SYSTEM_PREFIX[..], QUEUE, &due, &hash].concat()))
 }

@@ -106,7 +106,7 @@ impl<'a> Annexed<'a> {
 
     /// The same value with this expiry and these links.
     pub(crate) fn with(self, expiry: Option<Hlc>, links: &[Key]) -> Value {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(links.iter().map(|link| link.as_bytes().len() + 2).sum::<usize>() + 8);
         links.iter().for_each(|link| push_counted(&mut bytes, link.as_bytes()));
         self.details().inspect(|details| details.append_to(&mut bytes));
         let links = &bytes;

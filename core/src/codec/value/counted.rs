@@ -11,6 +11,10 @@ pub(super) fn push_number(out: &mut Vec<u8>, mut number: usize) {
 
 #[inline]
 pub(super) fn take_number(bytes: &mut &[u8]) -> Option<usize> {
+    if let [digit @ ..0x80, ref rest @ ..] = **bytes {
+        *bytes = rest;
+        return Some(digit.into());
+    }
     let length = bytes.iter().take(4).position(|byte| *byte < 0x80)? + 1;
     let digits = bytes.split_off(..length)?.iter().rev();
     Some(digits.fold(0, |number, digit| number << 7 | usize::from(digit & 0x7F)))
@@ -21,6 +25,7 @@ pub(super) fn push_counted(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend(bytes);
 }
 
+#[inline]
 pub(super) fn take_counted<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = take_number(bytes)?;
     bytes.split_off(..length)

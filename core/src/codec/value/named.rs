@@ -124,6 +124,15 @@ impl<'de> NamedReader<'de> {
         read().and_then(|name| str::from_utf8(name).ok()).ok_or_else(damaged)
     }
 
+    /// Takes the tag and name of a field, if it is this one and spelled out.
+    #[inline]
+    fn take_field(&mut self, name: &str) -> Option<()> {
+        let ([tag, length], rest) = self.rest.split_first_chunk()?;
+        (*tag == Tag::Field as u8 && *length < 0x80 && usize::from(*length) == 2 * name.len()).then_some(())?;
+        (self.rest, self.tags_left) = (rest.strip_prefix(name.as_bytes())?, self.tags_left.checked_sub(1)?);
+        Some(())
+    }
+
     fn within<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
         if self.depth == VALUE_NESTING_MAX {
             return Err(Fault::too_deep());
@@ -152,6 +161,7 @@ impl<'de> NamedReader<'de> {
                 length,
                 again: None,
                 field: "",
+                expected: &[],
                 count: 0,
                 seen: Vec::new(),
                 spelled: Vec::new(),
@@ -175,6 +185,7 @@ impl<'de> NamedReader<'de> {
         visitor: V,
     ) -> Result<V::Value, Fault> {
         self.container(tag, |parts| {
+            parts.expected = fields.unwrap_or_default();
             let value = match tag {
                 Tag::List | Tag::Tuple => visitor.visit_seq(&mut *parts)?,
                 _ => visitor.visit_map(&mut *parts)?,
@@ -335,6 +346,8 @@ struct Parts<'a, 'de> {
     again: Option<(u32, &'de [u8])>,
     /// The name of the present field.
     field: &'de str,
+    /// The fields of the type, which nearly every row has in this order.
+    expected: &'static [&'static str],
     count: usize,
     /// In a survey: the names of the fields so far.
     seen: Vec<&'de str>,
@@ -346,7 +359,16 @@ struct Parts<'a, 'de> {
 
 impl Parts<'_, '_> {
     /// Moves the reader to the next part, or to the end of the container.
+    #[inline]
     fn has_next(&mut self) -> Result<bool, Fault> {
+        if self.again.is_none() && !self.reader.is_compact && self.reader.rest.first() == Some(&(Tag::Field as u8)) {
+            (self.last, self.count) = (self.reader.rest, self.count + 1);
+            return Ok(true);
+        }
+        self.has_next_of_any_kind()
+    }
+
+    fn has_next_of_any_kind(&mut self) -> Result<bool, Fault> {
         if let Some(behind) = self.resume.take() {
             self.reader.rest = behind;
         }
@@ -422,11 +444,11 @@ impl<'de> MapAccess<'de> for Parts<'_, 'de> {
         if !self.has_next()? {
             return Ok(None);
         }
-        if self.reader.peek()? != Tag::Field {
-            return seed.deserialize(&mut *self.reader).map(Some);
-        }
-        self.reader.tag()?;
-        self.field = self.reader.name()?;
+        self.field = match self.expected.get(self.count - 1) {
+            Some(expected) if self.reader.take_field(expected).is_some() => expected,
+            _ if self.reader.peek()? != Tag::Field => return seed.deserialize(&mut *self.reader).map(Some),
+            _ => self.reader.tag().and_then(|_| self.reader.name())?,
+        };
         if self.reader.unknown == Unknown::Survey {
             self.seen.push(self.field);
         }

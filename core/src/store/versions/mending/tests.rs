@@ -19,6 +19,19 @@ fn flush(versions: &mut DiskVersions) {
 fn compare(versions: &DiskVersions, model: &MemoryVersions, seed: u64) {
     for at in [versions.oldest(), versions.evaluated()].map(Timestamp::last_at) {
         let all = KeyRange::from(Key::default());
+        // With few keys, the versions of each fill blocks of their own.
+        for range in [
+            all.clone(),
+            KeyRange::new("001".into(), "003".into()),
+            KeyRange::new("0000".into(), "0020".into()),
+        ] {
+            for direction in [Direction::Forward, Direction::Backward] {
+                assert!(
+                    versions.scan(&range, at, 5, direction) == model.scan(&range, at, 5, direction),
+                    "seed {seed}"
+                );
+            }
+        }
         let expected = model.scan(&all, at, usize::MAX, Direction::Forward);
         assert!(
             versions.scan(&all, at, usize::MAX, Direction::Forward) == expected,

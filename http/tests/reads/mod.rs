@@ -1,0 +1,57 @@
+//! Exact numbers, and requests that must not reach beyond what they name. The suite of the clients
+//! covers typed scans and live queries.
+
+use plimsoll::prelude::*;
+use plimsoll_http::Access;
+use serde_json::json;
+
+use crate::Service;
+
+#[query(name = "echo")]
+fn echo(_: &mut Evaluation<'_>, wide: u128, floats: Vec<f64>) -> Result<(u128, Vec<u64>, Vec<f64>), Abort> {
+    Ok((wide, floats.iter().map(|float| float.to_bits()).collect(), floats))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn numbers_keep_every_digit() {
+    let service = Service::of(
+        crate::shape::builder().query::<Echo>().open().await.unwrap(),
+        Access::Open,
+    )
+    .await;
+    let (wide, floats) = (
+        10_u128.pow(21) + 1,
+        Vec::from_iter((1..200).map(|n| f64::from(n) / 1.1)),
+    );
+    let arguments = format!(r#"{{"wide":{wide},"floats":{}}}"#, json!(floats));
+    let escaped = String::from_iter(arguments.bytes().map(|byte| format!("%{byte:02x}")));
+    let bits = Vec::from_iter(floats.iter().map(|float| float.to_bits()));
+    let answer = service.get(&format!("/v1/query/echo?args={escaped}")).await.json();
+    assert_eq!(answer["output"], json!([wide.to_string(), bits, floats]), "{answer}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_cursor_leaves_the_range_and_no_part_replaces_a_value() {
+    let service = Service::new(Access::Open).await;
+    for key in ["a", "b", "c"] {
+        service.asked("PUT", &format!("/v1/kv/{key}"), "", b"whole").await;
+    }
+    assert_eq!(
+        service
+            .asked("PUT", "/v1/kv/b", "Content-Range: bytes 1-4/5\r\n", b"hale")
+            .await
+            .status,
+        400
+    );
+    for cursor in ["after=", "after=00", "after=7a&reverse=true"] {
+        let page = service.get(&format!("/v1/scan?prefix=b&{cursor}")).await.json();
+        let found = Vec::from_iter(
+            page["entries"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|entry| [&entry["key"], &entry["value"]]),
+        );
+        assert_eq!(json!(found), json!([["b", "whole"]]), "{cursor}");
+    }
+}

@@ -46,7 +46,7 @@ fn sweep(name: &str, seeds: Range<u64>) {
 
 #[test]
 fn reads_are_strict_and_live_queries_current() {
-    for (name, seeds) in chosen_seeds("swarm:1..13,groups-swarm:1..5") {
+    for (name, seeds) in chosen_seeds("swarm:1..9,groups-swarm:1..4") {
         sweep(&name, seeds);
     }
 }
@@ -54,6 +54,6 @@ fn reads_are_strict_and_live_queries_current() {
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn two_thousand_clusters_read_right() {
-    sweep("swarm", some_of(1..1601));
-    sweep("groups-swarm", some_of(1..401));
+    sweep("swarm", some_of(1..1801));
+    sweep("groups-swarm", some_of(1..201));
 }

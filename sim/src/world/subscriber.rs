@@ -1,12 +1,15 @@
-//! A client with live queries on the keys of the workload. Each result must be that of its snapshot,
-//! and stay right for as long as the feed vouches for it. A run ends only when all are current.
+//! A client with live queries. Each result must be that of its snapshot, and stay right for as long
+//! as the feed vouches for it. A run ends only when all are current.
+//!
+//! It writes keys of its own, and seldom: on those of the workload, the next write would hide a
+//! missed one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use plimsoll::driver::{Answer, Call};
 use plimsoll::executor::SnapshotError;
 use plimsoll::key::{Direction, Key, KeyRange, Value};
-use plimsoll::thunk::{Evaluation, QueryFn};
+use plimsoll::thunk::{Delete, Evaluation, Put, QueryFn};
 use plimsoll::time::{Hlc, Monotonic, Timestamp};
 use plimsoll::transaction::Abort;
 use plimsoll_core::internal::reads::{self, Due, Interest, Queried, Sieve, Subscriptions};
@@ -19,7 +22,8 @@ use super::outside::Outside;
 use super::{Phase, World};
 use crate::port::Clients;
 
-const QUERIES: usize = 4;
+const QUERIES: usize = 6;
+const KEYS: u64 = 12;
 
 /// A call that has no answer after this long goes to another node.
 const PATIENCE_US: u64 = 3_500_000;
@@ -39,11 +43,10 @@ impl Neighbours {
     }
 
     fn range(&self) -> KeyRange {
-        // The catalog lies above the workload's keys.
         if self.is_below {
-            KeyRange::new(Key::default(), self.key.clone())
+            KeyRange::new("live/".into(), self.key.clone())
         } else {
-            KeyRange::new(self.key.next(), "~".into())
+            KeyRange::new(self.key.next(), "live0".into())
         }
     }
 
@@ -98,7 +101,6 @@ pub(super) struct Subscriber {
     calls: BTreeMap<u64, (Asked, u64)>,
     /// The machine that serves the feed, and what it knows of the keys.
     feed: (usize, Interest),
-    keys: BTreeSet<Key>,
 }
 
 /// What a subscriber acts on.
@@ -160,7 +162,6 @@ impl Subscriber {
             last: 0,
             calls: BTreeMap::new(),
             feed: Default::default(),
-            keys: ["".into(), "}".into()].into(),
         }
     }
 
@@ -172,18 +173,37 @@ impl Subscriber {
         site.members[self.random.below(site.members.len() as u64) as usize]
     }
 
+    fn any_key(&mut self) -> Key {
+        Key::new(format!("live/{:x}", self.random.below(KEYS)))
+    }
+
+    fn write(&mut self, site: &mut Site<'_>) {
+        let (machine, key, mut id) = (self.any_member(site), self.any_key(), [0; 10]);
+        self.random.fill(&mut id);
+        let (host, value) = (
+            &mut site.hosts[machine],
+            Value::new(&id[..self.random.below(8) as usize]),
+        );
+        match self.random.chance(0.7) {
+            true => host.submit(
+                site.time_us,
+                id,
+                &Put {
+                    entries: vec![(key, value)],
+                },
+                site.outside,
+            ),
+            false => host.submit(site.time_us, id, &Delete { keys: vec![key] }, site.outside),
+        };
+    }
+
     fn replace_a_query(&mut self) {
         if self.queries.len() == QUERIES
             && let Some((id, _)) = self.queries.pop_first()
         {
             self.subscriptions.remove(id);
         }
-        let key = self
-            .keys
-            .iter()
-            .nth(self.random.below(self.keys.len() as u64) as usize)
-            .cloned()
-            .unwrap_or_default();
+        let key = self.any_key();
         let query = Neighbours {
             key,
             is_below: self.random.chance(0.5),
@@ -290,7 +310,7 @@ impl Subscriber {
             "a live query has gone back in time"
         );
         let found: Entries = reads::output(&result.expect("the query never aborts")).expect("it returns entries");
-        self.keys.extend(found.iter().map(|(key, _)| key.clone()));
+
         let result = own.result.insert((basis.at, found));
         own.holds_until = basis.at;
         if let Some(all) = site.snapshot(basis.at) {
@@ -328,7 +348,7 @@ impl<C: Clients> World<C> {
             members,
             time_us,
         };
-        for (call, answer) in Vec::from_iter(site.outside.for_subscriber.extract_if(.., |_| own.random.chance(0.8))) {
+        for (call, answer) in Vec::from_iter(site.outside.for_subscriber.extract_if(.., |_| own.random.chance(0.6))) {
             if let Some((asked, _)) = own.calls.remove(&call) {
                 own.on_answer(&mut site, asked, Some(answer));
             }
@@ -338,6 +358,9 @@ impl<C: Clients> World<C> {
         }
         while self.phase == Phase::Load && (own.queries.len() < QUERIES || own.random.chance(0.15)) {
             own.replace_a_query();
+        }
+        if self.phase == Phase::Load && own.random.chance(0.4) {
+            own.write(&mut site);
         }
         own.ask(&mut site);
         self.look_for_the_end();

@@ -8,8 +8,9 @@ use plimsoll::groups::Route;
 use plimsoll::id::NodeId;
 use plimsoll::id::TransactionId;
 use plimsoll::protocol::{ChangeError, Refusal, Reply};
+use plimsoll::thunk::Thunk;
 use plimsoll::time::Timestamp;
-use plimsoll::transaction::{Abort, Outcome, Settlement, Transaction};
+use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_workload::trial::Thread;
 
 use super::super::caller::Caller;
@@ -172,9 +173,42 @@ impl Host {
         );
     }
 
+    /// Submits a transaction whose answer nobody awaits.
+    pub(in crate::world) fn submit<T: Thunk>(
+        &mut self,
+        time_us: u64,
+        random: [u8; 10],
+        thunk: &T,
+        outside: &mut Outside,
+    ) -> Option<()> {
+        let id = TransactionId::from_parts(self.clock.now(time_us).wall.unix_millis(), random);
+        let body = RequestBody::Submit {
+            id,
+            thunk: ThunkId::of::<T>(),
+            arguments: client::arguments(thunk).ok()?,
+        };
+        let call = self
+            .running
+            .as_ref()
+            .filter(|_| self.is_of_cluster(outside))?
+            .call_of(body)
+            .ok()?;
+        self.step(
+            time_us,
+            outside.prices.call,
+            Input::Call(Caller::Simulator, call),
+            outside,
+        );
+        Some(())
+    }
+
+    fn is_of_cluster(&self, outside: &Outside) -> bool {
+        self.config.genesis == outside.genesis()
+    }
+
     /// What it would testify if its clock were no help. Handles ask no node of another cluster.
     pub(in crate::world) fn testimony(&self, outside: &Outside) -> Option<Testimony> {
-        (self.config.genesis == outside.genesis()).then_some(())?;
+        self.is_of_cluster(outside).then_some(())?;
         testimony(&LocalReader::beside(&self.running.as_ref()?.stores.worker))
     }
 

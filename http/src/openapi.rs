@@ -122,9 +122,14 @@ mod tests {
     use super::*;
 
     /// Every path under `/v1/` that the router has, as it names them.
+    #[plimsoll::prelude::query(name = "one")]
+    fn one(_: &mut plimsoll::thunk::Evaluation<'_>) -> Result<u8, plimsoll::transaction::Abort> {
+        Ok(1)
+    }
+
     #[test]
     fn every_path_is_described() {
-        let description = description(&Registry::with_builtins());
+        let description = description(Registry::with_builtins().query::<One>().expect("it is the only one"));
         let routes = include_str!("lib.rs").split(".route(\"").skip(1);
         let routes = routes.filter_map(|rest| rest.split('"').next());
         let mut count = 0;
@@ -134,7 +139,7 @@ mod tests {
                 "/v1/call/{thunk}" => "/v1/call/plimsoll.put@1".to_owned(),
                 "/v1/dry-run/call/{thunk}" => "/v1/dry-run/call/plimsoll.put@1".to_owned(),
                 "/v1/kv/" => "/v1/kv/{key}".to_owned(),
-                route => route.replace("{*key}", "{key}"),
+                route => route.replace("{*key}", "{key}").replace("{name}", "one"),
             };
             assert!(description["paths"][&path].is_object(), "{route}");
         }

@@ -66,7 +66,8 @@ pub enum Due {
 }
 
 impl Subscriptions {
-    /// Takes a run of a query. Returns `false` if it is older than the last one, and must be dropped.
+    /// Takes a run of a query. Returns `false` if it is older than the last one, and must be
+    /// dropped.
     pub fn on_run(&mut self, id: u64, basis: &Basis, now: Monotonic) -> bool {
         if self.entries.get(&id).is_some_and(|entry| basis.at < entry.at) {
             return false;
@@ -180,7 +181,8 @@ impl Subscriptions {
         })
     }
 
-    /// Takes the answer to the last poll, and the active build. Returns the queries that it outdates.
+    /// Takes the answer to the last poll, and the active build. Returns the queries that it
+    /// outdates.
     pub fn on_changes(&mut self, found: Changes, build: Option<Build>, now: Monotonic) -> BTreeSet<u64> {
         let (mut outdated, upto) = (BTreeSet::new(), found.upto.timestamp.hlc);
         let mut outdate = |id: u64, entry: &mut Entry, needs: Hlc| {

@@ -7,6 +7,7 @@
 
 use std::fmt;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use super::call::{Answer, Page};
 use super::published::Published;
@@ -114,6 +115,10 @@ impl LocalReader {
             ReadMode::At(at) => (at <= evaluated).then_some(at),
             ReadMode::Strict | ReadMode::Bounded(_) => None,
         }
+    }
+
+    pub(crate) fn note_strict_read(&self, lasted: Duration) {
+        self.published.strict_reads().note(lasted);
     }
 
     pub(crate) fn testimony(&self) -> Option<Testimony> {

@@ -8,6 +8,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::Latencies;
 use super::sync::{AtomicU64, Ordering};
 use crate::protocol::node::witness::Testimony;
 use crate::time::Hlc;
@@ -15,7 +16,7 @@ use crate::time::Hlc;
 /// The bound up to which everything is evaluated, as the node knows it. It is 0 while the node does
 /// not serve.
 #[derive(Debug)]
-pub(super) struct Published(AtomicU64, Mutex<Notice>);
+pub(super) struct Published(AtomicU64, Mutex<Notice>, Mutex<Latencies>);
 
 /// What else those in the process may rely on while there is a bound.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,7 +28,12 @@ pub(super) struct Notice {
 
 impl Published {
     pub(super) fn new() -> Arc<Self> {
-        Arc::new(Self(AtomicU64::new(0), Mutex::default()))
+        Arc::new(Self(AtomicU64::new(0), Mutex::default(), Mutex::default()))
+    }
+
+    /// The latencies of strict reads. Those in the process add theirs, which the node never sees.
+    pub(super) fn strict_reads(&self) -> MutexGuard<'_, Latencies> {
+        self.2.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn notice(&self) -> MutexGuard<'_, Notice> {
@@ -64,6 +70,10 @@ impl Publisher {
         if self.published.0.load(Ordering::Relaxed) != bound {
             self.published.0.store(bound, Ordering::Release);
         }
+    }
+
+    pub(super) fn strict_reads(&self) -> MutexGuard<'_, Latencies> {
+        self.published.strict_reads()
     }
 
     pub(super) fn post(&self, notice: Notice) {

@@ -167,7 +167,7 @@ struct Limits<C> {
 struct Meters {
     transactions: Latencies,
     traces: Traces,
-    strict_reads: Latencies,
+
     syncs: Latencies,
     flushes: Latencies,
     table_sizes: GroupSizes,

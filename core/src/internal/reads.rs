@@ -36,6 +36,11 @@ pub fn testimony_of(node: &Node) -> Option<Testimony> {
     node.testify([node].into_iter())
 }
 
+/// Counts a quorum read of this process in the replica's metrics.
+pub fn note_strict_read(reader: &LocalReader, lasted: std::time::Duration) {
+    reader.note_strict_read(lasted);
+}
+
 /// What the reader's thread would answer, if that takes neither long nor the disk.
 pub fn answer_at_once(reader: &LocalReader, at: Hlc, query: &Query, caller: &impl Caller) -> Option<Answer> {
     reader.answer(at, query, caller.share())

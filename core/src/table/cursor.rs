@@ -39,8 +39,8 @@ pub struct Cursor {
 pub struct InvalidCursor(&'static str);
 
 impl Cursor {
-    /// The rows of `scan` up to this position, however many there are. A live page that is pinned in
-    /// this way neither overlaps the next one nor leaves a gap.
+    /// The rows of `scan` up to this position, however many there are. A live page that is pinned
+    /// in this way neither overlaps the next one nor leaves a gap.
     #[must_use]
     pub fn ending(&self, scan: Scan) -> Scan {
         Scan {

@@ -95,8 +95,8 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         Ok(rows)
     }
 
-    /// The page of `scan` that follows the cursor `after`, or its first one. The range is one of this
-    /// table or of one of its indexes, and the limit is the size of a page.
+    /// The page of `scan` that follows the cursor `after`, or its first one. The range is one of
+    /// this table or of one of its indexes, and the limit is the size of a page.
     ///
     /// # Errors
     ///

@@ -76,8 +76,9 @@ impl Stuck {
 
 /// The table whose rows a query wants together with their entries.
 ///
-/// A walk asks for them with an empty scan of that table. So the rows count as read wherever scopes,
-/// groups and pending writes are concerned, and a replica that returns few or none does no harm.
+/// A walk asks for them with an empty scan of that table. So the rows count as read wherever
+/// scopes, groups and pending writes are concerned, and a replica that returns few or none does no
+/// harm.
 pub(crate) fn followed_into(query: &Query) -> Option<&KeyRange> {
     match (&query.keys[..], &query.ranges[..]) {
         ([catalog], [_, Scan { range, limit: 0, .. }]) if name_in(catalog.as_bytes()) == Some(INDEXES.name()) => {

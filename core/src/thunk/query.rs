@@ -71,7 +71,8 @@ pub struct Basis {
     pub at: Hlc,
     /// The keys that were read, absent ones too, and the parts of ranges that were passed.
     pub read: Footprint,
-    /// From when on the result may differ without a write: `at` if the query has asked for the time.
+    /// From when on the result may differ without a write: `at` if the query has asked for the
+    /// time.
     pub until: Hlc,
     /// The build that has run it.
     pub build: Option<Build>,

@@ -75,6 +75,9 @@ impl Plimsoll {
     pub async fn query_at<Q: QueryFn>(&self, mode: ReadMode, query: &Q) -> Result<Answered<Q::Output>, QueryError> {
         tokio::task::coop::consume_budget().await;
         if let Some(run) = self.query_at_once(mode, query) {
+            if mode == ReadMode::Strict {
+                self.shared.note_strict_read(Duration::ZERO);
+            }
             return Answered::of(run.basis.at, run.result);
         }
         self.query_encoded(mode, Q::NAME, reads::arguments(query)?)

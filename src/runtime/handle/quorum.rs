@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use plimsoll_core::internal::reads::Present;
+use plimsoll_core::internal::reads::{Present, note_strict_read};
 
 use super::error::ReadError;
 use super::shared::{Network, Shared, check_runtime};
@@ -44,18 +44,35 @@ impl Shared {
         if mode == ReadMode::Strict {
             check_runtime()?;
         }
+        let began = self.network.as_ref().map(|_| self.now());
         let admitted = match (mode, &self.network) {
             (ReadMode::Strict, Some(network)) => Box::pin(self.with_others(&**network, &read)).await?,
             (ReadMode::Strict, None) => self.read_own(self.present_here(), &read).await,
             _ => None,
         };
         match admitted {
-            Some(admitted) => Ok(admitted),
+            Some(admitted) => {
+                self.note_strict_read(began.map_or(Duration::ZERO, |began| self.now().since(began)));
+                Ok(admitted)
+            }
             None => Ok((read(mode).await?.found, Hlc::ZERO)),
         }
     }
 
-    /// The mode in which a replica here can be read without asking anybody, and what must admit that.
+    /// Counts a quorum read, with how long it has waited for its snapshot.
+    pub(super) fn note_strict_read(&self, lasted: Duration) {
+        if let Some(reader) = self
+            .own
+            .iter()
+            .filter_map(|replica| replica.calls.reader().get())
+            .find(|reader| reader.evaluated().is_some())
+        {
+            note_strict_read(reader, lasted);
+        }
+    }
+
+    /// The mode in which a replica here can be read without asking anybody, and what must admit
+    /// that.
     pub(super) fn mode_at_once(&self, mode: ReadMode) -> Option<(ReadMode, Present)> {
         match mode {
             ReadMode::Strict => check_runtime()

@@ -129,8 +129,8 @@ impl Plimsoll {
         Ok(self.walk(mode, table, Walk::new(table.name(), scan, false)).await?.rows)
     }
 
-    /// Returns the page of `scan` that follows the cursor `after`, or its first one. The range is one
-    /// of the table or of one of its indexes, and the limit is the size of a page.
+    /// Returns the page of `scan` that follows the cursor `after`, or its first one. The range is
+    /// one of the table or of one of its indexes, and the limit is the size of a page.
     ///
     /// # Errors
     ///
@@ -180,7 +180,8 @@ impl Plimsoll {
     ) -> Compiled<'a, Result<(Walked<'w>, Hlc), ReadError>> {
         Box::pin(self.shared.quickly(mode, move |mut mode| async move {
             let (mut rest, mut found, mut at) = (walk.clone(), Vec::new(), Hlc::ZERO);
-            // With groups elsewhere, every group of the table would be asked, and none could follow.
+            // With groups elsewhere, every group of the table would be asked, and none could
+            // follow.
             rest.follows = self.layout().is_none_or(Layout::is_uniform);
             while let Some(query) = rest.query() {
                 match self.read_whole(mode, &query).await {

@@ -38,8 +38,8 @@ impl Witnesses {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins an attempt, unless it is unlikely to pay. `here` testimonies are at hand, and `others`
-    /// lists the nodes elsewhere, the nearest first.
+    /// Begins an attempt, unless it is unlikely to pay. `here` testimonies are at hand, and
+    /// `others` lists the nodes elsewhere, the nearest first.
     pub(super) fn attempt(&self, here: usize, others: impl FnOnce() -> Vec<NodeId>) -> Option<Attempt<'_>> {
         let State {
             chosen,

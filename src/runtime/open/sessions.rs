@@ -416,7 +416,8 @@ impl Session {
             if let Ok(found) = &mut found {
                 found.changes.retain(|change| may_read(&self.caller, &change.key));
             }
-            // An answer that ends within a large transaction names a key. Without one, all queries run again.
+            // An answer that ends within a large transaction names a key. Without one, all queries
+            // run again.
             let found =
                 found.and_then(
                     |found| match found.upto.key.as_ref().is_none_or(|key| may_read(&self.caller, key)) {

@@ -32,7 +32,7 @@ impl<C: Caller> Driver<C> {
         match (self.callers.waiting.remove(&request), values) {
             (Some(Waiting::Read(caller, since)), values) => {
                 if let Some(since) = since {
-                    self.meters.strict_reads.note(now.monotonic.since(since));
+                    self.callers.publisher.strict_reads().note(now.monotonic.since(since));
                 }
                 let (answers, share) = (&self.callers.answers, caller.share());
                 let answer = match values.map(|values| merged(at, &query, &values, answers.room(share))) {

@@ -53,7 +53,7 @@ impl<C: Caller> Driver<C> {
             transactions: meters.transactions,
             stages: meters.traces.stages(),
             slowest: meters.traces.slowest(now.monotonic),
-            strict_reads: meters.strict_reads,
+            strict_reads: *self.callers.publisher.strict_reads(),
             syncs: meters.syncs,
             flushes: meters.flushes,
             tables: TableSizes::default(),

@@ -158,7 +158,7 @@ impl<C: Caller> Driver<C> {
             protocol::Effect::Read { request, at, query } => match self.callers.waiting.remove(&request) {
                 Some(Waiting::Read(caller, since)) => {
                     if let Some(since) = since {
-                        self.meters.strict_reads.note(now.monotonic.since(since));
+                        self.callers.publisher.strict_reads().note(now.monotonic.since(since));
                     }
                     read_at(at, query, caller)
                 }

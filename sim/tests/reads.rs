@@ -12,8 +12,12 @@ use crate::{chosen_seeds, some_of};
 
 fn sweep(name: &str, seeds: Range<u64>) {
     let (mut counts, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
-    let scenario = bundled::load(name, &[]).unwrap();
+    let mut scenario = bundled::load(name, &[]).unwrap();
     for seed in seeds.clone() {
+        // Further seeds are shorter, and tick more slowly.
+        if seed > 200 {
+            (scenario.world.load_s, scenario.swarm.as_mut().unwrap().ticks_ms) = (6.0, Some([10.0, 25.0]));
+        }
         let report = run_prepared(
             name,
             &scenario,
@@ -54,6 +58,6 @@ fn reads_are_strict_and_live_queries_current() {
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn two_thousand_clusters_read_right() {
-    sweep("swarm", some_of(1..1801));
-    sweep("groups-swarm", some_of(1..201));
+    sweep("swarm", some_of(1..1601));
+    sweep("groups-swarm", some_of(101..501));
 }

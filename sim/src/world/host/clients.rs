@@ -165,6 +165,9 @@ impl Host {
         asked: Call,
         outside: &mut Outside,
     ) {
+        if !self.is_of_cluster(outside) {
+            return;
+        }
         self.step(
             time_us,
             outside.prices.call,
@@ -202,11 +205,12 @@ impl Host {
         Some(())
     }
 
+    /// Handles ask no node of another cluster.
     fn is_of_cluster(&self, outside: &Outside) -> bool {
         self.config.genesis == outside.genesis()
     }
 
-    /// What it would testify if its clock were no help. Handles ask no node of another cluster.
+    /// What it would testify if its clock were no help.
     pub(in crate::world) fn testimony(&self, outside: &Outside) -> Option<Testimony> {
         self.is_of_cluster(outside).then_some(())?;
         testimony(&LocalReader::beside(&self.running.as_ref()?.stores.worker))

@@ -133,6 +133,12 @@ pub trait ReplicaState: Send + Sync {
         0
     }
 
+    /// Whether unflushed versions of a few keys outweigh the live data.
+    #[doc(hidden)]
+    fn is_outgrown(&self) -> bool {
+        false
+    }
+
     /// The space on the disk, if there is one and it tells.
     fn space(&self) -> Option<Space> {
         None
@@ -546,6 +552,10 @@ impl ReplicaState for DiskState {
 
     fn unflushed_memory_bytes(&self) -> u64 {
         self.executor.unflushed_memory_bytes()
+    }
+
+    fn is_outgrown(&self) -> bool {
+        self.versions().is_outgrown()
     }
 
     fn space(&self) -> Option<Space> {

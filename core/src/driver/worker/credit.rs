@@ -41,6 +41,9 @@ impl Credit {
         );
         state.apply(run, computed);
         self.used += stated.max(state.unflushed_memory_bytes().saturating_sub(before));
+        if self.bytes < u64::MAX && state.is_outgrown() {
+            self.used = self.used.max(self.bytes);
+        }
     }
 
     /// Whether to ask the driver for more now. That happens at half, so that under an ordinary load

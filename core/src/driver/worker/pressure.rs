@@ -77,12 +77,14 @@ impl<S: ReplicaState> Worker<S> {
 
     /// The report of the last measurement, if the driver needs one or the worker needs credit.
     pub(super) fn report_pressure(&mut self) -> Option<Report> {
+        // However large the budget is, memory follows the live data while a long merge runs.
+        let is_outgrown = self.flushes.under_way.is_some() && self.states().any(|(_, state)| state.is_outgrown());
         let gauge = &mut self.gauge;
         // A group that waits for another between two records of one time cannot be flushed. So if
         // no flush has begun, only further evaluation can free the memory.
         let awaits_flush = gauge.last.is_pressed && (self.flushes.under_way.is_some() || self.flushes.was_full);
         let has_backlog = self.replicas.values().any(|replica| replica.awaits_credit);
-        let wants_credit = !awaits_flush && self.credit.ask(has_backlog);
+        let wants_credit = !awaits_flush && !is_outgrown && self.credit.ask(has_backlog);
         let has_changed = std::mem::replace(&mut gauge.told, gauge.last.flags()) != gauge.told;
         let is_due = std::mem::take(&mut gauge.is_asked) || has_changed || wants_credit;
         is_due.then_some(Report::Pressure(Pressure {

@@ -211,6 +211,11 @@ impl DiskVersions {
         self.active.bytes() >= CHURN_BYTES && self.active.versions() >= 4 * self.active.keys() as u64
     }
 
+    /// Whether those versions also outweigh the live data.
+    pub(crate) fn is_outgrown(&self) -> bool {
+        self.is_churning() && self.active.bytes() >= self.reader.live_bytes().max(CHURN_BYTES * 3 / 2)
+    }
+
     /// The space on the disk, if it tells.
     pub fn space(&self) -> Option<Space> {
         self.reader

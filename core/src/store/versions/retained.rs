@@ -17,7 +17,7 @@ use crate::store::runs::Run;
 use crate::time::{Hlc, Timestamp};
 
 /// What even the smallest database may keep, if its budget allows.
-const BYTES_OF_ANY: u64 = 96 << 20;
+const BYTES_OF_ANY: u64 = 64 << 20;
 
 /// The keys of a layer that have covered versions. The newest versions of all keys are on disk.
 #[derive(Debug)]

@@ -19,6 +19,9 @@ use crate::time::{Hlc, Timestamp};
 /// What even the smallest database may keep, if its budget allows.
 const BYTES_OF_ANY: u64 = 64 << 20;
 
+/// Keeping a version saves about the same work whatever its size, so larger ones get a quarter.
+const SMALL_BYTES: u64 = 256;
+
 /// The keys of a layer that have covered versions. The newest versions of all keys are on disk.
 #[derive(Debug)]
 struct Retained {
@@ -74,7 +77,12 @@ impl RetainedLayers {
 
     /// Whether another layer can be kept beside so much live data.
     pub(super) fn has_room_for(&self, layer: &Layer, live_bytes: u64) -> bool {
-        self.bytes + layer.memory_bytes() < self.bytes_max.min(BYTES_OF_ANY.max(live_bytes))
+        let least = if layer.bytes() <= SMALL_BYTES * layer.versions() {
+            BYTES_OF_ANY
+        } else {
+            BYTES_OF_ANY / 4
+        };
+        self.bytes + layer.memory_bytes() < self.bytes_max.min(least.max(live_bytes))
     }
 
     /// Keeps the covered `versions` of a layer that was flushed at the evaluated bound `upto`. The

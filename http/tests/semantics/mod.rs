@@ -412,7 +412,11 @@ async fn the_rows_of_a_table_are_read_scanned_and_watched_with_their_types() {
         ("/v1/kv/%5B%22ann%22,8%5D?table=orders", 404, "there is nothing at"),
         ("/v1/kv/7?table=orders", 400, "not a key of type (String, i32)"),
         ("/v1/kv/7?table=nothing", 400, "is not known"),
-        ("/v1/scan?table=orders&prefix=%5B7%5D", 400, "does not begin a key"),
+        (
+            "/v1/scan?table=orders&prefix=%5B%22ann%22,0.5%5D",
+            400,
+            "does not begin a key",
+        ),
     ] {
         service.get(path).await.assert_error(status, told);
     }

@@ -1,5 +1,6 @@
 """Each alert fires for its fault, and none on a healthy cluster."""
 
+import itertools
 import json
 import re
 from pathlib import Path
@@ -107,12 +108,21 @@ def test_evaluation_that_hangs(cluster, prometheus):
 
 
 def test_flushes_that_hang(cluster, prometheus):
+    keys = itertools.count()
+
     def write():
         for _ in range(20):
-            cluster.request(0, "PUT", "/v1/kv/key", bytes(1_000_000))
+            cluster.request(0, "PUT", f"/v1/kv/{next(keys)}", bytes(1_000_000))
 
     cluster.harm(0, "stall", "plimsoll-n1-flu")
     prometheus.fires("QueueNearlyFull", between=write)
+
+
+def test_flushes_that_hang_under_a_hot_key(cluster, prometheus):
+    cluster.harm(2, "stall", "plimsoll-n3-flu")
+    for _ in range(60):
+        cluster.request(0, "PUT", "/v1/kv/key", bytes(1_000_000))
+    prometheus.fires("EvaluationBehind", between=lambda: cluster.request(0, "PUT", "/v1/kv/key"))
 
 
 def follow(cluster, prometheus, spawn):

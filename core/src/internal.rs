@@ -19,6 +19,7 @@ use crate::time::Timestamp;
 use crate::transaction::{ThunkId, Transaction};
 
 pub mod builds;
+pub mod groups;
 pub mod healing;
 pub mod reads;
 

@@ -299,6 +299,8 @@ pub enum Abort {
     Void {
         /// That index.
         index: Option<String>,
+        /// The key that the record needed and had not claimed, in a database with groups.
+        unclaimed: Option<Key>,
     },
 }
 

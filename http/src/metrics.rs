@@ -338,6 +338,7 @@ type Gauges = Family<Labels, Gauge<f64, AtomicU64>>;
 
 fn register_builds(registry: &mut Registry, builds: &BTreeMap<NodeId, BuildStatus>) {
     let (is_active, evaluators) = (Gauges::default(), Gauges::default());
+    let misses = Family::<Labels, Counter>::default();
     for (node, build) in builds {
         let labels = vec![("node", node.to_string())];
         let ids = [
@@ -348,7 +349,17 @@ fn register_builds(registry: &mut Registry, builds: &BTreeMap<NodeId, BuildStatu
             .get_or_create(&[&labels[..], &ids].concat())
             .set((build.active.as_ref() == Some(&build.own)).into());
         evaluators.get_or_create(&labels).set(build.evaluators as f64);
+        for (thunk, count) in &build.misses {
+            misses
+                .get_or_create(&[&labels[..], &[("thunk", thunk.clone())]].concat())
+                .inc_by(*count);
+        }
     }
+    registry.register(
+        "claim_misses",
+        "Records that needed wider claims, and were issued again",
+        misses,
+    );
     registry.register(
         "build_active",
         "1 if the node runs the active build; the labels name both",

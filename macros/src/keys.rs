@@ -11,6 +11,7 @@ pub(crate) struct Declared {
     pub(crate) version: Option<LitInt>,
     /// The keys and ranges that the thunk may touch, in the order in which they are written.
     pub(crate) touched: Vec<Touched>,
+    pub(crate) partitions: Vec<What>,
 }
 
 /// A key or a range, or several of them.
@@ -45,10 +46,13 @@ impl Parse for Declared {
                 "reads" => declared.touched.extend(touched(input, How::Reads)?),
                 "writes" => declared.touched.extend(touched(input, How::Writes)?),
                 "scans" => declared.touched.extend(touched(input, How::Scans)?),
+                "partitions" => declared
+                    .partitions
+                    .extend(touched(input, How::Writes)?.map(|one| one.what)),
                 other => {
                     let message = format!(
                         "unknown thunk option `{other}`; expected `name = \"..\"`, `version = 1`, `reads(..)`, \
-                         `writes(..)` or `scans(..)`"
+                         `writes(..)`, `scans(..)` or `partitions(..)`"
                     );
                     return Err(Error::new(word.span(), message));
                 }

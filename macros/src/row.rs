@@ -18,11 +18,13 @@ struct Place {
     /// The calls that name the version and the earlier types of the row, in their order.
     older: Vec<TokenStream>,
     indexes: Vec<Index>,
+    partition: Option<Ident>,
 }
 
 impl Parse for Place {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
         let (mut table, mut key, mut older, mut indexes) = (None, None, Vec::new(), Vec::new());
+        let mut partition = None;
         while !input.is_empty() {
             let word: Ident = input.parse()?;
             if word != "index" && word != "unique" {
@@ -37,6 +39,7 @@ impl Parse for Place {
                     key = Some((fields.into_iter().collect(), true));
                 }
                 "key" => key = Some((vec![input.parse()?], false)),
+                "partition" => partition = Some(input.parse()?),
                 "index" | "unique" => indexes.push(Index::of_kind(word, input)?),
                 "version" => older.push(input.parse().map(|version: LitInt| quote!(.version(#version)))?),
                 "evolved_from" => older.push(input.parse().map(|old: Type| quote!(.evolved_from::<#old>()))?),
@@ -49,7 +52,7 @@ impl Parse for Place {
                 }
                 other => {
                     let message = format!(
-                        "unknown row option `{other}`; expected `table = \"..\"`, `key = ..`, `index(..)`, \
+                        "unknown row option `{other}`; expected `table = \"..\"`, `key = ..`, `partition = ..`, `index(..)`, \
                          `unique(..)`, `evolved_from = ..`, `version = N` or `evolved_from_version = (Old, N)`"
                     );
                     return Err(Error::new(word.span(), message));
@@ -67,6 +70,7 @@ impl Parse for Place {
             is_tuple,
             older,
             indexes,
+            partition,
         })
     }
 }
@@ -86,6 +90,7 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
         is_tuple,
         older,
         indexes,
+        partition,
     } = attribute.parse_args()?;
     let Data::Struct(data) = &input.data else {
         return Err(Error::new(
@@ -97,6 +102,15 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
         .iter()
         .map(|key| type_of(&input, data, key))
         .collect::<syn::Result<Vec<_>>>()?;
+    if let Some(field) = partition.as_ref().filter(|field| key.first() != Some(*field)) {
+        return Err(Error::new(
+            field.span(),
+            "a table is partitioned by the first field of its key",
+        ));
+    }
+    let partition = partition
+        .and(types.first())
+        .map(|first| quote!(.partitioned_by::<#first>()));
     let (kind, value) = match is_tuple {
         true => (
             quote!((#(#types,)*)),
@@ -122,7 +136,7 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
             type Key = #kind;
 
             const TABLE: ::plimsoll::table::Table<Self::Key, Self> = ::plimsoll::table::Table::new(#table)
-                #(#older)*
+                #partition #(#older)*
                 #with_rule;
 
             fn key(&self) -> <Self::Key as ::plimsoll::table::TableKey>::Borrowed<'_> {

@@ -18,7 +18,9 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
 /// The same for `#[query]`.
 pub(crate) fn expand_query(attribute: TokenStream, item: TokenStream) -> syn::Result<TokenStream> {
     match syn::parse2::<Declared>(attribute.clone()) {
-        Ok(declared) if declared.version.is_none() && declared.touched.is_empty() => expand_as(true, declared, item),
+        Ok(declared) if declared.version.is_none() && declared.touched.is_empty() && declared.partitions.is_empty() => {
+            expand_as(true, declared, item)
+        }
         _ => Err(Error::new(
             attribute.span(),
             "the only option of a query is `name = \"..\"`",
@@ -28,7 +30,12 @@ pub(crate) fn expand_query(attribute: TokenStream, item: TokenStream) -> syn::Re
 
 fn expand_as(
     is_query: bool,
-    Declared { name, version, touched }: Declared,
+    Declared {
+        name,
+        version,
+        touched,
+        partitions,
+    }: Declared,
     item: TokenStream,
 ) -> syn::Result<TokenStream> {
     let function: ItemFn = syn::parse2(item)?;
@@ -51,7 +58,8 @@ fn expand_as(
     let taken = sig.inputs.iter().skip(1);
     let handed = arguments.iter().map(Argument::handed);
     let (parameters, values): (Vec<_>, Vec<_>) = arguments.iter().map(Argument::made).unzip();
-    let finds_keys = touched.is_empty();
+    let finds_keys = touched.is_empty() || !partitions.is_empty();
+    let partitions = (!partitions.is_empty()).then(|| named_partitions(&partitions, &bindings));
     let footprint: Vec<_> = touched.iter().map(declaration).collect();
     let all_inputs = &sig.inputs;
     let hash = crate::hash::of_source(quote!(#(#footprint)* (#all_inputs) #returned #block));
@@ -77,6 +85,8 @@ fn expand_as(
                 #(#bindings)*
                 ::plimsoll::transaction::Footprint::new() #(#footprint)*
             }
+
+            #partitions
         }
     });
     let made = format!("The {word} [`{kind}`] with these arguments.");
@@ -162,6 +172,23 @@ fn output_of(signature: &Signature) -> syn::Result<&Type> {
     match within.args.first() {
         Some(GenericArgument::Type(output)) => Ok(output),
         _ => Err(wrong(returned.span())),
+    }
+}
+
+fn named_partitions(partitions: &[What], bindings: &[TokenStream]) -> TokenStream {
+    let named = Ident::new("named", Span::mixed_site());
+    let additions = partitions.iter().map(|what| match what {
+        What::One(tenant) => quote!(#named = #named.with(&(#tenant).to_owned());),
+        What::All(tenants) => quote!(for tenant in #tenants { #named = #named.with(&tenant.to_owned()); }),
+    });
+    quote! {
+        #[allow(unused_variables, clippy::all)]
+        fn named_partitions(&self) -> ::plimsoll::thunk::Partitions {
+            #(#bindings)*
+            let mut #named = ::plimsoll::thunk::Partitions::default();
+            #(#additions)*
+            #named
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use plimsoll::protocol::message::{HostMessage, Message};
 use plimsoll_workload::trial::{Probes, Thread};
 use serde::{Deserialize, Serialize};
 
@@ -73,11 +74,15 @@ impl Effort {
         }
     }
 
-    /// One frame of this size.
-    pub(crate) fn frame(bytes: usize) -> Self {
+    /// One frame of this size. Each group that has messages in it takes a step of its own.
+    pub(crate) fn frame(bytes: usize, messages: &[Message]) -> Self {
+        let groups = messages
+            .iter()
+            .filter(|message| matches!(message, Message::Host(HostMessage::Group(_))));
         Self {
             bytes: bytes as u64,
-            ..Self::step(0)
+            steps: 1 + groups.count() as u64,
+            ..Self::default()
         }
     }
 

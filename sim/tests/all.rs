@@ -20,6 +20,7 @@ mod moves;
 mod open;
 mod outages;
 mod pages;
+mod partitions;
 mod planted;
 mod reads;
 mod tables;

@@ -228,7 +228,19 @@ async fn groups_with_different_code_are_stopped_until_an_administrator_resumes_t
     let first = node(&cluster, 1).thunk::<Mark<1>>().open().await.unwrap();
     let second = node(&cluster, 2).thunk::<Mark<2>>().open().await.unwrap();
     let client = client(&cluster, 1).await;
-    client.submit(&Mark::<1>).await.unwrap();
+    // Only a record without the wrapper is still run by both groups.
+    let earlier = Plimsoll::remote(cluster.credentials(None))
+        .node(1, cluster.address(1))
+        .deadline(PATIENCE)
+        .registry(plimsoll::thunk::Registry::with_builtins().without_wrapper());
+    earlier
+        .thunk::<Mark<1>>()
+        .open()
+        .await
+        .unwrap()
+        .submit(&Mark::<1>)
+        .await
+        .unwrap();
     let has_dump = |node: u32| {
         let files = std::fs::read_dir(cluster.folder.join(format!("node-{node}")))
             .unwrap()

@@ -187,7 +187,9 @@ async fn a_transaction_aborts_if_one_group_would_have_to_give_too_much() {
         database.submit(&fill([10, 20, 21, 22])).await.unwrap().output,
         3 * VALUE_BYTES_MAX
     );
-    let wide = database.submit(&fill([20, 21, 22, 23, 30])).await;
+    // The group with the most keys runs the thunk, and gives none of them.
+    database.submit(&fill([11, 20, 21, 22, 23])).await.unwrap();
+    let wide = database.submit(&fill([20, 21, 22, 23, 30, 31, 32, 33, 34])).await;
     assert!(matches!(
         wide,
         Err(SubmitError::Aborted {

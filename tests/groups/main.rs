@@ -6,6 +6,7 @@
     reason = "these are tests, and helpers of tests: a failed expectation is to stop them"
 )]
 
+mod claims;
 mod cluster;
 mod database;
 mod discovery;

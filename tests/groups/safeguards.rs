@@ -117,7 +117,7 @@ async fn a_transfer_that_the_survivor_of_a_group_has_missed_is_completed_from_it
     assert_eq!((rebuilt.groups_without_majority, rebuilt.torn), (vec![2], vec![torn]));
     let nodes = open(&cluster, 1..=6).await;
     nodes[5].submit(&pay(10, 20, 16)).await.unwrap();
-    assert_eq!(balances(&nodes[0]).await, [(10, -27), (20, 19), (21, 8)]);
+    assert_eq!(balances(&nodes[0]).await, [(10, -27), (20, 19), (21, 12)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

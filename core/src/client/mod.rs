@@ -115,9 +115,8 @@ pub fn admit(
 
 /// What to submit for a thunk without stages, if one record in the [wrapper](Wrapped) can carry it.
 ///
-/// Returns `None` if the registry lacks the wrapper, if the keys must be
-/// [discovered](staged::start_alone), or if the wrapper would change nothing: built-in thunks
-/// neither scan nor give typed reasons, and need it only for the rows of tables.
+/// Returns `None` if the registry lacks the wrapper, or if the wrapper would change nothing:
+/// built-in thunks neither scan nor give typed reasons, and need it only for the rows of tables.
 ///
 /// # Errors
 ///
@@ -130,8 +129,7 @@ pub fn admit_wrapped(
 ) -> Result<Option<Transaction>, NotSubmitted> {
     match registry.finds_keys(thunk) {
         false => wrap(registry, id, (thunk, arguments), Keys::Declared),
-        true if registry.opens() => wrap(registry, id, (thunk, arguments), Keys::Open),
-        true => Ok(None),
+        true => wrap(registry, id, (thunk, arguments), Keys::Open),
     }
 }
 

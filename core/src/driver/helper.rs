@@ -98,7 +98,8 @@ pub(super) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
         recalled.or_else(|| {
             is_own.then(announce)?;
             let effects = task.registry.evaluate(transaction, at, view).ok()?;
-            (is_sound() && task.is_current()).then(|| journal.note(at, transaction, &effects))?;
+            (!view.is_abandoned() && is_sound() && task.is_current())
+                .then(|| journal.note(at, transaction, &effects))?;
             Some(effects)
         })
     };

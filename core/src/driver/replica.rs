@@ -8,6 +8,7 @@ mod answers;
 mod builds;
 mod callers;
 mod calls;
+mod claiming;
 mod durability;
 mod following;
 mod gathering;
@@ -58,7 +59,7 @@ use crate::store::versions::Flush;
 use crate::thunk::{Level, Registry};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::ThunkId;
-use callers::{Callers, Waiting, refuse};
+use callers::{Asker, Callers, Waiting, refuse};
 
 /// An input of a driver.
 #[derive(Debug)]
@@ -150,6 +151,7 @@ pub struct Driver<C> {
     voids: voiding::Voids,
     healing: healing::Healing,
     jobs: jobs::Jobs,
+    claiming: claiming::Claiming,
     meters: Meters,
 }
 
@@ -211,6 +213,7 @@ impl<C: Caller> Driver<C> {
             voids: Default::default(),
             healing: Default::default(),
             jobs: Default::default(),
+            claiming: Default::default(),
             meters: Meters::default(),
         }
     }
@@ -289,7 +292,9 @@ impl<C: Caller> Driver<C> {
         ];
         self.callers
             .waiting
-            .len()
+            .values()
+            .filter(|one| !matches!(one, Waiting::Trial(Asker::Claims(_), ..)))
+            .count()
             .saturating_sub(self.jobs.open + own.map(usize::from).iter().sum::<usize>())
     }
 
@@ -335,11 +340,13 @@ impl<C: Caller> Driver<C> {
         let relay = &mut self.callers.relay;
         relay.look((&self.host, &self.node), now.monotonic, &mut self.inputs, effects);
         self.tend_jobs(now, effects);
+        self.tend_claims(now, effects);
         while !self.inputs.is_empty() {
             for input in std::mem::take(&mut self.inputs) {
                 self.step_host(observer, now, input, effects);
             }
             self.tend_jobs(now, effects);
+            self.tend_claims(now, effects);
         }
         effects.extend(self.limits.backpressure.grant(&self.callers.gate, now.monotonic));
         self.look_for_disputes(effects);
@@ -409,6 +416,7 @@ impl<C: Caller> Driver<C> {
 
                 self.code.load(&registry, self.node.evaluated(), now.monotonic);
                 self.code.registry = registry;
+                self.check_partitions();
                 return Some(self.declaration());
             }
             // Only one of two builds evaluates.

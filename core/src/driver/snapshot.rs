@@ -10,6 +10,7 @@ use super::call::Page;
 use super::shared::Shared;
 use super::sync::RwLockReadGuard;
 use crate::executor::{DryRun, Pager, Schedule, SnapshotError, merged};
+use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange};
 use crate::query::{Query, Scan};
 use crate::replica::ReplicaState;
@@ -191,6 +192,10 @@ pub(super) fn read_by_dry_run(transaction: &Transaction, registry: &Registry) ->
 impl<S: ReplicaState> View for Snapshot<'_, S> {
     fn is_abandoned(&self) -> bool {
         self.failure.get().is_some() && self.heeds_fence.get()
+    }
+
+    fn owner(&self, key: &Key) -> Option<GroupId> {
+        self.shared.layout().map(|layout| layout.map().owner(key))
     }
 
     fn has_groups(&self) -> bool {

@@ -1,4 +1,4 @@
-//! A dry run at a front that does not hold all groups, or for a job.
+//! A dry run at a front that does not hold all groups, or for the claims of a transaction.
 //!
 //! The thunk runs over the front's own groups and what was fetched so far. The front then fetches
 //! what it has missed, at the same snapshot, and runs it again. Only a run that misses nothing
@@ -22,7 +22,7 @@ use crate::replica::ReplicaState;
 use crate::thunk::marks::copy_of;
 use crate::thunk::{Portion, Registry, View};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Transaction, Versioned};
+use crate::transaction::{Footprint, Transaction, Versioned};
 
 /// So many runs stop at their first miss. Later ones go on as if nothing were there, which finds
 /// independent keys together, but may make a thunk panic that counts on a row.
@@ -41,11 +41,14 @@ const MISSES_MAX: usize = CONTRIBUTION_BYTES_MAX / (2 * KEY_BYTES_MAX + ENTRY_BY
 #[derive(Debug)]
 pub struct Trial {
     pub(super) at: Hlc,
+    /// The time that the thunk sees, if the trial only has to tell what it touches. It then reads
+    /// each group at that group's own bound, which is at least `at`, and so waits for nothing.
+    pub(super) advises_at: Option<Hlc>,
     transaction: Transaction,
     /// The group whose copy of the catalog is read.
     near: GroupId,
-    /// The groups that are read in this process, with their epochs.
-    here: BTreeMap<GroupId, Epoch>,
+    /// The groups that are read in this process, with their epochs and bounds.
+    here: BTreeMap<GroupId, (Epoch, Hlc)>,
     rows: BTreeMap<Key, Versioned>,
     /// The keys and the ranges of which every row is here.
     keys: BTreeSet<Key>,
@@ -62,7 +65,7 @@ impl Trial {
     pub(super) fn new(
         (at, transaction): (Hlc, Transaction),
         near: GroupId,
-        here: BTreeMap<GroupId, Epoch>,
+        here: BTreeMap<GroupId, (Epoch, Hlc)>,
         map: &GroupMap,
     ) -> Box<Self> {
         let declared = transaction.footprint.reads.iter().chain(&transaction.footprint.writes);
@@ -71,6 +74,7 @@ impl Trial {
             missed: RefCell::new(Query::keys(elsewhere.take(MISSES_MAX).cloned())),
             here,
             at,
+            advises_at: None,
             transaction,
             near,
             rows: BTreeMap::new(),
@@ -84,11 +88,16 @@ impl Trial {
 
     /// Notes which groups can be read in this process after a run. Its result is dropped if a
     /// replica was quarantined meanwhile, or may have been replaced by one that is still empty.
-    pub(super) fn set_here(&mut self, here: BTreeMap<GroupId, Epoch>) {
-        if self.here.iter().any(|(group, epoch)| here.get(group) != Some(epoch)) {
-            self.result = None;
+    pub(super) fn set_here(&mut self, here: BTreeMap<GroupId, (Epoch, Hlc)>) {
+        let is_same =
+            |(group, (epoch, _)): (&GroupId, &(Epoch, Hlc))| here.get(group).is_some_and(|(now, _)| now == epoch);
+        if !self.here.iter().all(is_same) {
+            (self.result, self.here) = (None, here);
+        } else {
+            // At a newer bound, each run could miss other keys.
+            here.into_iter()
+                .for_each(|(group, found)| _ = self.here.entry(group).or_insert(found));
         }
-        self.here = here;
     }
 
     /// Removes and returns what must be fetched before the next run.
@@ -130,11 +139,24 @@ impl Trial {
     /// Runs the thunk.
     pub(super) fn run<S: ReplicaState>(&mut self, registry: &Registry, shared: &Shared<S>) {
         let (trial, map) = (&*self, shared.layout().expect("only groups have trials").map());
-        let tried = registry.try_out(
+        let run = Run {
+            trial,
+            shared,
+            map,
+            read: RefCell::default(),
+        };
+        let mut tried = registry.try_out(
             &self.transaction,
-            Timestamp::last_at(self.at),
-            &Run { trial, shared, map },
+            Timestamp::last_at(self.advises_at.unwrap_or(self.at)),
+            &run,
         );
+        if let (Ok((effects, found)), Some(_)) = (&mut tried, self.advises_at) {
+            *found = run
+                .read
+                .take()
+                .in_order()
+                .write_all(std::mem::take(&mut effects.writes).into_keys());
+        }
         self.result = (self.missed.borrow().parts() == 0).then(|| tried.map(DryRun::from).ok());
         self.runs += 1;
     }
@@ -198,13 +220,14 @@ struct Run<'a, S> {
     trial: &'a Trial,
     shared: &'a Shared<S>,
     map: &'a GroupMap,
+    read: RefCell<Footprint>,
 }
 
 impl<S: ReplicaState> Run<'_, S> {
     /// Reads a group in this process. If that fails the rows are fetched, which finds the cause.
     fn read_here<T>(&self, group: GroupId, read: impl FnOnce(&Snapshot<'_, S>) -> T) -> Option<T> {
-        let state = self.trial.here.get(&group).and_then(|_| self.shared.group(group))?;
-        let snapshot = Snapshot::applied(&state, self.trial.at);
+        let ((_, bound), state) = self.trial.here.get(&group).zip(self.shared.group(group))?;
+        let snapshot = Snapshot::applied(&state, self.trial.advises_at.map_or(self.trial.at, |_| *bound));
         snapshot.checked(read(&snapshot)).ok()
     }
 
@@ -222,11 +245,19 @@ impl<S: ReplicaState> Run<'_, S> {
 
 impl<S: ReplicaState> View for Run<'_, S> {
     fn get(&self, key: &Key) -> Option<Versioned> {
+        if self.map.is_shared(key) {
+            return self.get(&copy_of(self.trial.near, key));
+        }
+        self.read
+            .borrow_mut()
+            .reads
+            .extend((!key.is_system()).then(|| key.clone()));
         let found = self.read_here(self.map.owner(key), |own| own.get(key).filter(|_| is_readable(key)));
         found.unwrap_or_else(|| self.trial.get(key))
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.read.borrow_mut().ranges.push(range.of_users());
         let found = self.scan_here(range, portion, direction);
         found.unwrap_or_else(|| self.trial.scan(range, portion, direction))
     }
@@ -237,6 +268,10 @@ impl<S: ReplicaState> View for Run<'_, S> {
 
     fn catalog(&self, key: &Key) -> Option<Value> {
         self.get(&copy_of(self.trial.near, key)).map(|found| found.value)
+    }
+
+    fn owner(&self, key: &Key) -> Option<GroupId> {
+        Some(self.map.owner(key))
     }
 
     fn has_groups(&self) -> bool {

@@ -11,6 +11,7 @@ use super::outcomes::Outcomes;
 use crate::limits::{KEY_BYTES_MAX, OUTPUT_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::store::versions::{DiskVersions, Standing};
 use crate::store::{MemoryVersions, StoreError, Versions};
+use crate::thunk::marks::original_of;
 use crate::time::Hlc;
 use crate::transaction::Outcome;
 
@@ -257,7 +258,9 @@ fn check_entry(entry: &Entry, heading: &Heading) -> Result<(), &'static str> {
     match entry {
         Entry::Version { at, .. } if *at > heading.last => Err("a version lies above the last record"),
         Entry::Outcome { ended, .. } if ended.effective > heading.last => Err("an outcome lies above the last record"),
-        Entry::Version { key, .. } if key.as_bytes().len() > KEY_BYTES_MAX => Err("a key is too long"),
+        Entry::Version { key, .. } if original_of(key).as_ref().unwrap_or(key).as_bytes().len() > KEY_BYTES_MAX => {
+            Err("a key is too long")
+        }
         Entry::Version { value: Some(value), .. } if value.as_bytes().len() > VALUE_BYTES_MAX => {
             Err("a value is too large")
         }

@@ -8,19 +8,23 @@
 //! The worker does that in timestamp order as always: outcomes, digests and versions know nothing
 //! of the schedule. Threads are the caller's part. Tests: `tests/pipeline.rs`.
 
+mod writers;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::resolve::target_of;
 use super::steps::Computed;
-use crate::id::TransactionId;
+use crate::groups::Layout;
+use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::query::{Query, Scan};
 use crate::store::Portion;
 use crate::thunk::{Resolve, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, Record, Transaction, Versioned};
+use writers::{Writers, within};
 
 /// The record that has its turn and those behind it, as far as they were added.
 #[derive(Debug, Default)]
@@ -29,17 +33,14 @@ pub struct Schedule {
     slots: VecDeque<Slot>,
     /// The records that can be evaluated now.
     ready: BTreeSet<Timestamp>,
-    /// For each key, the last record that may write it, if that record is not evaluated. Earlier
-    /// writers of the key come before it, because a record may read the keys that it writes.
-    writers: BTreeMap<Key, Timestamp>,
+    writers: Writers,
     /// For each id, the last record that concerns it, if that record is not applied.
     namesakes: BTreeMap<TransactionId, Timestamp>,
     /// For each key, the records that have written it and are not applied, ascending.
     written: BTreeMap<Key, Vec<Timestamp>>,
     /// Bytes of the writes of these records.
     bytes: usize,
-    /// The last open record, if it is not evaluated, and the last order, if it is not applied.
-    open: Option<Timestamp>,
+    /// The last order, if it is not applied.
     order: Option<Timestamp>,
 }
 
@@ -61,6 +62,7 @@ pub(crate) enum Role {
 struct Slot {
     at: Timestamp,
     record: Arc<Record>,
+    is_open: bool,
     /// For how many earlier records it still waits.
     waits_for: usize,
     /// The records that wait for its evaluation.
@@ -125,34 +127,29 @@ impl Schedule {
         self.add_as(at, record, Role::Declared);
     }
 
+    /// Makes this the schedule of one group among several.
+    pub(super) fn seat(&mut self, group: GroupId, layout: &Arc<Layout>) {
+        self.writers.seat.get_or_insert_with(|| (group, Arc::clone(layout)));
+    }
+
     pub(crate) fn add_as(&mut self, at: Timestamp, record: Arc<Record>, role: Role) {
         assert!(self.last().is_none_or(|last| last < at), "{at} is added out of order");
         let transaction = &record.transaction;
         let none = Footprint::new();
-        let Footprint { reads, ranges, writes } = if role == Role::Keyless {
+        let footprint = if role == Role::Keyless {
             &none
         } else {
             &transaction.footprint
         };
-        let of_keys = reads.iter().chain(writes).filter_map(|key| self.writers.get(key));
-        let of_ranges = ranges.iter().flat_map(|range| within(&self.writers, range));
-        let mut writers: BTreeSet<Timestamp> = of_keys.chain(of_ranges.map(|(_, writer)| writer)).copied().collect();
+        let is_open = role == Role::Open;
+        let writers = self.writers.add(at, footprint, is_open);
         let namesakes: BTreeSet<Timestamp> = names(transaction)
             .filter_map(|id| self.namesakes.insert(id, at))
             .filter(|before| *before != at)
             .chain(self.order)
             .collect();
-        writers.extend(self.open.filter(|_| role != Role::Keyless));
-        match role {
-            Role::Open => {
-                writers.extend(std::mem::take(&mut self.writers).into_values());
-                self.open = Some(at);
-            }
-            Role::Order => self.order = Some(at),
-            Role::Declared | Role::Keyless => {}
-        }
-        for key in writes {
-            self.writers.insert(key.clone(), at);
+        if role == Role::Order {
+            self.order = Some(at);
         }
         for writer in &writers {
             self.slot(*writer).expect("it is not evaluated").readers.push(at);
@@ -167,6 +164,7 @@ impl Schedule {
         self.slots.push_back(Slot {
             at,
             record,
+            is_open,
             waits_for,
             readers: Vec::new(),
             followers: Vec::new(),
@@ -201,12 +199,15 @@ impl Schedule {
         let at = computed.settlement().record;
         self.bytes += computed.bytes();
         for key in computed.writes().keys() {
-            self.written.entry(key.clone()).or_default().push(at);
+            // Blind writes may come in any order.
+            let writers = self.written.entry(key.clone()).or_default();
+            writers.insert(writers.partition_point(|writer| *writer < at), at);
         }
         let slot = self.slot(at).expect("it is not taken in before it was evaluated");
         slot.stage = Stage::Evaluated(Box::new(computed));
         let (record, readers) = (Arc::clone(&slot.record), std::mem::take(&mut slot.readers));
-        self.forget_writer(at, &record);
+        let is_open = slot.is_open;
+        self.writers.remove(at, &record.transaction.footprint, is_open);
         self.release(readers);
     }
 
@@ -249,6 +250,7 @@ impl Schedule {
         let Slot {
             at: passed,
             record,
+            is_open,
             readers,
             followers,
             stage,
@@ -261,7 +263,7 @@ impl Schedule {
             }
         } else {
             // The worker has evaluated it in its turn.
-            self.forget_writer(passed, &record);
+            self.writers.remove(passed, &record.transaction.footprint, is_open);
         }
         self.order.take_if(|order| *order == passed);
         for id in names(&record.transaction) {
@@ -299,11 +301,9 @@ impl Schedule {
 
     /// Whether every record that may write what `query` asks for is evaluated.
     pub fn is_settled(&self, query: &Query) -> bool {
-        let is_written = |key| self.writers.contains_key(key);
-        let is_any_written = |scan: &Scan| within(&self.writers, &scan.range).next().is_some();
-        self.open.or(self.order).is_none()
-            && !query.keys.iter().any(is_written)
-            && !query.ranges.iter().any(is_any_written)
+        let is_written = |key| self.writers.of_key(key).next().is_some();
+        let is_any_written = |scan: &Scan| self.writers.of_range(&scan.range).next().is_some();
+        self.order.is_none() && !query.keys.iter().any(is_written) && !query.ranges.iter().any(is_any_written)
     }
 
     /// Each of these waits for one record less.
@@ -313,15 +313,6 @@ impl Schedule {
             slot.waits_for -= 1;
             if slot.waits_for == 0 {
                 self.ready.insert(at);
-            }
-        }
-    }
-
-    fn forget_writer(&mut self, at: Timestamp, record: &Record) {
-        self.open.take_if(|open| *open == at);
-        for key in &record.transaction.footprint.writes {
-            if self.writers.get(key) == Some(&at) {
-                self.writers.remove(key);
             }
         }
     }
@@ -381,14 +372,6 @@ pub fn merged<E>(
             _ => return Ok(portion.of(found.into_iter())),
         }
     }
-}
-
-/// The entries of a map in a range.
-fn within<'a, T>(map: &'a BTreeMap<Key, T>, range: &KeyRange) -> impl Iterator<Item = (&'a Key, &'a T)> {
-    use std::ops::Bound;
-    let end = range.end().map_or(Bound::Unbounded, |end| Bound::Excluded(end.clone()));
-    let bounds = (!range.is_empty()).then(|| (Bound::Included(range.start().clone()), end));
-    bounds.into_iter().flat_map(|bounds| map.range(bounds))
 }
 
 /// The ids whose outcomes a transaction reads or decides.

@@ -467,7 +467,7 @@ impl<V: Versions> SerialExecutor<V> {
                 });
             }
         };
-        if self.versions.failure().is_none() {
+        if self.versions.failure().is_none() && !view.is_abandoned() {
             journal.note(at, transaction, &effects);
         }
         Ok(effects)

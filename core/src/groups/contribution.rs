@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
+use super::note::Note;
 use crate::codec;
 use crate::encoding::{Decode, Encode};
-use crate::key::{Direction, Key, KeyRange};
-use crate::limits::ENTRY_BYTES;
+use crate::key::{Direction, Key, KeyRange, Value};
+use crate::limits::{APPEND_BYTES_MAX, CONTRIBUTION_BYTES_MAX, ENTRY_BYTES};
 use crate::thunk::{Portion, View};
 use crate::time::Hlc;
-use crate::transaction::{Ended, Versioned};
+use crate::transaction::{Ended, Footprint, Versioned};
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// What a group that holds a record knows just below it. It depends on the group's earlier records
 /// alone, so every replica of the group makes the same one (I-25).
@@ -37,6 +42,17 @@ pub enum Given {
 }
 
 impl Contribution {
+    pub(crate) fn noted(values: Values, note: Note) -> Self {
+        Self::Values(Values(values.0, Some(Box::new(note))))
+    }
+
+    pub(crate) fn note(&self) -> Option<&Note> {
+        match self {
+            Self::Values(values) => values.1.as_deref(),
+            _ => None,
+        }
+    }
+
     /// About how many bytes it takes in memory and in a frame.
     pub(crate) fn weight(&self) -> usize {
         match self {
@@ -47,6 +63,68 @@ impl Contribution {
 }
 
 impl Given {
+    pub(crate) fn contribution(&self) -> Option<&Contribution> {
+        match self {
+            Self::Present(contribution) => Some(contribution),
+            Self::Absent | Self::Forgotten => None,
+        }
+    }
+
+    pub(crate) fn note(&self) -> Option<&Note> {
+        self.contribution()?.note()
+    }
+
+    /// A hash of the versions that it has of the keys that `footprint` names.
+    pub(crate) fn hash_of(&self, footprint: &Footprint) -> u64 {
+        let Some(Contribution::Values(values)) = self.contribution() else {
+            return 0;
+        };
+        let named = values
+            .0
+            .iter()
+            .filter(|(key, _)| footprint.may_write(key) || footprint.reads.binary_search(key).is_ok());
+        named.fold(0, |hash, (_, found)| {
+            xxh3_64_with_seed(found.value.as_bytes(), hash ^ found.timestamp.hlc.bits())
+        })
+    }
+
+    /// Whether it takes the place of what the same group has given before. They may come in any
+    /// order.
+    pub(crate) fn replaces(&self, known: &Self) -> bool {
+        match (known.note(), self.note()) {
+            (Some(Note::Ran(_)), _) => false,
+            (Some(known), Some(note)) => !known.includes(note),
+            (Some(Note::Asks(_)), None) => true,
+            (_, note) => {
+                matches!(known.contribution(), Some(Contribution::Values(_)))
+                    && (note.is_some() || *self == Self::Absent)
+            }
+        }
+    }
+
+    /// Itself, or pieces that each fit into a frame. A thunk may write more than it may fetch.
+    pub(crate) fn in_pieces(self) -> Vec<Self> {
+        if self.note().is_none() || self.weight() <= CONTRIBUTION_BYTES_MAX {
+            return vec![self];
+        }
+        let mut whole = Vec::new();
+        codec::encode_plain(&self, &mut whole);
+        let (hash, count) = (xxh3_64(&whole), whole.len().div_ceil(APPEND_BYTES_MAX));
+        let pieces = whole
+            .chunks(APPEND_BYTES_MAX)
+            .map(Value::new)
+            .enumerate()
+            .map(|(index, bytes)| Note::Piece {
+                hash,
+                index,
+                count,
+                bytes,
+            });
+        pieces
+            .map(|piece| Self::Present(Arc::new(Contribution::noted(Values::default(), piece))))
+            .collect()
+    }
+
     /// About how many bytes it takes in memory and in a frame.
     pub(crate) fn weight(&self) -> usize {
         match self {
@@ -66,15 +144,42 @@ pub enum Unread {
 }
 
 /// Some entries of one snapshot, ascending by key.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
-pub struct Values(Vec<(Key, Versioned)>);
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Values(Vec<(Key, Versioned)>, Option<Box<Note>>);
+
+/// Stands in place of the number of entries if a note comes first, which 0.2.0 has none of.
+const NOTED: usize = u32::MAX as usize;
+
+impl Encode for Values {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.1.iter().try_for_each(|note| (NOTED, note).encode(encoder))?;
+        self.0.encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for Values {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let (note, count) = match usize::decode(decoder)? {
+            NOTED => (Some(Box::decode(decoder)?), usize::decode(decoder)?),
+            count => (None, count),
+        };
+        decoder.claim_container_read::<(Key, Versioned)>(count)?;
+        let entry = |_| {
+            decoder.unclaim_bytes_read(size_of::<(Key, Versioned)>());
+            Decode::decode(decoder)
+        };
+        Ok(Self((0..count).map(entry).collect::<Result<_, _>>()?, note))
+    }
+}
+
+bincode::impl_borrow_decode!(Values);
 
 impl Values {
     /// These entries, which may come in any order and more than once.
     pub fn new(mut entries: Vec<(Key, Versioned)>) -> Self {
         entries.sort_by(|(one, _), (other, _)| one.cmp(other));
         entries.dedup_by(|(one, _), (other, _)| one == other);
-        Self(entries)
+        Self(entries, None)
     }
 
     /// The entries.
@@ -96,7 +201,7 @@ impl Values {
 
     /// About how many bytes the entries take in memory and in a frame.
     pub(crate) fn weight(&self) -> usize {
-        self.0.iter().map(Self::weight_of).sum()
+        self.0.iter().map(Self::weight_of).sum::<usize>() + self.1.as_ref().map_or(0, codec::encoded_len)
     }
 
     /// The same for one entry.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
-use super::rule::{BUCKETS, Leading, Rule, Target};
+use super::rule::{BUCKETS, Leading, Rule, Target, Widths};
 use super::set::GroupSet;
 use crate::codec;
 use crate::id::GroupId;
@@ -16,8 +16,11 @@ use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
 use crate::query::Query;
 use crate::table::{name_in, range_of};
-use crate::thunk::{Order, job, marks};
+use crate::thunk::{Level, Order, job, marks};
 use crate::transaction::Footprint;
+
+/// Follows the buckets of a span that 0.2.0 has no form for. No component begins at byte 0.
+const EXTENDED: u8 = 0;
 
 /// Why groups cannot be made like this.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -63,6 +66,9 @@ pub enum GroupsError {
     /// A single group should leave out some nodes.
     #[error("without at least two groups, every node holds all data; add groups, or leave out the number of replicas")]
     Undivided,
+    /// A shared range includes Plimsoll's own tables.
+    #[error("the shared keys from {0} include Plimsoll's schedule; share single tables or a narrower range")]
+    SharedSchedule(Key),
 }
 
 /// The owner of every key.
@@ -81,6 +87,10 @@ struct Span {
     owners: GroupSet,
     /// The part of a key that is hashed, unless that is all of it.
     by: Option<Leading>,
+    /// The components before that part, in a local index.
+    skipped: Widths,
+    /// Whether every group has a copy.
+    is_shared: bool,
 }
 
 impl GroupMap {
@@ -110,6 +120,9 @@ impl GroupMap {
             }
             if let Target::Unhashable(component) = target {
                 return Err(GroupsError::Component { start, component });
+            }
+            if target == Target::Shared && !range.within(&KeyRange::prefix(job::OWN_PREFIX.into())).is_empty() {
+                return Err(GroupsError::SharedSchedule(start));
             }
             let end = range.end().expect("the keys of users have an end").clone();
             let (_, behind) = starts
@@ -150,7 +163,7 @@ impl GroupMap {
     /// Whether a transaction that is open in `group` may touch `key`.
     #[doc(hidden)]
     pub fn is_in(&self, group: GroupId, key: &Key) -> bool {
-        self.owner(key) == group && !marks::is_copied(key)
+        self.owner(key) == group && !self.is_copied(key)
     }
 
     /// The same for all keys of a range.
@@ -172,11 +185,67 @@ impl GroupMap {
     /// The groups that may own a key that a scan of `range` finds.
     pub fn owners(&self, range: &KeyRange) -> GroupSet {
         let range = range.of_users();
-        let is_within = |span: &&Span| range.contains(range.start().max(&span.start));
-        let spans = self.from(range.start()).iter().take_while(is_within);
-        spans
+        self.within(&range)
             .map(|span| span.owners_of(&range))
             .fold(GroupSet::default(), GroupSet::and)
+    }
+
+    /// The groups over which the rule for `key` spreads its keys.
+    pub(crate) fn owners_beside(&self, key: &Key) -> GroupSet {
+        self.from(key)[0].owners.with(self.owner(key))
+    }
+
+    /// The hash of the partition of `key`, if it lies in one. Each shard of the schedule is one
+    /// too.
+    pub(crate) fn partition_of(&self, key: &Key) -> Option<u64> {
+        job::placed_by(key)
+            .map(|shard| xxh3_64(shard.as_bytes()))
+            .or_else(|| self.from(key)[0].partition_of(key))
+    }
+
+    pub(crate) fn owner_of_partition(&self, hash: u64) -> GroupId {
+        winner((hash % u64::from(BUCKETS)) as u16, self.all)
+    }
+
+    /// The keys around `key` that all lie in its partition.
+    pub(crate) fn rows_beside(&self, key: &Key) -> Option<KeyRange> {
+        let [span, next, ..] = self.from(key) else { return None };
+        Some(
+            span.rows_beside(key)?
+                .within(&KeyRange::new(span.start.clone(), next.start.clone())),
+        )
+    }
+
+    /// The partition that has all keys of a range.
+    pub(crate) fn partition_around(&self, range: &KeyRange) -> Option<u64> {
+        self.rows_beside(range.start())
+            .filter(|rows| rows.covers(range))
+            .and(self.partition_of(range.start()))
+    }
+
+    /// Whether a key of the range may lie in a partition.
+    pub(crate) fn has_partitions(&self, range: &KeyRange) -> bool {
+        self.within(range).any(|span| span.by.is_some())
+            || !range.within(&KeyRange::prefix(job::OWN_PREFIX.into())).is_empty()
+    }
+
+    /// Whether a rule gives every group a copy of `key`.
+    pub(crate) fn is_shared(&self, key: &Key) -> bool {
+        self.from(key)[0].is_shared
+    }
+
+    pub(crate) fn is_shared_within(&self, range: &KeyRange) -> bool {
+        self.within(range).all(|span| span.is_shared)
+    }
+
+    /// Whether every group has a copy of `key`, by a rule or as a part of the catalog.
+    pub(crate) fn is_copied(&self, key: &Key) -> bool {
+        marks::is_copied(key) || self.is_shared(key)
+    }
+
+    /// Whether all groups must take part in a write of `key`.
+    pub(crate) fn is_for_all(&self, key: &Key) -> bool {
+        self.is_copied(key) || Level::is_under(key)
     }
 
     /// The groups that a query reads.
@@ -216,7 +285,7 @@ impl GroupMap {
         starts.into_iter().find_map(|start| {
             let (own, others) = (&self.from(start)[0], &other.from(start)[0]);
             let (is, is_not) = (own.place(), others.place());
-            (own.buckets != others.buckets || own.by != others.by)
+            (own.buckets != others.buckets || own.by != others.by || is != is_not)
                 .then(|| format!("its keys from {start} on are {is}, and not {is_not}"))
         })
     }
@@ -275,14 +344,27 @@ impl GroupMap {
     pub(crate) fn from_rows<'a>(rows: impl Iterator<Item = &'a Value>) -> Option<Self> {
         let (mut all, mut spans) = (None, Vec::new());
         for row in rows {
-            let with_component = codec::decode_verified(row.as_bytes()).map(|(span, by)| (span, Some(by)));
-            let ((count, start, buckets), by): ((u32, _, _), _) = with_component
-                .or_else(|_| codec::decode_verified(row.as_bytes()).map(|span| (span, None)))
-                .ok()?;
+            let row = row.as_bytes();
+            let (head, by, skipped, is_shared) = match codec::decode_verified(row) {
+                Ok((head, EXTENDED, by, skipped, is_shared)) => (head, by, skipped, is_shared),
+                _ if let Ok((head, by)) = codec::decode_verified(row) => (head, Some(by), Widths::new(), false),
+                _ => (codec::decode_verified(row).ok()?, None, Widths::new(), false),
+            };
+            let (count, start, buckets): (u32, _, _) = head;
             all = Some((1..=count).map(GroupId::new).collect());
-            spans.push(Span::of(start, buckets, by));
+            spans.push(Span {
+                skipped,
+                is_shared,
+                ..Span::of(start, buckets, by)
+            });
         }
         Some(Self { all: all?, spans })
+    }
+
+    fn within(&self, range: &KeyRange) -> impl Iterator<Item = &Span> {
+        self.from(range.start())
+            .iter()
+            .take_while(|span| range.contains(range.start().max(&span.start)))
     }
 
     /// The span that holds `key`, and those behind it.
@@ -291,17 +373,27 @@ impl GroupMap {
     }
 }
 
+/// The group of a bucket.
+fn winner(bucket: u16, all: GroupSet) -> GroupId {
+    let weight = |group: &GroupId| xxh3_64_with_seed(&group.number().to_le_bytes(), xxh3_64(&bucket.to_le_bytes()));
+    all.iter().max_by_key(weight).expect("a map has a group")
+}
+
 impl Span {
     fn new(start: Key, target: Target, all: GroupSet) -> Self {
-        let winner = |bucket: u16| {
-            let weight =
-                |group: &GroupId| xxh3_64_with_seed(&group.number().to_le_bytes(), xxh3_64(&bucket.to_le_bytes()));
-            all.iter().max_by_key(weight).expect("a map has a group")
-        };
+        let winner = |bucket| winner(bucket, all);
         match target {
             Target::Group(group) => Self::of(start, vec![GroupId::new(group)], None),
             Target::Buckets(count) => Self::of(start, (0..count).map(winner).collect(), None),
             Target::Leading(by) => Self::of(start, (0..BUCKETS).map(winner).collect(), Some(by)),
+            Target::Local(by, skipped) => Self {
+                skipped,
+                ..Self::new(start, Target::Leading(by), all)
+            },
+            Target::Shared => Self {
+                is_shared: true,
+                ..Self::of(start, vec![GroupId::FIRST], None)
+            },
             Target::Unhashable(_) => unreachable!("the rule was refused"),
         }
     }
@@ -313,23 +405,33 @@ impl Span {
             buckets,
             owners,
             by,
+            skipped: Widths::new(),
+            is_shared: false,
         }
     }
 
     fn owner(&self, key: &Key) -> GroupId {
-        let hashed = || self.by.as_ref().map_or(key.as_bytes(), |by| by.hashed(key));
+        let hash = || self.partition_of(key).unwrap_or_else(|| xxh3_64(key.as_bytes()));
         match &self.buckets[..] {
             [only] => *only,
-            buckets => buckets[(xxh3_64(hashed()) % buckets.len() as u64) as usize],
+            buckets => buckets[(hash() % buckets.len() as u64) as usize],
         }
+    }
+
+    fn partition_of(&self, key: &Key) -> Option<u64> {
+        Some(xxh3_64(&key.as_bytes()[self.by.as_ref()?.find(key, &self.skipped)?]))
+    }
+
+    /// The keys that begin like `key`, up to the end of its partition's components.
+    fn rows_beside(&self, key: &Key) -> Option<KeyRange> {
+        let end = self.by.as_ref()?.find(key, &self.skipped)?.end;
+        Some(KeyRange::prefix(Key::new(&key.as_bytes()[..end])))
     }
 
     /// The groups that may own one of its keys in `range`.
     fn owners_of(&self, range: &KeyRange) -> GroupSet {
-        match self.by.as_ref().and_then(|by| by.prefix_of(range.start())) {
-            Some(prefix) if KeyRange::prefix(Key::new(prefix)).covers(range) => {
-                GroupSet::default().with(self.owner(range.start()))
-            }
+        match self.rows_beside(range.start()) {
+            Some(rows) if rows.covers(range) => GroupSet::default().with(self.owner(range.start())),
             _ => self.owners,
         }
     }
@@ -337,7 +439,9 @@ impl Span {
     /// Data directories hold these bytes, so a span that hashes whole keys ends with its buckets.
     fn encode(&self, bytes: &mut Vec<u8>) {
         codec::encode_plain(&(&self.start, &self.buckets), bytes);
-        if let Some(by) = &self.by {
+        if self.is_shared || !self.skipped.is_empty() {
+            codec::encode_plain(&(EXTENDED, &self.by, &self.skipped, self.is_shared), bytes);
+        } else if let Some(by) = &self.by {
             codec::encode_plain(by, bytes);
         }
     }
@@ -345,6 +449,8 @@ impl Span {
     /// Where its keys are, in the words of a [`Rule`].
     fn place(&self) -> String {
         match &self.buckets[..] {
+            _ if self.is_shared => "shared by all groups".to_owned(),
+            buckets if !self.skipped.is_empty() => format!("kept with their rows in {} buckets", buckets.len()),
             [only] => format!("in group {}", only.number()),
             buckets if self.by.is_some() => format!("hashed by their first component in {} buckets", buckets.len()),
             buckets => format!("hashed in {} buckets", buckets.len()),

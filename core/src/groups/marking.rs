@@ -3,15 +3,21 @@
 
 use std::sync::Arc;
 
+use super::claim::{Claim, Mode};
+use super::claims::Claims;
 use super::layout::Layout;
 use super::planted::GroupBug;
+use super::route::Route;
 use super::set::GroupSet;
+use crate::codec::encoded_len;
 use crate::id::{GroupId, TransactionId};
-use crate::key::Key;
+use crate::key::{Key, Value};
+use crate::limits::{FOOTPRINT_KEYS_MAX, RECORD_BYTES_MAX};
+use crate::thunk::Destination;
 use crate::thunk::build::Marked;
-use crate::thunk::marks::{Mark, is_copied};
-use crate::thunk::{Collect, Guarded, Level, Order, Registry, Reservations, Thunk, Wrapped};
-use crate::transaction::{Footprint, Transaction};
+use crate::thunk::marks::Mark;
+use crate::thunk::{Collect, Guarded, Order, Registry, Reservations, Thunk, Wrapped};
+use crate::transaction::{Footprint, ThunkId, Transaction};
 
 impl Layout {
     /// Tells the handles that use `registry` of these groups.
@@ -43,14 +49,82 @@ impl Layout {
             .unwrap_or(id)
     }
 
+    /// The group at whose members a thunk without declared keys is best submitted.
+    pub(crate) fn destination(
+        &self,
+        registry: &Registry,
+        id: TransactionId,
+        called: (&ThunkId, &Value),
+    ) -> Option<GroupId> {
+        Some(match (!self.is_uniform()).then(|| registry.destination(id, called))?? {
+            Destination::Partition(hash) => self.map().owner_of_partition(hash),
+            Destination::Key(key) => self.map().owner(&key),
+        })
+    }
+
+    /// Whether a marked transaction is still within the limits of a record.
+    pub(crate) fn fits(transaction: &Transaction) -> bool {
+        transaction.footprint.len() <= FOOTPRINT_KEYS_MAX && encoded_len(transaction) <= RECORD_BYTES_MAX
+    }
+
+    /// Gives a transaction without declared keys the footprint of these claims.
+    pub(crate) fn mark_claims(&self, transaction: &mut Transaction, claims: &mut Claims) {
+        let (map, wrapped, build) = (
+            self.map(),
+            Wrapped::of_long(transaction),
+            Marked::of(&transaction.footprint),
+        );
+        let home = self.home_by_id(transaction.id, wrapped.as_ref(), || claims.groups(map));
+        let (runner, holds) = (
+            claims.runner(map, home),
+            wrapped.is_some_and(|wrapped| wrapped.holder.is_some()),
+        );
+        loop {
+            transaction.footprint = self
+                .with_reservations(claims.footprint(map, runner), None, holds)
+                .read(Mark::Home(home).key());
+            build.inspect(|build| build.put(&mut transaction.footprint));
+            if Self::fits(transaction) || !claims.shorten(map) {
+                return;
+            }
+        }
+    }
+
+    /// Lets one group run a transaction with declared keys, if several would.
+    pub(crate) fn mark_runner(&self, transaction: &mut Transaction) {
+        self.mark(transaction);
+        let Route { evaluators, home, .. } = Route::of(transaction, self.map());
+        if evaluators.len() > 1 {
+            let mut claims = Claims::default();
+            claims.add(self.map(), transaction.footprint.clone());
+            transaction.footprint =
+                std::mem::take(&mut transaction.footprint).read(Mark::Runner(claims.runner(self.map(), home)).key());
+            if !Self::fits(transaction) {
+                Claim::strip(&mut transaction.footprint);
+            }
+        }
+    }
+
+    fn home_by_id(&self, id: TransactionId, wrapped: Option<&Wrapped>, touched: impl FnOnce() -> GroupSet) -> GroupId {
+        match wrapped.and_then(|wrapped| wrapped.keys.run()) {
+            // A job takes effect once by its own row.
+            Some(run) => self.map().owner(&run.id.job_key()),
+            None if self.is_planted(GroupBug::HomeByKey) => touched().iter().last().unwrap_or(GroupId::FIRST),
+            None => self.home_of(id),
+        }
+    }
+
     /// Completes the footprint that a registry has computed. Returns whether it has changed it.
     #[doc(hidden)]
     pub fn mark(&self, transaction: &mut Transaction) -> bool {
+        if Route::runner(&transaction.footprint).is_some() {
+            return true;
+        }
         let wrapped = Wrapped::of_long(transaction).filter(Wrapped::yields);
         let Transaction {
             id, thunk, footprint, ..
         } = transaction;
-        let is_for_all = |key: &Key| is_copied(key) || Level::is_under(key);
+        let is_for_all = |key: &Key| self.map().is_for_all(key);
         let is_plain = footprint.unmarked_reads().last().is_none_or(|key| !key.is_system())
             && !footprint.writes.iter().any(is_for_all);
         let is_guarded = Guarded::is(thunk);
@@ -65,19 +139,10 @@ impl Layout {
         // Guards may name any key.
         marked.reads.retain(|key| Mark::of(key).is_none());
         let mut marks = Vec::from_iter(marked.writes.iter().any(is_for_all).then_some(Mark::Everywhere));
-        let home = match self.is_planted(GroupBug::HomeByKey) {
-            true => self.map().touched_by(&marked).iter().last().unwrap_or(GroupId::FIRST),
-            false => self.home_of(*id),
-        };
+        let home = self.home_by_id(*id, wrapped.as_ref(), || self.map().touched_by(&marked));
         if let Some(wrapped) = &wrapped {
-            // A job takes effect once by its own row.
-            let of_job = wrapped.keys.run().map(|run| self.map().owner(&run.id.job_key()));
             let open = wrapped.group().map(|group| self.map().owner(&Mark::Open(group).key()));
-            marks.extend(
-                [Mark::Home(of_job.unwrap_or(home))]
-                    .into_iter()
-                    .chain(open.map(Mark::Open)),
-            );
+            marks.extend([Mark::Home(home)].into_iter().chain(open.map(Mark::Open)));
             marked = self.with_reservations(marked, open, wrapped.holder.is_some());
         } else if is_guarded {
             marks.push(Mark::Home(home));
@@ -101,7 +166,17 @@ impl Layout {
         let groups: GroupSet = match open {
             Some(group) => GroupSet::default().with(group),
             None if holds => self.map().touched_by(&footprint),
-            None => footprint.writes.iter().map(|key| self.map().owner(key)).collect(),
+            None => {
+                let claimed = Claim::all_in(&footprint)
+                    .filter(|claim| claim.mode != Mode::Reads)
+                    .map(|claim| claim.group);
+                footprint
+                    .writes
+                    .iter()
+                    .map(|key| self.map().owner(key))
+                    .chain(claimed)
+                    .collect()
+            }
         };
         let lists: Vec<Key> = groups.iter().map(Reservations::key_in).collect();
         if holds {

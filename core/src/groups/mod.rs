@@ -4,11 +4,15 @@
 //! A program needs [`Rule`] at most, to place a table or a range. `docs/guide/groups.md` says when
 //! groups are worth their cost, and `docs/internals/protocol.md#groups` why they are correct.
 
+mod claim;
+mod claims;
 mod contribution;
 mod forget;
+pub(crate) mod implied;
 mod layout;
 mod map;
 mod marking;
+mod note;
 mod pairs;
 mod planted;
 mod route;
@@ -17,12 +21,15 @@ mod seating;
 mod set;
 
 pub use crate::id::GroupId;
+pub(crate) use claim::{Claim, Mode, Region};
+pub(crate) use claims::{Claims, Lesson};
 #[doc(hidden)]
 pub use contribution::{Contribution, Given, Unread, Values};
 #[doc(hidden)]
 pub use forget::Forget;
 pub use layout::Layout;
 pub use map::{GroupMap, GroupsError};
+pub(crate) use note::{Fetch, Fetches, Note, Ran};
 #[doc(hidden)]
 pub use pairs::{Mismatch, PairSum};
 #[doc(hidden)]

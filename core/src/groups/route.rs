@@ -1,6 +1,7 @@
 //! The groups that a transaction touches. Every node computes them from the footprint and the map,
 //! so a record need not name them.
 
+use super::claim::Claim;
 use super::map::GroupMap;
 use super::set::GroupSet;
 use crate::id::GroupId;
@@ -13,7 +14,7 @@ use crate::transaction::{Footprint, Transaction};
 pub struct Route {
     /// The groups that store its record.
     pub participants: GroupSet,
-    /// Those of them that run its thunk: the home, and the owners of what it may write.
+    /// Those of them that need its result: the home, and the owners of what it may write or fetch.
     pub evaluators: GroupSet,
     /// The group that keeps the outcome of its id.
     pub home: GroupId,
@@ -37,6 +38,11 @@ impl Route {
             match mark {
                 Mark::Home(_) => home = Some(map.owner(&mark.key())),
                 Mark::Open(group) => evaluators = evaluators.with(group),
+                Mark::Runner(group) => {
+                    let scanned = ranges.iter().flat_map(|range| map.owners(range).iter());
+                    let claimed = Claim::all_in(&transaction.footprint).map(|claim| claim.group);
+                    evaluators = scanned.chain(claimed).fold(evaluators.with(group), GroupSet::with);
+                }
                 Mark::Everywhere => evaluators = map.all(),
                 Mark::Reservations(_) | Mark::UsesId => {}
             }
@@ -78,6 +84,22 @@ impl Route {
             Mark::Open(group) => Some(group),
             _ => None,
         })
+    }
+
+    /// The group that runs a record for all the others, if its footprint names one.
+    pub(crate) fn runner(footprint: &Footprint) -> Option<GroupId> {
+        Mark::among(&footprint.reads).find_map(|mark| match mark {
+            Mark::Runner(group) => Some(group),
+            _ => None,
+        })
+    }
+
+    /// The groups in which the thunk runs.
+    pub(crate) fn runners(transaction: &Transaction, map: &GroupMap) -> GroupSet {
+        match Self::runner(&transaction.footprint).or_else(|| Self::open_in(transaction)) {
+            Some(group) => GroupSet::default().with(group),
+            None => Self::of(transaction, map).evaluators,
+        }
     }
 
     /// Whether more than one group takes part.

@@ -1,24 +1,30 @@
 //! The rules by which a program says where keys are kept.
 
+use std::ops::Range;
+
 use crate::encoding::{Decode, Encode};
 use crate::key::{Key, KeyRange};
-use crate::table::{KeyType, Table, TableKey, range_of};
+use crate::table::{KeyType, Table, TableKey, component, range_of};
 
 /// The buckets of keys that no rule covers, and of those that are hashed by a component.
 pub(super) const BUCKETS: u16 = 4_096;
 
 /// Where the keys of a range are kept.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Rule {
     pub(super) range: KeyRange,
     pub(super) target: Target,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(super) enum Target {
     Group(u32),
     Buckets(u16),
     Leading(Leading),
+    /// An index, by the partition of the row's key in its entries. Components of these widths come
+    /// first.
+    Local(Leading, Widths),
+    Shared,
     /// The keys cannot be hashed by the type of this name.
     Unhashable(String),
 }
@@ -28,9 +34,11 @@ pub(super) enum Target {
 pub(super) struct Leading {
     /// Where they begin, which is behind the table's name.
     start: usize,
-    /// The bytes of each; `None` for a string.
-    widths: Vec<Option<usize>>,
+    widths: Widths,
 }
+
+/// The bytes of each component; `None` for a string.
+pub(super) type Widths = Vec<Option<usize>>;
 
 impl Rule {
     /// Keeps the whole range in one group. Groups are counted from 1.
@@ -46,6 +54,12 @@ impl Rule {
         Self { range, target }
     }
 
+    /// Gives every group a copy of the range, see [`Table::shared`].
+    pub fn shared(range: KeyRange) -> Self {
+        let target = Target::Shared;
+        Self { range, target }
+    }
+
     /// [`Table::hashed_by`] for a table and a plain type that are known by name.
     #[doc(hidden)]
     pub fn hashed_by_name(table: &str, component: &str) -> Self {
@@ -53,7 +67,7 @@ impl Rule {
     }
 
     /// Hashes a table by the type with this description and this name.
-    fn leading(range: KeyRange, described: &[u8], name: &str) -> Self {
+    pub(super) fn leading(range: KeyRange, described: &[u8], name: &str) -> Self {
         let start = range.start().as_bytes().len();
         let target = match KeyType(described).widths().filter(|widths| !widths.is_empty()) {
             Some(widths) => Target::Leading(Leading { start, widths }),
@@ -74,6 +88,12 @@ impl<K, V, I> Table<K, V, I> {
         Rule::hashed(self.all(), buckets)
     }
 
+    /// The rule that gives every group a copy of a small table that seldom changes. Transactions
+    /// without declared keys read it without another group, and all groups take part in each write.
+    pub fn shared(&self) -> Rule {
+        Rule::shared(self.all())
+    }
+
     /// The rule that spreads the rows over all groups by the first component of their keys, whose
     /// type is `C`. Rows with the same first component lie in one group, in all tables that have
     /// such a rule, and a scan of them touches only that group.
@@ -83,32 +103,29 @@ impl<K, V, I> Table<K, V, I> {
     where
         K: TableKey,
     {
-        let (mut whole, mut first) = (Vec::new(), Vec::new());
-        K::describe(&mut whole);
-        C::describe(&mut first);
-        whole.truncate(first.len());
-        if !KeyType(&whole).may_be(KeyType(&first)) {
-            first.clear();
-        }
-        Rule::leading(self.all(), &first, std::any::type_name::<C>())
+        let (first, name) = component::<K, C>();
+        Rule::leading(self.all(), &first, name)
     }
 }
 
 impl Leading {
-    /// The bytes of `key` up to the end of these components; `None` if it ends within them.
-    pub(super) fn prefix_of<'a>(&self, key: &'a Key) -> Option<&'a [u8]> {
+    /// The same components in the keys of another table.
+    pub(super) fn within(&self, table: &KeyRange) -> Self {
+        Self {
+            start: table.start().as_bytes().len(),
+            ..self.clone()
+        }
+    }
+
+    /// Where they lie in `key`, behind the `skipped` ones; `None` if it ends too early.
+    pub(super) fn find(&self, key: &Key, skipped: &[Option<usize>]) -> Option<Range<usize>> {
         let bytes = key.as_bytes();
-        let end = self.widths.iter().try_fold(self.start, |start, width| match width {
+        let pass = |start: usize, width: &Option<usize>| match width {
             Some(width) => start.checked_add(*width),
             // Within a string, a zero byte is followed by ff.
             None => Some(start + bytes.get(start..)?.windows(2).position(|pair| pair == [0, 0])? + 2),
-        })?;
-        bytes.get(..end)
-    }
-
-    /// The bytes of `key` that decide its bucket.
-    pub(super) fn hashed<'a>(&self, key: &'a Key) -> &'a [u8] {
-        self.prefix_of(key)
-            .map_or(key.as_bytes(), |prefix| &prefix[self.start..])
+        };
+        let start = skipped.iter().try_fold(self.start, pass)?;
+        Some(start..self.widths.iter().try_fold(start, pass)?).filter(|found| found.end <= bytes.len())
     }
 }

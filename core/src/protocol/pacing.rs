@@ -46,6 +46,9 @@ const FRAMES_MAX: u64 = 4;
 /// From so many records in a slot on, a node is busy.
 const BUSY_RECORDS: u64 = 8;
 
+/// How many frames an idle group joins within `suspect_after`. Its watermark lags by up to three.
+const IDLE_RIDES: u32 = 10;
+
 /// A slot that never comes.
 const NO_NEWS: u64 = u64::MAX;
 
@@ -53,6 +56,9 @@ const NO_NEWS: u64 = u64::MAX;
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Schedule {
     peers: NodeMap<PeerPace>,
+    /// How many slots an idle group lets the process's frames go by, unless it has something
+    /// urgent.
+    rest: u64,
 }
 
 /// The cadence of a process's frames, which follows the traffic in all its groups.
@@ -243,6 +249,7 @@ impl Schedule {
     pub(crate) fn new(peers: impl IntoIterator<Item = NodeId>) -> Self {
         Self {
             peers: peers.into_iter().map(|peer| (peer, PeerPace::FIRST)).collect(),
+            rest: 0,
         }
     }
 
@@ -356,12 +363,22 @@ impl Schedule {
         self.peers.iter().filter(|(_, pace)| pace.urgent).map(|(peer, _)| *peer)
     }
 
+    /// Sets whether the group is idle. It then says just enough that no coordinator is suspected.
+    pub(crate) fn set_idle(&mut self, is_idle: bool, profile: &Profile) {
+        self.rest = u64::from(is_idle)
+            * ((profile.suspect_after / IDLE_RIDES).as_micros() / profile.active_tick.as_micros()) as u64;
+    }
+
+    pub(crate) fn is_resting(&self) -> bool {
+        self.rest > 0
+    }
+
     /// Whether this group has something for a frame that the root group sends to
     /// `peer`.
     pub(crate) fn rides_to(&self, peer: NodeId, now: Monotonic, profile: &Profile) -> bool {
         self.peers
             .get(&peer)
-            .is_some_and(|pace| pace.urgent || pace.used < slot_at(now, profile))
+            .is_some_and(|pace| pace.urgent || pace.used + self.rest < slot_at(now, profile))
     }
 
     /// As [`Schedule::take_due`], if the root group sends frames to `peers` now.

@@ -12,7 +12,7 @@ mod identity;
 pub(crate) mod inspection;
 mod log;
 mod notes;
-mod partition;
+pub(crate) mod partition;
 pub(crate) mod repair;
 mod seed;
 mod state;

@@ -4,7 +4,7 @@
 
 use super::identity::{load_sealed, save_sealed};
 use crate::encoding::{Decode, Encode};
-use crate::groups::{GroupMap, Layout};
+use crate::groups::{GroupMap, Layout, Rule};
 use crate::key::Value;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
@@ -35,7 +35,7 @@ impl Partition {
     ///
     /// The file is damaged, or the medium fails.
     pub fn load(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
-        load_sealed(disk, FILE, "it is not a valid group map", Some)
+        Ok(load_groups(disk)?.map(|(partition, _)| partition))
     }
 
     /// Writes it to `disk`, durably.
@@ -45,6 +45,30 @@ impl Partition {
     /// The medium fails.
     pub fn save(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         save_sealed(disk, FILE, self)
+    }
+}
+
+/// Reads the [`Partition`], with the rules that the program's tables implied when the database was
+/// created.
+///
+/// # Errors
+///
+/// The file is damaged, or the medium fails.
+pub fn load_groups(disk: &dyn Disk) -> Result<Option<(Partition, Vec<Rule>)>, StoreError> {
+    const FAULT: &str = "it is not a valid group map";
+    load_sealed(disk, FILE, FAULT, |partition| Some((partition, Vec::new())))
+        .or_else(|_| load_sealed(disk, FILE, FAULT, Some))
+}
+
+/// Writes both, durably.
+///
+/// # Errors
+///
+/// The medium fails.
+pub fn save_groups(disk: &dyn Disk, partition: Partition, implied: &[Rule]) -> Result<(), StoreError> {
+    match implied {
+        [] => partition.save(disk),
+        _ => save_sealed(disk, FILE, &(partition, implied)),
     }
 }
 

@@ -367,6 +367,11 @@ impl DiskState {
         open_versions(disk, current(&**disk)?, cache_bytes)
     }
 
+    pub(crate) fn resize_cache(&mut self, bytes: usize) {
+        self.options.cache_bytes = bytes;
+        self.versions().resize_cache(bytes);
+    }
+
     /// Frees the space on `disk` that deleted versions have left, see [`DiskVersions::compact`].
     ///
     /// # Errors

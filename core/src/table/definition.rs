@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::audit::Rows;
 use super::entries::Index;
+use super::partition::Component;
 use super::schema::Types;
 use super::{Indexing, KeyType, Table, TableKey};
 use crate::codec::{self, Outline};
@@ -33,6 +34,7 @@ pub struct Definition {
     pub(super) migrations: Vec<(&'static str, ForRow)>,
     pub(super) rows: Arc<dyn Rows>,
     pub(super) key_type: Vec<u8>,
+    pub(crate) partition: Option<Component>,
     pub(super) types: Types,
     /// Whether the rows' type may change without a change of its outline.
     pub(super) is_opaque: bool,
@@ -80,6 +82,7 @@ where
             declared: table.declared,
             migrations: Vec::new(),
             key_type: table.key_type(),
+            partition: table.partition.map(|component| component()),
             types: Types {
                 outline: (outline.hash, table.version),
                 conversions: table.older.iter().flatten().map(|older| older.version).collect(),
@@ -191,6 +194,16 @@ impl Definition {
             &mut bytes,
         );
         self.thunk_of("", &bytes)
+    }
+
+    /// The indexes whose keys end with that of the row, each with the type of what comes before.
+    pub(crate) fn indexes_with_row_keys(&self) -> impl Iterator<Item = (&str, KeyType<'_>)> {
+        self.types.index_keys.iter().filter_map(|(name, (described, _))| {
+            let before = described
+                .strip_suffix(&self.key_type[..])
+                .filter(|before| !before.is_empty())?;
+            Some((name.as_str(), KeyType(before)))
+        })
     }
 
     fn index_named<'a>(&self, name: &'a str) -> Option<&'a str> {

@@ -73,6 +73,7 @@ impl<K: TableKey, V> Table<K, V> {
             key_fields: self.key_fields,
             version: self.version,
             older: self.older,
+            partition: self.partition,
             types: PhantomData,
         }
     }

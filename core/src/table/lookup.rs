@@ -142,6 +142,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
             Ok(()) => Ok(lookup),
             Err(_) if evaluation.is_marked && catalog::is_building(evaluation, self.name, &lookup.index) => {
                 Err(Abort::Void {
+                    unclaimed: None,
                     index: Some(lookup.index),
                 })
             }

@@ -78,6 +78,7 @@ mod lookup;
 mod maintenance;
 mod named;
 pub mod number;
+mod partition;
 mod remembered;
 pub mod rows;
 mod schema;
@@ -95,6 +96,7 @@ pub use key_type::KeyType;
 pub use lookup::Lookup;
 pub use named::Row;
 pub use number::Number;
+pub(crate) use partition::component;
 #[cfg(feature = "macros")]
 pub use plimsoll_macros::{Row, TableKey};
 pub use tuple::{ComponentOf, PrefixOf};
@@ -128,6 +130,7 @@ pub struct Table<K, V, I = ()> {
     declared: &'static [Index],
     key_type: fn(&mut Vec<u8>),
     key_fields: fn(&mut Vec<&'static str>),
+    partition: Option<fn() -> partition::Component>,
     version: u32,
     /// Read values that were written before the type of the values changed, the latest type first.
     older: [Option<Older<V>>; OLDER_TYPES_MAX],
@@ -278,6 +281,7 @@ impl<K, V> Table<K, V> {
             declared: &[],
             key_type: K::describe,
             key_fields: K::name_fields,
+            partition: None,
             version: 1,
             older: [None; OLDER_TYPES_MAX],
             types: PhantomData,

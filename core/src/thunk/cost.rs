@@ -32,7 +32,13 @@ pub struct Effects {
 impl Effects {
     /// The effects of a record that its build does not run.
     pub(crate) fn void() -> Self {
-        Self::aborted(Abort::Void { index: None }, 0)
+        Self::aborted(
+            Abort::Void {
+                index: None,
+                unclaimed: None,
+            },
+            0,
+        )
     }
 
     /// The effects of a transaction that aborted after it touched `cost` bytes.

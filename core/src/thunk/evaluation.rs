@@ -4,7 +4,7 @@
 //! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
 
 use std::any::Any;
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 
 use rand::{Rng, SeedableRng};
@@ -54,6 +54,8 @@ pub struct Evaluation<'a> {
     uses_id: Cell<bool>,
     /// How many jobs were scheduled so far.
     jobs: u32,
+    /// The owner of the first key that was touched, which gets the jobs (P-10).
+    near: OnceCell<Option<GroupId>>,
     /// Whether Plimsoll's own code runs, which may write protected keys.
     is_privileged: bool,
     /// What the tables remember during this evaluation.
@@ -97,6 +99,7 @@ impl<'a> Evaluation<'a> {
             rng: None,
             uses_id: Cell::new(false),
             jobs: 0,
+            near: OnceCell::new(),
             is_privileged: false,
             tables: None,
             unindexed: Cell::new(""),
@@ -488,13 +491,19 @@ impl<'a> Evaluation<'a> {
         Err(self.fail(Abort::Malformed(text)))
     }
 
-    /// The id of the next job. If the transaction is open in a group, the job lies there too.
+    /// The id of the next job, which lies in the group of the transaction's own rows.
     pub(super) fn next_job_id(&mut self) -> JobId {
         let drawn = JobId::drawn(self.id, self.jobs);
         self.jobs += 1;
-        let is_here = |id: &JobId| {
-            self.group()
-                .is_none_or(|group| self.view.view.is_in(group, &id.job_key()))
+        let near = self
+            .near
+            .get()
+            .copied()
+            .flatten()
+            .filter(|_| self.rules == Rules::Stamped);
+        let is_here = |id: &JobId| match self.group() {
+            Some(group) => self.view.view.is_in(group, &id.job_key()),
+            None => near.is_none() || self.view.view.owner(&id.job_key()) == near,
         };
         self.uses_id.set(true);
         drawn.in_all_shards().find(is_here).unwrap_or(drawn)
@@ -543,6 +552,7 @@ impl<'a> Evaluation<'a> {
     /// Fails if the thunk may not make this access.
     fn check(&mut self, touch: Touch<'_>) -> Result<(), Abort> {
         let key = touch.key();
+        self.near.get_or_init(|| self.view.view.owner(key));
         let is_allowed = match &mut self.access {
             Access::Declared(footprint) | Access::Discovered(footprint) => touch.is_declared_by(footprint),
             _ if key.is_system() => return Err(self.fail(system_key(&self.thunk, key))),

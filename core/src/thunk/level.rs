@@ -48,6 +48,8 @@ impl Level {
     /// Stamped records: exact rows, jobs with named arguments, and protected keys.
     pub(crate) const SCHEMAS: Self = Self(4);
 
+    /// Claims, and records that one group runs for the others.
+    pub(crate) const CLAIMS: Self = Self(4);
     /// Pieces of a snapshot that are sent before they are asked for.
     pub(crate) const PIPELINED_SNAPSHOTS: Self = Self(4);
 

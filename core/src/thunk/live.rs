@@ -65,6 +65,10 @@ impl View for Live<'_> {
         self.stored.has_groups()
     }
 
+    fn owner(&self, key: &Key) -> Option<GroupId> {
+        self.stored.owner(key)
+    }
+
     fn is_in(&self, group: GroupId, key: &Key) -> bool {
         self.stored.is_in(group, key)
     }

@@ -12,6 +12,9 @@ use crate::transaction::ThunkId;
 const PREFIX: [u8; 3] = [SYSTEM_PREFIX[0], SYSTEM_PREFIX[1], b'@'];
 const COPY: u8 = b'c';
 
+/// What the marks of claims begin with. The number of the group follows.
+pub(crate) const CLAIM: [u8; 4] = [PREFIX[0], PREFIX[1], PREFIX[2], b'k'];
+
 /// The key that a database has while a backup is restored into it.
 pub(super) const RESTORING: &str = "plimsoll.restoring";
 
@@ -25,7 +28,9 @@ pub(crate) enum Mark {
     Home(GroupId),
     /// The thunk runs in this group alone, and may touch any of its keys.
     Open(GroupId),
-    /// Every group runs the thunk.
+    /// This group alone runs the thunk, and the others apply its result (P-8).
+    Runner(GroupId),
+    /// Every group takes part, and later records wait until it is applied.
     Everywhere,
     /// The reservations of this group's keys.
     Reservations(GroupId),
@@ -38,6 +43,7 @@ impl Mark {
         let (tag, group) = match self {
             Self::Home(group) => (b'h', group),
             Self::Open(group) => (b'o', group),
+            Self::Runner(group) => (b'x', group),
             Self::Everywhere => (b'e', GroupId::FIRST),
             Self::Reservations(group) => (b'r', group),
             Self::UsesId => (b'u', GroupId::FIRST),
@@ -53,6 +59,7 @@ impl Mark {
         match tag {
             b'h' => Some(Self::Home(group)),
             b'o' => Some(Self::Open(group)),
+            b'x' => Some(Self::Runner(group)),
             b'e' => Some(Self::Everywhere),
             b'r' => Some(Self::Reservations(group)),
             b'u' => Some(Self::UsesId),

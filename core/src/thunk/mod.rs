@@ -33,6 +33,7 @@ mod level;
 mod live;
 pub(crate) mod marks;
 mod operator;
+mod partitions;
 pub(crate) mod query;
 mod registry;
 mod required;
@@ -69,6 +70,7 @@ pub use guards::{Guards, Seen};
 pub use job::Agenda;
 pub use level::Level;
 pub use operator::{Operator, OperatorError};
+pub use partitions::Partitions;
 pub use query::QueryFn;
 /// The traits with the methods of [`Evaluation::rng`]. Their version is fixed, and so are their
 /// results.
@@ -77,7 +79,7 @@ pub use rand::{
     Rng, RngExt,
     seq::{IndexedRandom, SliceRandom},
 };
-pub(crate) use registry::Maintenance;
+pub(crate) use registry::{Destination, Maintenance};
 pub use registry::{FootprintError, RESERVED_PREFIX, Registry, RegistryError, ThunkList, UnknownThunk};
 pub use required::required;
 pub(crate) use required::{is_fenced_out, is_of_program, is_void};
@@ -157,9 +159,9 @@ pub trait Thunk: Serialize + DeserializeOwned + 'static {
     /// depend on what it reads and on [`now`](Evaluation::now). It is repeated only if a
     /// staged transaction has reserved a key that it writes.
     ///
-    /// A database with groups, and a cluster in which a member does not support open transactions,
-    /// use *key discovery* instead: a dry run notes the keys, and the transaction is submitted with
-    /// them. If it then needs other keys, it has no effect and is tried again.
+    /// With groups, a dry run first finds the partitions that it claims. A cluster in which a
+    /// member does not support this uses *key discovery*: a dry run notes the keys, and if the
+    /// transaction then needs other ones, it has no effect and is tried again.
     const FINDS_KEYS: bool = false;
 
     /// A hash of the thunk's source, which `#[thunk]` computes. If two nodes have different ones
@@ -174,6 +176,12 @@ pub trait Thunk: Serialize + DeserializeOwned + 'static {
     /// [find their keys](Thunk::FINDS_KEYS).
     fn footprint(&self) -> Footprint {
         Footprint::new()
+    }
+
+    /// The partitions of a thunk that [finds its keys](Thunk::FINDS_KEYS), which saves it a dry run
+    /// in a database with groups. It may still touch other keys, at the price of another record.
+    fn named_partitions(&self) -> Partitions {
+        Partitions::default()
     }
 
     /// Computes the output and the writes.

@@ -1,11 +1,15 @@
 //! The thunks that a node knows, by name and version.
 
 mod arguments;
+mod destination;
+mod list;
 mod queries;
 mod switch;
 mod tables;
 mod wrapped;
 
+pub(crate) use destination::Destination;
+pub use list::ThunkList;
 pub(crate) use tables::Maintenance;
 
 use std::any::Any;
@@ -22,6 +26,7 @@ use super::build::{Build, is_switch};
 use super::cost::{Effects, Metered};
 use super::invocation::{Invocation, Rules};
 use super::live::Live;
+use super::partitions::Partitions;
 use super::twice;
 use super::unwind::catch;
 use super::{
@@ -269,11 +274,6 @@ impl Registry {
         self.wraps
     }
 
-    /// Whether thunks without declared keys are submitted without a dry run.
-    pub(crate) fn opens(&self) -> bool {
-        self.layout.is_none() && self.wraps()
-    }
-
     /// The registered thunks, ascending.
     pub fn ids(&self) -> impl Iterator<Item = &ThunkId> {
         self.thunks.keys()
@@ -356,6 +356,17 @@ impl Registry {
     ///
     /// The thunk is not registered. Then nothing is known of the outcome.
     pub fn evaluate(
+        &self,
+        transaction: &Transaction,
+        now: Timestamp,
+        view: &dyn View,
+    ) -> Result<Effects, UnknownThunk> {
+        let mut effects = self.evaluate_record(transaction, now, view)?;
+        view.conclude(&mut effects.outcome, &mut effects.writes);
+        Ok(effects)
+    }
+
+    fn evaluate_record(
         &self,
         transaction: &Transaction,
         now: Timestamp,
@@ -560,6 +571,10 @@ pub(super) trait Code: Send + Sync {
     fn finds_keys(&self) -> bool;
 
     fn body_hash(&self) -> Option<u64>;
+
+    fn partitions(&self, _: &Value) -> Option<Partitions> {
+        None
+    }
     /// `None` for Plimsoll's own thunks.
     fn arguments(&self) -> Option<&dyn Arguments> {
         None
@@ -586,6 +601,10 @@ impl<T: Thunk> Code for CodeOf<T> {
 
     fn body_hash(&self) -> Option<u64> {
         T::BODY_HASH
+    }
+
+    fn partitions(&self, arguments: &Value) -> Option<Partitions> {
+        Some(codec::decode_value::<T>(arguments).ok()?.named_partitions())
     }
 
     fn arguments(&self) -> Option<&dyn Arguments> {
@@ -640,44 +659,6 @@ impl<T: Thunk> Code for CodeOf<T> {
         let output: T::Output = erased_serde::deserialize(from).map_err(|error| error.to_string())?;
         codec::encode_value(&output).map_err(|error| error.to_string())
     }
-}
-
-/// Several thunks: a tuple of one to twelve of their types.
-pub trait ThunkList {
-    /// Registers all thunks of the list.
-    ///
-    /// # Errors
-    ///
-    /// The same as for [`Registry::register`], for the first thunk that cannot be registered. Those
-    /// before it stay registered.
-    fn register_in(registry: &mut Registry) -> Result<(), RegistryError>;
-}
-
-macro_rules! thunk_lists {
-    ($($first:ident $($rest:ident)*;)*) => {$(
-        impl<$first: Thunk, $($rest: Thunk),*> ThunkList for ($first, $($rest,)*) {
-            fn register_in(registry: &mut Registry) -> Result<(), RegistryError> {
-                registry.register::<$first>()?;
-                $(registry.register::<$rest>()?;)*
-                Ok(())
-            }
-        }
-    )*};
-}
-
-thunk_lists! {
-    A;
-    A B;
-    A B C;
-    A B C D;
-    A B C D E;
-    A B C D E F;
-    A B C D E F G;
-    A B C D E F G H;
-    A B C D E F G H I;
-    A B C D E F G H I J;
-    A B C D E F G H I J K;
-    A B C D E F G H I J K L;
 }
 
 impl ThunkId {

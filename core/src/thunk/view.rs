@@ -1,8 +1,10 @@
 //! The snapshots that thunks read.
 
+use std::collections::BTreeMap;
+
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
-use crate::transaction::Versioned;
+use crate::transaction::{Outcome, Versioned};
 
 /// A snapshot that a thunk reads.
 pub trait View {
@@ -25,6 +27,17 @@ pub trait View {
     fn has_groups(&self) -> bool {
         false
     }
+
+    /// The group that owns `key`, if there are groups.
+    #[doc(hidden)]
+    fn owner(&self, _key: &Key) -> Option<GroupId> {
+        None
+    }
+
+    /// Has the last word on the effects of a record. If the view is still abandoned then, they do
+    /// not count.
+    #[doc(hidden)]
+    fn conclude(&self, _outcome: &mut Outcome, _writes: &mut BTreeMap<Key, Option<Value>>) {}
 
     /// Whether a transaction that is open in `group` may touch `key`.
     #[doc(hidden)]

@@ -2,6 +2,7 @@
 
 mod bugs;
 mod builds;
+mod claims;
 mod groups;
 mod machines;
 mod scenes;

@@ -7,9 +7,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use plimsoll::id::TransactionId;
-use plimsoll::protocol::ReadMode;
 
-use plimsoll::thunk::Wrapped;
 use plimsoll::transaction::{Outcome, Settlement};
 use plimsoll_workload::random::Stream;
 
@@ -77,14 +75,7 @@ impl Prepared {
             return self.fleet.start(actions);
         };
         let Drawn { thunk, arguments, .. } = drawn;
-        let body = match drawn.finds_keys {
-            true => RequestBody::Find {
-                mode: ReadMode::Strict,
-                thunk: Wrapped::id(),
-                arguments: Wrapped::discovering(thunk, arguments, None).seeing(id).encode(),
-            },
-            false => RequestBody::Submit { id, thunk, arguments },
-        };
+        let body = RequestBody::Submit { id, thunk, arguments };
         let request = ClientRequest {
             client: STEWARD,
             call: u64::MAX - self.attempts as u64,
@@ -110,16 +101,10 @@ impl Prepared {
     }
 
     fn on_answer(&mut self, now_us: u64, body: ResponseBody, actions: &mut Vec<Action>) {
-        let Some((id, drawn)) = self.waiting.front_mut() else {
+        let Some((id, drawn)) = self.waiting.front() else {
             return;
         };
         match body {
-            ResponseBody::Found(found) if drawn.finds_keys => {
-                let arguments = std::mem::take(&mut drawn.arguments);
-                drawn.arguments = Wrapped::discovering(drawn.thunk.clone(), arguments, Some(found)).encode();
-                (drawn.thunk, drawn.finds_keys) = (Wrapped::id(), false);
-                self.go_on(now_us, actions);
-            }
             ResponseBody::Settled(Settlement { id: of, .. }) if of != *id => {}
             ResponseBody::Settled(Settlement {
                 effective: at,

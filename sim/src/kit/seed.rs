@@ -31,6 +31,7 @@ use crate::run::{faults, settings};
 use crate::scenario::{Problem, Scenario};
 use crate::world::{Content, World};
 use plimsoll_core::internal::builds::{Active, set_build};
+use plimsoll_core::internal::groups::implied_rules;
 
 /// The result of one run.
 #[derive(Default)]
@@ -91,7 +92,15 @@ impl Kit {
         seed: u64,
         timetable: Option<&[Departure]>,
     ) -> Result<SeedRun, Vec<Problem>> {
-        let topology = scenario.check()?;
+        let mut placed = scenario.clone();
+        if let Some(groups) = &mut placed.world.groups {
+            groups.rules = [
+                implied_rules(&self.kinds.registry(), &groups.rules),
+                groups.rules.clone(),
+            ]
+            .concat();
+        }
+        let (scenario, topology) = (&placed, placed.check()?);
         let setting = |(kinds, number): (&Kinds, u64)| {
             let mut registry = kinds.registry();
             topology.layout().inspect(|layout| layout.divide(&mut registry));

@@ -158,6 +158,10 @@ impl View for Watched<'_> {
         self.map.is_some()
     }
 
+    fn owner(&self, key: &Key) -> Option<GroupId> {
+        self.map.map(|map| map.owner(key))
+    }
+
     fn is_in(&self, group: GroupId, key: &Key) -> bool {
         self.map.is_none_or(|map| map.is_in(group, key))
     }

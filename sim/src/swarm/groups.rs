@@ -17,6 +17,7 @@ pub(super) fn draw(scenario: &mut Scenario, random: &mut Stream) {
     let nodes = scenario.world.node_count();
     let mut groups = GroupsConfig {
         count: 3 + random.below(4) as u32,
+        rules: scenario.world.groups.take().unwrap_or_default().rules,
         ..GroupsConfig::default()
     };
     // All groups on all nodes are costly to simulate, so only the smallest worlds have them.

@@ -286,11 +286,11 @@ impl Host {
         if let (Some(planted), Some(running)) = (outside.planted, &self.running) {
             planted.tell(self.place, running.driver.node().watermark(), &mut messages);
         }
-        let from = packet.from;
+        let (from, effort) = (packet.from, Effort::frame(packet.bytes.len(), &messages));
         let input = Input::Frame { from, messages };
         match &mut outside.machines {
             Some(machines) if machines.is_flooded(self.machine) => outside.messages.unreceived += 1,
-            Some(machines) => machines.receive(self.machine, Effort::frame(packet.bytes.len()), input),
+            Some(machines) => machines.receive(self.machine, effort, input),
             None => self.step_now(time_us, cost_ns, input, outside),
         }
     }
@@ -468,10 +468,11 @@ impl Host {
         if self.trip(now_us, is_last, outside) {
             return;
         }
+        let mut effort = Effort::frame(0, &messages);
         let packet = outside.encode(self.id, messages);
         let cost_ns = outside.prices.frame + bytes_ns(packet.bytes.len(), outside.prices.kib);
         let at_us = self.protocol.work(cost_ns);
-        let effort = Effort::frame(packet.bytes.len());
+        effort.bytes = packet.bytes.len() as u64;
         match outside.networked() {
             Some(machines) if machines.is_flooded(self.machine) => outside.messages.unreceived += 1,
             Some(machines) => machines.post(self.machine, machines.network, effort, Job::Send(to, packet)),

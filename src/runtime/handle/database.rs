@@ -17,6 +17,7 @@ use crate::client;
 use crate::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
 use crate::driver::{Answer, Call};
 use crate::executor::{self, Known, SnapshotError, Status};
+use crate::id::GroupId;
 use crate::id::{Epoch, NodeId, TransactionId};
 use crate::key::Value;
 use crate::net;
@@ -27,6 +28,7 @@ use crate::runtime::time::wall;
 use crate::thunk::{Registry, Resolution, Resolve, Thunk};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::internal::groups::destination;
 
 /// A handle on a database. A clone is another handle on the same database. When the last handle is
 /// dropped, the replicas of this process stop at once, as in a crash.
@@ -206,12 +208,18 @@ impl Plimsoll {
         Box::pin(async move {
             let (registry, began) = (self.registry(), Instant::now());
             let (id, mut first) = (given.unwrap_or_else(|| self.next_id()), None);
+            let may_choose = given.is_none() || self.shared.own.is_empty();
+            let (group, at_home) = may_choose
+                .then(|| destination(&registry, id, (thunk, arguments)))
+                .flatten()
+                .unzip();
+            let id = given.or(at_home).unwrap_or(id);
             if self.shared.may_wrap()
                 && let Some(transaction) = client::admit_wrapped(&registry, id, thunk, arguments)?
             {
-                match self.race_for(transaction).await {
+                match self.race_for(transaction, group).await {
                     Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => {}
-                    // The handle had not connected yet. Now it knows that keys must be discovered.
+                    // Below level 4, keys must be discovered.
                     Err(SubmitError::Refused(Refusal::NotWithGroups { .. }))
                         if registry.finds_keys(thunk) && self.layout().is_some() => {}
                     Ok(Settled { settlement, .. }) if settlement.ends_attempt() && registry.finds_keys(thunk) => {
@@ -223,7 +231,7 @@ impl Plimsoll {
             if !registry.finds_keys(thunk) {
                 let transaction =
                     client::admit(&registry, id, thunk.clone(), registry.bare_arguments(thunk, arguments))?;
-                return self.race_for(transaction).await;
+                return self.race_for(transaction, None).await;
             }
             // Each call copies its future several times, so the rarer ways are kept out of it.
             let is_free = given.is_none() && first.is_none();
@@ -239,7 +247,7 @@ impl Plimsoll {
     /// safe: a transaction in doubt is submitted again under the same id.
     #[inline(never)]
     pub(crate) fn settle(&self, transaction: Transaction) -> Compiled<'_, Result<Settlement, SubmitError>> {
-        Box::pin(async move { Ok(self.race_for(transaction).await?.settlement) })
+        Box::pin(async move { Ok(self.race_for(transaction, None).await?.settlement) })
     }
 
     pub(super) fn question(&self, kind: Kind, bytes: usize) -> Question {
@@ -251,11 +259,11 @@ impl Plimsoll {
         }
     }
 
-    async fn race_for(&self, mut transaction: Transaction) -> Result<Settled, SubmitError> {
+    async fn race_for(&self, mut transaction: Transaction, group: Option<GroupId>) -> Result<Settled, SubmitError> {
         check_runtime()?;
         let is_confined = self.confine(&mut transaction)?;
         self.check_transaction(&transaction).map_err(SubmitError::Refused)?;
-        let home = self.home_members(&transaction);
+        let home = self.home_members(&transaction, group);
         if self.shared.own.is_empty() {
             // A node elsewhere computes the footprint itself.
             transaction.footprint = Footprint::default();

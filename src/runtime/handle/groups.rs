@@ -28,9 +28,13 @@ impl Plimsoll {
         self.shared.network.as_ref()?.layout()
     }
 
-    /// The nodes that would answer a transaction soonest, in a cluster with groups.
-    pub(super) fn home_members(&self, transaction: &Transaction) -> Option<Arc<[NodeId]>> {
+    /// The nodes that would answer a transaction soonest, in a cluster with groups: those of
+    /// `group`, or else of its home.
+    pub(super) fn home_members(&self, transaction: &Transaction, group: Option<GroupId>) -> Option<Arc<[NodeId]>> {
         let network = self.shared.network.as_ref()?;
+        if let Some(group) = group {
+            return network.members(group);
+        }
         let (layout, mut marked) = (network.layout()?, transaction.clone());
         layout.mark(&mut marked);
         network.members(Route::of(&marked, layout.map()).home)

@@ -51,6 +51,8 @@ pub struct BuildStatus {
     pub active: Option<String>,
     /// The fewest members of the active build that run in any group.
     pub evaluators: usize,
+    /// How many records of each thunk the node had to issue again with wider claims.
+    pub misses: BTreeMap<String, u64>,
     /// What an operator should know, and do.
     pub warning: Option<String>,
 }
@@ -73,6 +75,7 @@ impl BuildStatus {
             own: rollout.own?.to_string(),
             active,
             evaluators: rollout.evaluators,
+            misses: rollout.misses.clone(),
             warning,
         })
     }
@@ -135,9 +138,34 @@ impl Plimsoll {
     /// are those of the release before.
     #[doc(hidden)]
     pub async fn processes_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, ProcessStatus> {
-        let ask = async |node| match timeout(PROCESS_TIMEOUT, self.request(node, Request::Process)).await {
-            Ok(Ok(Response::Process(process))) => Some((node, process)),
-            _ => None,
+        self.poll(
+            nodes,
+            || Request::Process,
+            |response| match response {
+                Response::Process(process) => Some(process),
+                _ => None,
+            },
+        )
+        .await
+    }
+
+    /// What `take` finds in the responses of the nodes that answer in time.
+    async fn poll<T, All: FromIterator<(NodeId, T)>>(
+        &self,
+        nodes: impl IntoIterator<Item = NodeId>,
+        request: fn() -> Request,
+        take: fn(Response) -> Option<T>,
+    ) -> All {
+        let ask = |node| async move {
+            Some((
+                node,
+                take(
+                    timeout(PROCESS_TIMEOUT, self.request(node, request()))
+                        .await
+                        .ok()?
+                        .ok()?,
+                )?,
+            ))
         };
         join_all(nodes.into_iter().map(ask))
             .await
@@ -146,7 +174,7 @@ impl Plimsoll {
             .collect()
     }
 
-    /// The same for their builds. The replicas of an embedded database have none.
+    /// The builds of these nodes. The replicas of an embedded database have none.
     #[doc(hidden)]
     pub async fn builds_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, BuildStatus> {
         let all = self.rollouts_of(nodes.into_iter().collect()).await;
@@ -158,15 +186,15 @@ impl Plimsoll {
     /// The same for what they know of damage.
     #[doc(hidden)]
     pub async fn healing_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, HealingStatus> {
-        let ask = async |node| match timeout(PROCESS_TIMEOUT, self.request(node, Request::Healing)).await {
-            Ok(Ok(Response::Healing(healing))) => Some((node, healing)),
-            _ => None,
-        };
-        join_all(nodes.into_iter().map(ask))
-            .await
-            .into_iter()
-            .flatten()
-            .collect()
+        self.poll(
+            nodes,
+            || Request::Healing,
+            |response| match response {
+                Response::Healing(healing) => Some(healing),
+                _ => None,
+            },
+        )
+        .await
     }
 
     /// Has a node check all its files now, and returns how it stands before. The error says in
@@ -185,15 +213,15 @@ impl Plimsoll {
     }
 
     pub(super) async fn rollouts_of(&self, nodes: Vec<NodeId>) -> Vec<(NodeId, Rollout)> {
-        let ask = async |node| match timeout(PROCESS_TIMEOUT, self.request(node, Request::Builds)).await {
-            Ok(Ok(Response::Builds(rollout))) => Some((node, rollout)),
-            _ => None,
-        };
-        join_all(nodes.into_iter().map(ask))
-            .await
-            .into_iter()
-            .flatten()
-            .collect()
+        self.poll(
+            nodes,
+            || Request::Builds,
+            |response| match response {
+                Response::Builds(rollout) => Some(rollout),
+                _ => None,
+            },
+        )
+        .await
     }
 
     /// The latest version of a thunk that can be called here, during a deploy too.

@@ -14,7 +14,7 @@ use crate::codec::decode_value;
 use crate::executor::{Known, SnapshotError, content_of};
 use crate::id::TransactionId;
 use crate::key::Value;
-use crate::protocol::{Query, ReadMode};
+use crate::protocol::{Query, ReadMode, Refusal};
 use crate::thunk::{Reserve, Thunk, Wrapped};
 use crate::transaction::{Abort, Content, Footprint, Outcome, Settlement, ThunkId, Transaction};
 
@@ -301,6 +301,7 @@ async fn submit(database: &Plimsoll, transaction: Transaction, wrapped: Option<C
     }
     let mut settlement = match database.settle(transaction).await {
         Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => return Ok(Told::NoWrapper),
+        Err(SubmitError::Refused(Refusal::NotWithGroups { .. })) if is_wrapped => return Ok(Told::NoWrapper),
         settled => settled?,
     };
     // An earlier start may have used the id for the same transaction while the wrapper was taken.

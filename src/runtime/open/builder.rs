@@ -37,6 +37,7 @@ use crate::store::{MemoryLog, StoreError};
 use crate::table::Definition;
 use crate::thunk::{QueryFn, Registry, Thunk, ThunkList};
 use crate::time::Hlc;
+use plimsoll_core::internal::groups::implied_rules;
 use plimsoll_core::internal::healing;
 
 /// At most one frame goes from one replica to another in this time. Within a process frames cost
@@ -245,13 +246,23 @@ impl Builder {
                 limit: MEMBERS_MAX,
             })?;
         let (budget, options) = self.memory.of_each(nodes.len())?;
-        let layout = Layout::new(GroupMap::new(self.groups, self.rules)?, |_| nodes.clone())?;
+        let code = Code::new(self.thunks.into_registry()?);
+        let mut implied = implied_rules(&code.current(), &self.rules);
+        if let Some(folder) = self.folder.clone().filter(|_| self.groups > 1) {
+            let kept = tokio::task::spawn_blocking(move || storage::implied_in(&folder)).await;
+            implied = kept
+                .unwrap_or_else(|failed| resume_unwind(failed.into_panic()))?
+                .unwrap_or(implied);
+        }
+        let layout = Layout::new(
+            GroupMap::new(self.groups, [implied.clone(), self.rules].concat())?,
+            |_| nodes.clone(),
+        )?;
         let map = layout.map().clone();
         let shape = match self.groups {
             1 => Shape::Whole(membership),
             _ => Shape::Groups(Arc::new(layout)),
         };
-        let code = Code::new(self.thunks.into_registry()?);
         if let Shape::Groups(layout) = &shape {
             code.on_groups(layout);
         }
@@ -265,7 +276,7 @@ impl Builder {
 
             let opening = tokio::task::spawn_blocking(move || {
                 migration::migrate_embedded(&folder, nodes.len(), &registry)?;
-                let (genesis, stores) = storage::open_all(&folder, &nodes, &map, &registry, options)?;
+                let (genesis, stores) = storage::open_all(&folder, &nodes, (&map, &implied), &registry, options)?;
                 deploy::to_all(&stores, &registry).map(|()| (genesis, stores))
             });
             // The task is never cancelled, so it can only have panicked.

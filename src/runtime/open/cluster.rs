@@ -7,6 +7,8 @@ use super::storage;
 use crate::groups::{GroupMap, GroupsError, Layout, Rule};
 use crate::id::NodeId;
 use crate::runtime::handle::database::Plimsoll;
+use crate::thunk::Registry;
+use plimsoll_core::internal::groups::implied_rules;
 
 /// How many nodes hold a group, unless the builder sets another number or there are fewer.
 const REPLICAS: u32 = 3;
@@ -63,6 +65,13 @@ impl ClusterBuilder {
     /// without a rule are hashed.
     pub fn place(mut self, rules: impl IntoIterator<Item = Rule>) -> Self {
         self.rules.extend(rules);
+        self
+    }
+
+    /// Places the registered tables that are partitioned, by their definitions or by the rules so
+    /// far, and keeps their indexes with their rows.
+    pub fn place_tables(mut self, registry: &Registry) -> Self {
+        self.rules = [implied_rules(registry, &self.rules), self.rules].concat();
         self
     }
 

@@ -15,6 +15,7 @@ use crate::replica::{DiskState, Partition, StateOptions};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 use crate::thunk::Registry;
+use plimsoll_core::internal::groups::resize_cache;
 
 /// The open folders, by group.
 pub(super) type GroupDisks = BTreeMap<GroupId, Arc<dyn Disk>>;
@@ -76,12 +77,18 @@ pub(super) struct Moving {
     pub(super) disk: Arc<dyn Disk>,
     /// For a group that moves here.
     pub(super) options: StateOptions,
+    /// The cache of all groups together.
+    pub(super) cache_bytes: usize,
 }
 
 impl GroupStores<DiskState> for Moving {
     fn create(&self, group: GroupId, registry: Arc<Registry>) -> Result<DiskState, StoreError> {
         let disk = folder_when_free(group_folder(&self.folder, group.number()))?;
         DiskState::open(Arc::new(disk), registry, self.options)
+    }
+
+    fn divide(&self, state: &mut DiskState, groups: usize) {
+        resize_cache(state, self.cache_bytes / groups.max(1));
     }
 
     fn delete(&self, group: GroupId) -> Result<(), StoreError> {

@@ -474,6 +474,7 @@ impl Starting {
             folder: self.folder.clone(),
             disk: opened.disk,
             options: group_folders::share(options, opened.groups.len() + 1),
+            cache_bytes: options.cache_bytes,
         };
         let worker = healing::enable(
             Worker::noting(own, opened.state, Policy::default(), opened.notes),

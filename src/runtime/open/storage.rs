@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
+use plimsoll_core::internal::groups::{load_groups, save_groups};
 use plimsoll_core::internal::healing::Opening;
 
 use super::failure::OpenError;
@@ -14,7 +15,7 @@ use super::folders::{folder_when_free, has_replica};
 use super::group_folders::{self, GroupDisks};
 use super::inspection::check_starts;
 use super::machine;
-use crate::groups::{GroupMap, Layout};
+use crate::groups::{GroupMap, Layout, Rule};
 use crate::id::{ClusterId, GroupId, NodeId, StorageId};
 use crate::protocol::config::MembershipError;
 use crate::protocol::{LogEntry, Recovered};
@@ -84,7 +85,7 @@ pub(super) fn unless_full(result: Result<(), StoreError>) -> Result<(), StoreErr
 pub(crate) fn open_all(
     folder: &Path,
     nodes: &[NodeId],
-    map: &GroupMap,
+    map: (&GroupMap, &[Rule]),
     registry: &Arc<Registry>,
     options: StateOptions,
 ) -> Result<(Genesis, Vec<Opened>), OpenError> {
@@ -288,7 +289,7 @@ pub(crate) fn open_one(
             open((disk, opening, held), node, cluster, registry, options)?
         }
         None => {
-            let groups = open_groups(folder, &disk, &GroupMap::new(1, [])?, registry)?;
+            let groups = open_groups(folder, &disk, (&GroupMap::new(1, [])?, &[]), registry)?;
             open((disk, opening, |_: &_| Ok(groups)), node, cluster, registry, options)?
         }
     };
@@ -304,17 +305,28 @@ pub(crate) fn open_one(
     Ok(opened)
 }
 
+/// The rules that its tables implied when the database in `folder` was created; `None` for a new
+/// one.
+pub(crate) fn implied_in(folder: &Path) -> Result<Option<Vec<Rule>>, OpenError> {
+    let first = folder_of(folder, NodeId::new(1));
+    if !first.is_dir() {
+        return Ok(None);
+    }
+    let _locked = folder_when_free(folder)?;
+    Ok(load_groups(&folder_when_free(first)?)?.map(|(_, implied)| implied))
+}
+
 /// Checks that the replica in `folder` has this map, or gives it to a new one. Returns the folders
 /// of its groups. A single group has none: it is the replica.
 fn open_groups(
     folder: &Path,
     disk: &Arc<dyn Disk>,
-    map: &GroupMap,
+    (map, implied): (&GroupMap, &[Rule]),
     registry: &Arc<Registry>,
 ) -> Result<GroupDisks, OpenError> {
     let asked = (map.all().len() > 1).then(|| Partition::of(map));
     match (Partition::load(&**disk)?, asked) {
-        (None, Some(asked)) if !has_replica(folder) => asked.save(&**disk)?,
+        (None, Some(asked)) if !has_replica(folder) => save_groups(&**disk, asked, implied)?,
         (found, asked) if found == asked => {}
         (found, _) => {
             // The root group has the whole map from its first flush on.

@@ -9,7 +9,7 @@ use crate::transaction::Footprint;
 
 impl Course {
     /// The layout, unless there are no groups or ends are submitted without the wrapper.
-    fn layout(&self) -> Option<&Layout> {
+    pub(super) fn layout(&self) -> Option<&Layout> {
         Layout::of(&self.registry).filter(|_| self.wraps)
     }
 
@@ -22,7 +22,9 @@ impl Course {
 
     /// The group in which the thunk can be open, since its last dry run has touched no other.
     pub(super) fn group_of_keys(&self, last: &Last) -> Option<GroupId> {
-        let layout = self.layout().filter(|_| self.registry.finds_keys(&last.thunk))?;
+        let layout = self
+            .layout()
+            .filter(|_| self.registry.finds_keys(&last.thunk) && !self.opens)?;
         let mut found = self.found[1].clone();
         if !self.has_missed {
             // New jobs are placed in the group in which the transaction is open.
@@ -45,14 +47,17 @@ impl Course {
                 .footprint(&last.thunk, &last.arguments)
                 .unwrap_or_default()
         };
-        let home = self.group.or_else(|| {
-            let Footprint { reads, writes, .. } = declared().and(&self.found[1]);
-            Some(
-                layout
-                    .map()
-                    .owner(writes.first().or(guards.keys().next()).or(reads.first())?),
-            )
-        });
+        let home = self
+            .group
+            .or_else(|| layout.destination(&self.registry, self.id, (&last.thunk, &last.arguments)))
+            .or_else(|| {
+                let Footprint { reads, writes, .. } = declared().and(&self.found[1]);
+                Some(
+                    layout
+                        .map()
+                        .owner(writes.first().or(guards.keys().next()).or(reads.first())?),
+                )
+            });
         let id = home.map_or(self.id, |home| layout.id_at_home(self.id, home));
         self.mailbox.set_id(id);
         std::mem::replace(&mut self.id, id) != id

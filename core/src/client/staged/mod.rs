@@ -169,6 +169,8 @@ struct Course {
     mode: ReadMode,
     /// Whether ends are submitted in the wrapper, and not as [`Guarded`] records.
     wraps: bool,
+    /// Whether the cluster takes open transactions. With groups it does from level 4 on.
+    opens: bool,
     /// The keys that the thunk has touched in the last two dry runs, the later one last. Keys often
     /// alternate, but those of all runs would outgrow a reservation.
     found: [Footprint; 2],
@@ -249,6 +251,7 @@ impl Course {
     fn new(registry: Arc<Registry>, id: TransactionId, holder: TransactionId, staging: Staging) -> Self {
         Self {
             wraps: registry.wraps(),
+            opens: true,
             registry,
             id,
             holder,
@@ -366,7 +369,7 @@ impl Course {
     }
 
     fn is_open(&self, last: &Last) -> bool {
-        self.wraps && self.registry.opens() && self.registry.finds_keys(&last.thunk)
+        self.wraps && self.opens && self.registry.finds_keys(&last.thunk)
     }
 
     fn discovered(&self) -> Footprint {
@@ -449,7 +452,8 @@ impl Course {
                 self.group = self.group_of_keys(last);
             }
             let Some(settlement) = self.submit(self.last_stage(last, guards.clone())?).await else {
-                self.wraps = false;
+                // Groups have always had the wrapper.
+                (self.wraps, self.opens) = (self.is_open(last) && self.layout().is_some(), false);
                 continue;
             };
             if self.attempts == 0 {
@@ -557,7 +561,7 @@ impl Course {
         ReadMode::After(settlement.effective)
     }
 
-    /// Returns `None` if a member lacks the wrapper.
+    /// Returns `None` if a member lacks the wrapper, or claims.
     async fn submit(&self, transaction: Transaction) -> Option<Settlement> {
         match self.mailbox.ask(Ask::Submit(transaction)).await {
             Told::Settled(settlement) => Some(settlement),

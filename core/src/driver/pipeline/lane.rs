@@ -234,8 +234,12 @@ impl Lane {
         let is_first = self.schedule.is_empty();
         self.unfetched.clear();
         for (at, record) in planned {
-            let role = self.role_of(&record.transaction);
-            self.schedule.add_as(at, Arc::clone(&record), role);
+            match &self.partners {
+                Some(partners) => partners.plan(&mut self.schedule, at, Arc::clone(&record)),
+                None => self
+                    .schedule
+                    .add_as(at, Arc::clone(&record), self.role_of(&record.transaction)),
+            }
             self.unfetched.push(record);
         }
         if is_first && let Some(turn) = self.turn {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
-use super::callers::{Asker, Waiting};
+use super::callers::Waiting;
 use super::jobs::id_of_bytes;
 use super::{Driver, Effect};
 use crate::driver::call::{Call, Caller};
@@ -47,6 +47,8 @@ pub struct Rollout {
     pub evaluators: usize,
     /// Whether in some group no majority has the active build, running or not.
     pub is_minority: bool,
+    /// How many records of each thunk that it has issued needed wider claims.
+    pub misses: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Default)]
@@ -59,9 +61,7 @@ pub(super) struct Builds {
     look_at: Monotonic,
     /// When to submit the switch to this build; `None` unless one is due.
     switch_at: Option<Monotonic>,
-    /// Whether a switch or its dry run is under way, and the keys that the dry run has found.
     pub(super) is_switching: bool,
-    found: Option<Footprint>,
     refusal: Option<String>,
     /// When this node last had others issue its calls.
     forwarded_at: Option<Monotonic>,
@@ -88,12 +88,6 @@ impl Builds {
         }
     }
 
-    /// Takes the end of a switch's dry run.
-    pub(super) fn on_found(&mut self, found: Option<Footprint>) {
-        self.look_at = found.as_ref().map_or(self.look_at, |_| Monotonic(0));
-        (self.is_switching, self.found) = (false, found);
-    }
-
     pub(super) fn on_switched(&mut self, reply: &Reply, now: Monotonic) {
         let mut pause = LOOK_EVERY;
         match reply {
@@ -101,7 +95,7 @@ impl Builds {
                 outcome: Outcome::Aborted(abort),
                 ..
             }) => match abort {
-                Abort::Stale { .. } | Abort::Undeclared { .. } | Abort::KeyMissed { .. } | Abort::Void { .. } => {}
+                Abort::Stale { .. } | Abort::Void { .. } => {}
                 abort => {
                     pause = REFUSED_FOR;
                     if self.refusal.replace(abort.to_string()).is_none() {
@@ -119,7 +113,7 @@ impl Builds {
     pub(super) fn unless_void(&self, reply: Reply, node: NodeId, since: Monotonic) -> Reply {
         match reply {
             Reply::Settled(Settlement {
-                outcome: Outcome::Aborted(Abort::Void { index }),
+                outcome: Outcome::Aborted(Abort::Void { index, .. }),
                 ..
             }) => match index {
                 // A second coordinator may yet issue it.
@@ -257,7 +251,7 @@ impl<C: Caller> Driver<C> {
         if std::mem::replace(&mut self.builds.declared, applied) != applied {
             self.inputs.push(self.declaration());
         }
-        self.tend_switch(own, now, effects);
+        self.tend_switch(own, now);
         self.tend_voids(now, effects);
         self.tell_active(now, effects);
         *self.builds.shown.lock().unwrap_or_else(PoisonError::into_inner) = self.rollout(now.monotonic);
@@ -286,8 +280,7 @@ impl<C: Caller> Driver<C> {
                 .all(|(_, node)| self.running(own, &node.membership().members, now).next().is_some())
     }
 
-    fn tend_switch(&mut self, own: Build, now: Now, effects: &mut Vec<Effect<C>>) {
-        let found = self.builds.found.take();
+    fn tend_switch(&mut self, own: Build, now: Now) {
         if !self.is_due(own, now.monotonic) {
             self.builds.switch_at = None;
             return;
@@ -306,7 +299,7 @@ impl<C: Caller> Driver<C> {
         self.builds.is_switching = true;
         let thunks = self.code.registry.described(self.builds.active.as_deref());
         let unique = [self.node.id().number().into(), now.wall.0, own.bits()].map(u64::to_le_bytes);
-        let mut switch = Transaction {
+        let switch = Transaction {
             id: id_of_bytes(unique.as_flattened(), self.node.time(now).unix_millis()),
             thunk: build::switch(),
             arguments: encoded(&Active {
@@ -314,12 +307,8 @@ impl<C: Caller> Driver<C> {
                 switches: self.builds.switches() + 1,
                 thunks,
             }),
-            footprint: Footprint::new(),
+            footprint: Footprint::new().write(Active::key()),
         };
-        if self.host.is_divided && found.is_none() {
-            return self.begin_trial(Asker::Switch, (self.node.watermark(), switch), now, effects);
-        }
-        switch.footprint = found.unwrap_or_default().write(Active::key());
         self.submit(Waiting::Switch, switch);
     }
 
@@ -360,6 +349,13 @@ impl<C: Caller> Driver<C> {
         };
         Rollout {
             own: self.code.registry.build(),
+            misses: self
+                .builds
+                .shown
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .misses
+                .clone(),
             active: self.builds.active.clone(),
             members: self
                 .node

@@ -48,9 +48,10 @@ pub(super) struct Callers<C> {
 #[derive(Debug)]
 pub(super) enum Asker<C> {
     Caller(C),
-    /// The run of a job whose keys lie in several groups.
+    /// The run of a job whose keys lie in several groups, at level 3.
     Job(Box<Attempt>),
-    Switch,
+    /// The transaction of this request, for its claims.
+    Claims(RequestId),
 }
 
 /// One attempt at a run.
@@ -60,8 +61,8 @@ pub(super) struct Attempt {
     pub(super) job: Job,
     /// The time in its id.
     pub(super) time_ms: u64,
-    /// How many attempts before it have missed a key. With groups, the first is open in the group
-    /// of the job, and the later ones have dry runs.
+    /// How many attempts before it have missed a key. With groups at level 3, the first is open in
+    /// the group of the job, and the later ones have dry runs.
     pub(super) misses: u32,
 }
 

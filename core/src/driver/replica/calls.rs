@@ -10,7 +10,7 @@ use crate::executor::Search;
 use crate::protocol::host::HostInput;
 use crate::protocol::{Input, Query, ReadMode, Refusal};
 use crate::thunk::stamp::stamp;
-use crate::thunk::{Resolve, Wrapped, is_fenced_out};
+use crate::thunk::{Level, Resolve, is_fenced_out};
 use crate::time::Now;
 
 const RESTORING: &str = "it serves no data until a restore has finished; if that was interrupted, run it again";
@@ -59,13 +59,8 @@ impl<C: Caller> Driver<C> {
         }
         let node = |input| Some(HostInput::Node(input));
         let answer = match call {
-            Call::Submit {
-                mut transaction,
-                ticket,
-            } => {
-                self.stamp(&mut transaction);
-                let request = self.callers.wait(Waiting::Submit(caller, ticket, now.monotonic));
-                return node(Input::Submit { request, transaction });
+            Call::Submit { transaction, ticket } => {
+                return self.enter(Waiting::Submit(caller, ticket, now.monotonic), transaction);
             }
             Call::Change(change) => {
                 let request = self.callers.wait(Waiting::Change(caller));
@@ -113,7 +108,7 @@ impl<C: Caller> Driver<C> {
     /// Checks what the host does not.
     fn check(&mut self, call: &Call, now: Now) -> Result<(), Refusal> {
         let not_with_groups = |what: &'static str| Err(Refusal::NotWithGroups { what: what.into() });
-        let is_all_open = |one| Wrapped::is_open(one) && Wrapped::of_long(one).is_none_or(|one| one.group().is_none());
+
         self.check_level(call, now)?;
         self.check_current(call)?;
         self.check_build(call)?;
@@ -135,10 +130,11 @@ impl<C: Caller> Driver<C> {
             Call::DryRun { transaction, .. } if self.host.is_divided && Resolve::is(&transaction.thunk) => {
                 not_with_groups("a dry run of a resolve")
             }
-            // Its handle has not heard of the groups yet.
-            Call::Submit { transaction, .. } if self.host.is_divided && is_all_open(transaction) => {
-                not_with_groups("a transaction that is open in all groups")
-            }
+            Call::Submit { transaction, .. } if self.needs_claims(transaction) => match self.level() >= Level::CLAIMS {
+                true => Ok(()),
+                // Its handle then discovers the keys.
+                false => not_with_groups("a transaction that is open in all groups"),
+            },
             Call::Submit { transaction, .. } => self.check_disks(transaction),
             // If the node serves at all, changes that are evaluated are reported without it.
             Call::Changes(query) => {

@@ -78,16 +78,18 @@ impl<C: Caller> Driver<C> {
         let is_up = |(group, _): &(GroupId, _)| host.is_available(*group, &self.node, now.monotonic);
         let near = host.nodes().filter(is_up).min_by_key(|(_, node)| !node.is_member());
         let near = near.map_or(GroupId::FIRST, |(group, _)| group);
-        let trial = Trial::new((at, transaction), near, self.groups_at(at, now), host.layout().map());
+        let mut trial = Trial::new((at, transaction), near, self.groups_at(at, now), host.layout().map());
+        trial.advises_at =
+            matches!(asker, Asker::Claims(_)).then(|| Hlc::from_unix_millis(self.node.time(now).unix_millis()).max(at));
         self.go_on_with(asker, trial, now, effects);
     }
 
-    /// The groups whose replicas here can be read at `at`, with their epochs.
-    fn groups_at(&self, at: Hlc, now: Now) -> BTreeMap<GroupId, Epoch> {
+    /// The groups whose replicas here can be read at `at`, with their epochs and bounds.
+    fn groups_at(&self, at: Hlc, now: Now) -> BTreeMap<GroupId, (Epoch, Hlc)> {
         let host = &self.host;
         host.nodes()
             .filter(|(group, node)| host.has_applied(*group, at) && node.check_answers(now.monotonic).is_ok())
-            .map(|(group, node)| (group, node.membership().epoch))
+            .map(|(group, node)| (group, (node.membership().epoch, node.evaluated())))
             .collect()
     }
 
@@ -111,7 +113,12 @@ impl<C: Caller> Driver<C> {
             (Some(tried), Asker::Job(attempt)) => self
                 .jobs
                 .on_found(*attempt, tried.map(|run| run.found).unwrap_or_default()),
-            (Some(tried), Asker::Switch) => self.builds.on_found(tried.map(|run| run.found)),
+            (Some(tried), Asker::Claims(request)) => self.on_advice(
+                request,
+                Ok(tried.map(|run| run.found).unwrap_or_default()),
+                now,
+                effects,
+            ),
             (None, asker) => self.go_on_with(asker, trial, now, effects),
         }
     }
@@ -120,7 +127,7 @@ impl<C: Caller> Driver<C> {
     pub(super) fn end_trial(&mut self, asker: Asker<C>, answer: Answer, now: Now, effects: &mut Vec<Effect<C>>) {
         match asker {
             Asker::Caller(caller) => effects.push(Effect::Answer(caller, answer)),
-            Asker::Switch => self.builds.on_found(None),
+            Asker::Claims(request) => self.on_advice(request, Err(answer), now, effects),
             Asker::Job(attempt) => self.jobs.on_not_found(&attempt, answer, now.monotonic),
         }
     }
@@ -136,6 +143,10 @@ impl<C: Caller> Driver<C> {
                 effects.push(Effect::Try(Question::Trial(request, trial)));
             }
             Ok(query) => {
+                let applied = trial
+                    .advises_at
+                    .and_then(|_| self.host.evaluated(self.host.layout().map().read_by(&query)));
+                let at = at.max(applied.unwrap_or_default());
                 let request = self.callers.wait(Waiting::Trial(asker, Some(trial), bytes));
                 self.inputs.push(HostInput::Gather { request, at, query });
             }

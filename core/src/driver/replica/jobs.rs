@@ -19,8 +19,8 @@ use crate::id::{GroupId, TransactionId};
 use crate::key::Value;
 use crate::limits::JOBS_IN_ROUND_MAX;
 use crate::names::tracing;
-use crate::protocol::host::HostInput;
-use crate::protocol::{self, Refusal, Reply};
+
+use crate::protocol::{Refusal, Reply};
 use crate::thunk::job::{Job, MAINTENANCE_PREFIX, Run};
 use crate::thunk::stamp::stamp;
 use crate::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Wrapped};
@@ -170,7 +170,7 @@ fn is_own(run: Run, abort: &Abort) -> bool {
     match abort {
         Abort::Stale { keys, .. } => *keys != [run.id.job_key()],
         Abort::Reserved { .. } | Abort::Expired { .. } | Abort::FromFuture { .. } => false,
-        Abort::Cancelled { .. } | Abort::IdTaken { .. } | Abort::Void { index: None } => false,
+        Abort::Cancelled { .. } | Abort::IdTaken { .. } | Abort::Void { index: None, .. } => false,
         _ => true,
     }
 }
@@ -299,7 +299,7 @@ impl<C: Caller> Driver<C> {
 
     /// The keys of a transaction that may touch the rows of this run's job, and all beside them.
     fn open_keys(&self, of: Run, run: Option<Run>) -> Keys {
-        match self.host() {
+        match self.host().filter(|_| run.is_none() || self.level() < Level::CLAIMS) {
             Some(host) => Keys::in_group(host.layout().map().owner(&of.id.job_key()), run),
             None => run.map_or(Keys::Open, Keys::Scheduled),
         }
@@ -386,11 +386,9 @@ impl<C: Caller> Driver<C> {
     }
 
     /// Submits a transaction of the driver's own.
-    pub(super) fn submit(&mut self, waiting: Waiting<C>, mut transaction: Transaction) {
-        self.stamp(&mut transaction);
+    pub(super) fn submit(&mut self, waiting: Waiting<C>, transaction: Transaction) {
         self.jobs.open += usize::from(matches!(waiting, Waiting::Job(_)));
-        let request = self.callers.wait(waiting);
-        let input = protocol::Input::Submit { request, transaction };
-        self.inputs.push(HostInput::Node(input));
+        let input = self.enter(waiting, transaction);
+        self.inputs.extend(input);
     }
 }

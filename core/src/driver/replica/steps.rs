@@ -146,7 +146,7 @@ impl<C: Caller> Driver<C> {
     }
 
     /// Converts an effect of the core into effects for the shell.
-    fn route(&mut self, now: Now, effect: protocol::Effect, effects: &mut Vec<Effect<C>>) {
+    pub(super) fn route(&mut self, now: Now, effect: protocol::Effect, effects: &mut Vec<Effect<C>>) {
         effects.push(match effect {
             protocol::Effect::Send { to, messages } => Effect::Send { to, messages },
             protocol::Effect::Persist { mark, entries } => return self.durability.add(mark, entries),protocol::Effect::Evaluate(batch) => {
@@ -170,6 +170,7 @@ impl<C: Caller> Driver<C> {
                 Some(Waiting::Abandoned) => return,
                 _ => self.halt(format!("the node reads for {request:?}, which is no open read")),
             },
+            protocol::Effect::Reply { request, ref reply } if self.has_missed(request, reply) => return,
             protocol::Effect::Reply { request, reply } => match self.callers.waiting.remove(&request) {
                 Some(Waiting::Submit(caller, ticket, since)) => { let reply = self.builds.unless_void(reply, self.node.id(), since);
                     if let Reply::Settled(_) = &reply {

@@ -95,13 +95,9 @@ impl<C: Caller> Driver<C> {
             let own = node
                 .transaction_at(at)
                 .filter(|transaction| self.code.registry.foreign(transaction).is_none());
-            own.is_some_and(|transaction| match Route::open_in(transaction) {
-                _ if !self.host.is_divided => true,
-                _ if !self.host.holds(group) => false,
-                Some(open) => open == group,
-                None => Route::of(transaction, self.host.layout().map())
-                    .evaluators
-                    .contains(group),
+            own.is_some_and(|transaction| {
+                !self.host.is_divided
+                    || self.host.holds(group) && Route::runners(transaction, self.host.layout().map()).contains(group)
             })
         })
     }

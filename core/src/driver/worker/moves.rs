@@ -33,6 +33,9 @@ pub trait GroupStores<S>: fmt::Debug + Send {
     ///
     /// The medium fails.
     fn delete(&self, group: GroupId) -> Result<(), StoreError>;
+
+    /// Gives a state its share of the cache, now that the process holds so many groups.
+    fn divide(&self, _state: &mut S, _groups: usize) {}
 }
 
 impl<S: ReplicaState> Worker<S> {

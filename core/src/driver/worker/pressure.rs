@@ -9,6 +9,7 @@ use super::super::work::{Pressure, Report};
 use super::Worker;
 use super::credit::Credit;
 use super::replica::Replica;
+use crate::id::GroupId;
 use crate::replica::ReplicaState;
 use crate::time::Hlc;
 
@@ -72,6 +73,9 @@ impl<S: ReplicaState> Worker<S> {
         for replica in self.replicas.values_mut() {
             replica.shared.read().executor().limit_changes(each.changes_bytes());
             replica.recent.shared_by = owners;
+            if let Some(stores) = self.stores.as_ref().filter(|_| replica.shared.id != GroupId::ROOT) {
+                stores.divide(&mut replica.shared.write(), owners);
+            }
         }
     }
 

@@ -5,6 +5,8 @@
 //! [`Schedule`]. Versions, outcomes and the digest get all results in timestamp order (I-26).
 //! Tests: `tests/groups/evaluation.rs`.
 
+mod claimed;
+mod inbox;
 mod kept;
 mod partners;
 mod verdict;
@@ -160,8 +162,7 @@ impl Participant {
 
     fn plan(&mut self, count: usize) {
         for (at, record) in self.unplanned.drain(..count) {
-            let role = self.partners.role_of(&record.transaction);
-            self.schedule.add_as(at, record, role);
+            self.partners.plan(&mut self.schedule, at, record);
         }
     }
 

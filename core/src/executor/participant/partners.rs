@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::super::schedule::Role;
+use super::super::schedule::{Role, Schedule};
 use super::super::steps::Computed;
+use super::inbox::Inbox;
 use super::kept;
-use super::verdict::{Case, Kind};
+use super::verdict::{Case, Kind, Parts};
 use crate::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, PairSum, Route};
 use crate::handoff::{Batch, Gift, Reach};
 use crate::id::GroupId;
@@ -20,7 +21,7 @@ use crate::thunk::Order;
 use crate::thunk::job::OWN_PREFIX;
 use crate::thunk::marks::Mark;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Settlement, Transaction};
+use crate::transaction::{Record, Settlement, Transaction};
 
 /// One replica's dealings with the other groups.
 #[derive(Debug)]
@@ -30,8 +31,7 @@ pub(crate) struct Partners {
     /// The records that are not applied, ascending.
     slots: VecDeque<Slot>,
     /// What other groups gave. It may come before its record.
-    received: BTreeMap<Timestamp, Vec<(GroupId, Given)>>,
-    received_bytes: usize,
+    received: Inbox,
     /// The size of the contributions in the slots.
     pub(crate) given_bytes: usize,
     /// The time of the highest record that has its result.
@@ -55,6 +55,7 @@ pub(crate) struct Output {
 struct Slot {
     at: Timestamp,
     kind: Kind,
+    runner: Option<GroupId>,
     /// Whether the group has looked at the id, and has given what it has to give.
     is_begun: bool,
     given: Option<Arc<Contribution>>,
@@ -67,8 +68,7 @@ impl Partners {
             group,
             layout,
             slots: VecDeque::new(),
-            received: BTreeMap::new(),
-            received_bytes: 0,
+            received: Inbox::default(),
             given_bytes: 0,
             highest: Hlc::ZERO,
             output: Output::default(),
@@ -88,6 +88,7 @@ impl Partners {
             self.slots.push_back(Slot {
                 at: *at,
                 kind,
+                runner: Route::runner(&record.transaction.footprint),
                 is_begun: false,
                 given: None,
                 has_result: false,
@@ -98,21 +99,8 @@ impl Partners {
     /// Takes what `giver` says of the record at `at`. It may come early, late, and more than once.
     /// Without room it is dropped, and will be [missing](Self::missing).
     pub(crate) fn receive(&mut self, giver: GroupId, at: Timestamp, given: Given, bytes_max: usize) {
-        // A replica that is far behind needs the early ones first.
-        while self.received_bytes >= bytes_max
-            && let Some(last) = self.received.last_entry().filter(|last| *last.key() > at)
-        {
-            self.received_bytes -= last.remove().iter().map(|(_, given)| given.weight()).sum::<usize>();
-        }
-        let has_room = self.received_bytes < bytes_max || self.first() == Some(at);
-        if given == Given::Forgotten || !has_room {
-            return;
-        }
-        let received = self.received.entry(at).or_default();
-        if received.iter().all(|(known, _)| *known != giver) {
-            self.received_bytes += given.weight();
-            received.push((giver, given));
-        }
+        self.received
+            .add(giver, (at, given), bytes_max, self.first() == Some(at));
     }
 
     /// Begins an attempt at a record that waits for no earlier one.
@@ -124,17 +112,18 @@ impl Partners {
             group: self.group,
             layout: Arc::clone(&self.layout),
             kind: slot.kind,
+            runner: slot.runner,
             is_in_turn: index == 0,
             is_new: !slot.is_begun,
             given: slot.given.clone(),
-            received: self.received.get(&at).cloned().unwrap_or_default(),
+            received: self.received.of(at).to_vec(),
             found: Default::default(),
         }
     }
 
     /// Whether a contribution has come since the attempt began.
     pub(crate) fn has_more_for(&self, case: &Case) -> bool {
-        self.received.get(&case.at).map_or(0, Vec::len) > case.received.len()
+        self.received.of(case.at) != case.received
     }
 
     /// Ends an attempt, with or without a result. Returns the contribution that it has made.
@@ -142,6 +131,11 @@ impl Partners {
         let index = self.place(at).expect("a record that is not applied has its slot");
         let (slot, output) = (&mut self.slots[index], &mut self.output);
         assert!(!slot.has_result, "{at} is evaluated twice");
+        self.given_bytes -= slot
+            .given
+            .as_ref()
+            .filter(|_| found.gift.is_some())
+            .map_or(0, |replaced| replaced.weight());
         (slot.is_begun, slot.given, slot.has_result) = (true, given, result.is_some());
         if let Some(result) = result {
             self.highest = self.highest.max(at.hlc);
@@ -164,15 +158,14 @@ impl Partners {
             assert!(slot.has_result, "I-26: {} is passed without a result", slot.at);
             self.given_bytes -= slot.given.map_or(0, |given| given.weight());
         }
-        while let Some(first) = self.received.first_entry().filter(|first| is_applied(*first.key())) {
-            self.received_bytes -= first.remove().iter().map(|(_, given)| given.weight()).sum::<usize>();
-        }
+        self.received.pass(is_applied);
     }
 
     /// Whether the thunk is likely to run here over this group's keys alone.
     pub(crate) fn runs_alone(&self, at: Timestamp, transaction: &Transaction) -> bool {
         let is_alone = |route: Route| !route.is_across() || Route::open_in(transaction) == Some(self.group);
-        matches!(self.place(at).map(|index| self.slots[index].kind), Some(Kind::Routed(route)) if is_alone(route))
+        Route::runner(&transaction.footprint).is_none()
+            && matches!(self.place(at).map(|index| self.slots[index].kind), Some(Kind::Routed(route)) if is_alone(route))
     }
 
     /// The first record that is not applied.
@@ -187,6 +180,12 @@ impl Partners {
             upto: self.highest,
             except: below.filter(|slot| !slot.has_result).map(|slot| slot.at).collect(),
         }
+    }
+
+    pub(crate) fn plan(&self, schedule: &mut Schedule, at: Timestamp, record: Arc<Record>) {
+        let role = self.role_of(&record.transaction);
+        schedule.seat(self.group, &self.layout);
+        schedule.add_as(at, record, role);
     }
 
     pub(crate) fn role_of(&self, transaction: &Transaction) -> Role {
@@ -228,10 +227,15 @@ impl Partners {
     fn awaited_by(&self, slot: &Slot) -> GroupSet {
         match slot.kind {
             Kind::Routed(route) if route.is_across() && route.evaluators.contains(self.group) && !slot.has_result => {
-                let received = self.received.get(&slot.at).into_iter().flatten();
-                received.fold(route.participants.without(self.group), |rest, (giver, _)| {
-                    rest.without(*giver)
-                })
+                let received = self.received.of(slot.at);
+                if let Some(runner) = slot.runner {
+                    return Parts { route, runner }.awaited(self.group, slot.given.as_deref(), received);
+                }
+                received
+                    .iter()
+                    .fold(route.participants.without(self.group), |rest, (giver, _)| {
+                        rest.without(*giver)
+                    })
             }
             Kind::Routed(_) | Kind::Void | Kind::Forget(_) => GroupSet::default(),
         }

@@ -1,6 +1,10 @@
 //! What becomes of one record in one group: what the group gives, and what it concludes from what
 //! the others gave. No result depends on the order in which contributions arrive (I-23).
 
+mod runner;
+
+pub(super) use runner::Parts;
+
 use std::sync::Arc;
 
 use super::super::digest::digest_of_record;
@@ -17,8 +21,8 @@ use crate::key::{Key, Value};
 use crate::limits::CONTRIBUTION_BYTES_MAX;
 use crate::query::Scan;
 use crate::store::Versions;
-use crate::thunk::marks::{Mark, copy_of, is_copied, original_of};
-use crate::thunk::{Effects, Level, Order, Resolve, View};
+use crate::thunk::marks::{Mark, copy_of, original_of};
+use crate::thunk::{Collect, Effects, Level, Order, Resolve, Thunk, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Content, Ended, Transaction};
 
@@ -38,6 +42,7 @@ pub(crate) struct Case {
     pub(super) group: GroupId,
     pub(super) layout: Arc<Layout>,
     pub(super) kind: Kind,
+    pub(super) runner: Option<GroupId>,
     /// Whether all earlier records are applied, and whether this is the first attempt.
     pub(super) is_in_turn: bool,
     pub(super) is_new: bool,
@@ -123,6 +128,14 @@ impl Case {
     ) -> Option<Computed> {
         let known = self.found.known.take();
         let Kind::Routed(route) = self.kind else { return known };
+        if let Some(runner) = self.runner {
+            let parts = Parts { route, runner };
+            let computed = match runner == self.group {
+                true => self.lead((transaction, parts), known, state, run),
+                false => self.follow((transaction, parts), known, state),
+            };
+            return Some(self.keeping(computed?));
+        }
         let receivers = route.evaluators.without(self.group);
         // The home of an open record needs only its outcome.
         self.found.tells_outcome = !receivers.is_empty() && Route::open_in(transaction) == Some(self.group);
@@ -143,10 +156,15 @@ impl Case {
             };
             self.give(receivers, Contribution::Target(Some(ended)));
         }
-        Some(match &self.given {
+        Some(self.keeping(computed))
+    }
+
+    /// The result, with the rows that keep the group's contribution (I-29).
+    fn keeping(&self, computed: Computed) -> Computed {
+        match &self.given {
             Some(given) => computed.writing(kept::rows(self.at, given)),
             None => computed,
-        })
+        }
     }
 
     fn give(&mut self, receivers: GroupSet, contribution: Contribution) {
@@ -186,7 +204,7 @@ impl Case {
             return None;
         }
         let open = Route::open_in(transaction);
-        let mut computed = if open.is_some_and(|open| open != group) {
+        let computed = if open.is_some_and(|open| open != group) {
             let Some(Ended { outcome, .. }) = view.targets().next() else {
                 return Some(Computed::passed(at, transaction.id));
             };
@@ -207,21 +225,36 @@ impl Case {
         // Groups on the same nodes have the same code.
         let is_compared = !partners.is_empty() && !self.layout.is_uniform() && open.is_none();
         let digest = is_compared.then(|| digest_of_record(computed.settlement(), computed.writes()));
+        let sum = |partner| Some(PairSum::of(at.hlc, partner, digest?));
+        self.found.sums = partners.iter().filter_map(sum).collect();
+        Some(self.share_of(computed, (transaction, route), state))
+    }
+
+    /// What this group applies of a result.
+    fn share_of(
+        &mut self,
+        mut computed: Computed,
+        (transaction, route): (&Transaction, Route),
+        state: &dyn View,
+    ) -> Computed {
+        let (group, view) = (self.group, self.view(transaction, state));
         if Mark::among(&transaction.footprint.reads).any(|mark| mark == Mark::Everywhere) {
             let copies = copies(&view, &computed);
             computed = computed.writing(copies);
         }
         if route.is_across() {
             let map = self.layout.map();
-            computed.retain_writes(|key| map.owner(key) == group || Order::is_under(key) || Level::is_under(key));
+            // Each group has its own queue of expiries.
+            let obeys = route.home == group || transaction.thunk.name != Collect::NAME;
+            computed
+                .retain_writes(|key| map.owner(key) == group || obeys && Order::is_under(key) || Level::is_under(key));
         }
-        let sum = |partner| Some(PairSum::of(at.hlc, partner, digest?));
-        self.found.sums = partners.iter().filter_map(sum).collect();
+
         self.found.is_answer = route.home == group;
-        Some(match self.found.is_answer {
+        match self.found.is_answer {
             true => computed,
             false => computed.without_outcome(),
-        })
+        }
     }
 }
 
@@ -244,7 +277,7 @@ fn contribution(Whole { own, footprint, .. }: &Whole<'_>) -> Contribution {
 fn copies(view: &Whole<'_>, computed: &Computed) -> Vec<(Key, Option<Value>)> {
     let mut copies = Vec::new();
     for (key, value) in computed.writes() {
-        if is_copied(key) {
+        if view.own.map.is_copied(key) {
             copies.push((copy_of(view.own.group, key), value.clone()));
         } else if let Some(Order::Delete(ranges)) = value.as_ref().and_then(|value| Order::of(key, value)) {
             let is_deleted = |key: Key| ranges.iter().any(|range| range.contains(&key));

@@ -52,11 +52,11 @@ pub(super) struct Own<'a> {
 }
 
 impl Own<'_> {
-    fn get(&self, key: &Key) -> Option<Versioned> {
+    pub(super) fn get(&self, key: &Key) -> Option<Versioned> {
         is_readable(key).then(|| self.state.get(key))?
     }
 
-    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+    pub(super) fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
         self.state.scan(&range.of_users(), portion, direction)
     }
 
@@ -103,10 +103,7 @@ pub(crate) struct Whole<'a> {
 impl Whole<'_> {
     /// The contributions of all groups.
     pub(super) fn contributions(&self) -> impl Iterator<Item = &Contribution> {
-        let received = self.received.iter().filter_map(|(_, given)| match given {
-            Given::Present(contribution) => Some(&**contribution),
-            Given::Absent | Given::Forgotten => None,
-        });
+        let received = self.received.iter().filter_map(|(_, given)| given.contribution());
         received.chain(self.given)
     }
 
@@ -132,6 +129,10 @@ impl View for Whole<'_> {
 
     fn has_groups(&self) -> bool {
         true
+    }
+
+    fn owner(&self, key: &Key) -> Option<GroupId> {
+        Some(self.own.map.owner(key))
     }
 
     fn is_in(&self, group: GroupId, key: &Key) -> bool {

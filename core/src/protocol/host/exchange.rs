@@ -76,6 +76,14 @@ impl Step<'_> {
     }
 
     pub(super) fn give(&mut self, giver: GroupId, (to, receiver): (NodeId, GroupId), given: Vec<(Timestamp, Given)>) {
+        let pieces = |(at, given): (Timestamp, Given)| {
+            // A full queue drops frames, and should not drop the same pieces each time.
+            let mut pieces = given.in_pieces();
+            let first = self.now.monotonic.0 as usize % pieces.len();
+            pieces.rotate_left(first);
+            pieces.into_iter().map(move |piece| (at, piece))
+        };
+        let given = given.into_iter().flat_map(pieces).collect();
         let message = |given| HostMessage::Give { giver, receiver, given };
         self.host
             .frames

@@ -178,7 +178,7 @@ impl Group {
     /// Whether the group lags more than traffic explains. Without traffic it may lag an idle tick.
     pub(super) fn may_have_died(&self, root: &Node, now: Monotonic) -> bool {
         let patience = 2 * root.profile().fetch_after;
-        root.is_active_for(patience, now) && self.lags_by(patience, root, now)
+        !self.node.is_resting() && root.is_active_for(patience, now) && self.lags_by(patience, root, now)
     }
 
     /// Whether the group has stood still for so long, while the root group went on.

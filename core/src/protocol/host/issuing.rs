@@ -11,10 +11,10 @@ use super::super::node::HeldBack;
 use super::super::submission::{Routed, Submission};
 use super::super::{Doubt, Effect, Refusal, Reply};
 use super::Step;
-use crate::codec::encoded_len;
-use crate::groups::{Forget, GroupBug, Route};
+
+use crate::groups::{Forget, GroupBug, Layout, Route};
 use crate::id::{GroupId, NodeId, RequestId};
-use crate::limits::{FOOTPRINT_KEYS_MAX, RECORD_BYTES_MAX};
+
 use crate::names::tracing;
 use crate::thunk::Resolve;
 use crate::time::{Hlc, Monotonic, Timestamp};
@@ -50,9 +50,8 @@ struct Litter {
 impl Step<'_> {
     pub(super) fn on_submit(&mut self, request: RequestId, mut transaction: Transaction) -> Result<(), Refusal> {
         self.root.state.check_takes(&self.root.process, self.now.monotonic)?;
-        let is_large =
-            |one: &Transaction| one.footprint.len() > FOOTPRINT_KEYS_MAX || encoded_len(one) > RECORD_BYTES_MAX;
-        if self.host.layout.mark(&mut transaction) && is_large(&transaction) {
+
+        if self.host.layout.mark(&mut transaction) && !Layout::fits(&transaction) {
             let reason = "its record leaves no room to name its groups; split the transaction".to_owned();
             let node = self.root.id();
             return Err(Refusal::NotAdmitted { node, reason });

@@ -530,6 +530,10 @@ impl Step<'_> {
             if !has_skip && !group.is_stepping && now < group.wake_at && !group.node.is_moved_by(limit, peers, now) {
                 continue;
             }
+            // Where every node holds all groups, snapshots lag with the slowest one.
+            if !layout.is_uniform() {
+                group.node.rest_beside(self.root);
+            }
             group.node.follow(limit, &self.root.membership().coordinators, now);
             group.wake_at = group.with(self.root, self.raw, |state, process, effects| {
                 state.ride(process, clocks, peers, effects);

@@ -231,8 +231,20 @@ impl Step<'_> {
         members[attempt as usize % members.len()]
     }
 
+    /// Keeps a group from resting while it is read or watched, because its snapshots would lag.
+    fn rouse(&mut self, group: GroupId) {
+        if self.host.groups[&group]
+            .node
+            .is_unwanted_for(self.root.profile().active_for / 2, self.root)
+        {
+            let (wanted, now) = (self.root.wanted(), self.now);
+            self.with(group, |state, process, _| state.want(process, wanted, now));
+        }
+    }
+
     /// Sends the driver's question to a member of a group.
     pub(super) fn inquire(&mut self, (group, attempt): (GroupId, u32), request: RequestId, question: Value) {
+        self.rouse(group);
         let (member, id) = (self.member_to_ask(group, attempt), self.read_id(Hlc::ZERO, request));
         let (bytes, question) = (question.as_bytes().len(), Box::new(question));
         let frames = &mut self.host.frames;
@@ -240,6 +252,7 @@ impl Step<'_> {
     }
 
     fn ask_members(&mut self, (at, request): (Hlc, RequestId), read: &mut Read) {
+        read.groups.iter().for_each(|group| self.rouse(group));
         let (id, profile) = (self.read_id(at, request), self.root.profile());
         let mut patience = profile.retransmit_min;
         for group in read.groups.iter() {

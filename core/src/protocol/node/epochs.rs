@@ -355,9 +355,16 @@ impl GroupState {
         let mut said = Vec::new();
         let succession = &self.epochs.succession;
         if succession.compares_streams(&process.liveness, now.monotonic) {
+            // The promises of a group that rests are late on purpose.
+            let counts = u32::from(!self.links.schedule.is_resting());
             self.epochs.succession.on_compared(
                 &process.liveness,
-                self.epochs.period.watermark().behind(now.wall),
+                self.epochs
+                    .period
+                    .watermark()
+                    .behind(now.wall)
+                    .into_iter()
+                    .map(|(node, behind)| (node, behind * counts)),
                 now.monotonic,
             );
         }

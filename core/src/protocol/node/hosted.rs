@@ -260,6 +260,34 @@ impl Node {
         self.state.epochs.succession.follow(seated, now);
     }
 
+    /// Whether the root group has had requests for so long since the last one that needed this
+    /// group.
+    pub(crate) fn is_unwanted_for(&self, time: Duration, root: &Self) -> bool {
+        self.wanted().plus(time) < root.wanted()
+    }
+
+    /// The highest bound for which a request at any node has waited in this epoch.
+    pub(crate) fn wanted(&self) -> Hlc {
+        self.state
+            .epochs
+            .period
+            .watermark()
+            .matrix()
+            .wanted()
+            .max(self.epoch_start())
+    }
+
+    /// Lets the group rest while only others have traffic. Waking it takes a round trip, so nodes
+    /// that are far apart, and have no quiet tick, do without this.
+    pub(crate) fn rest_beside(&mut self, root: &Self) {
+        let is_idle = !self.profile().quiet_tick.is_zero() && self.is_unwanted_for(self.profile().active_for, root);
+        self.state.links.schedule.set_idle(is_idle, &self.state.profile);
+    }
+
+    pub(crate) fn is_resting(&self) -> bool {
+        self.state.links.schedule.is_resting()
+    }
+
     /// Whether a step would do something, if the root watermark is at `limit` and these peers get
     /// a frame.
     pub(crate) fn is_moved_by(&self, limit: Hlc, peers: &[NodeId], now: Monotonic) -> bool {

@@ -26,7 +26,7 @@ type Place = (u64, usize);
 pub(in crate::store) struct BlockCache {
     blocks: Cache<Place, Block, ByBytes, BuildHasherDefault<PlaceHasher>>,
     spares: Mutex<Spares>,
-    bytes: u64,
+    bytes: AtomicU64,
     /// How many reads have asked for a block since the last flush began.
     reads: AtomicU64,
     /// Raised by every read of a damaged block. A store without one fails at such a read.
@@ -86,7 +86,7 @@ impl BlockCache {
                 DefaultLifecycle::default(),
             ),
             spares: Mutex::default(),
-            bytes: bytes as u64,
+            bytes: AtomicU64::new(bytes as u64),
             alarm: OnceLock::new(),
             reads: AtomicU64::new(0),
         }
@@ -95,8 +95,14 @@ impl BlockCache {
     /// Leaves so many of its bytes to the indexes of the runs, which are always in memory. It keeps
     /// an eighth in any case.
     pub(in crate::store) fn share_with(&self, index_bytes: u64) {
+        let bytes = self.bytes.load(Ordering::Relaxed);
         self.blocks
-            .set_capacity(self.bytes.saturating_sub(index_bytes).max(self.bytes / 8));
+            .set_capacity(bytes.saturating_sub(index_bytes).max(bytes / 8));
+    }
+
+    /// Sets its bytes, from the next flush on.
+    pub(in crate::store) fn resize(&self, bytes: usize) {
+        self.bytes.store(bytes as u64, Ordering::Relaxed);
     }
 
     /// Whether a read has asked for a block since the last flush began. While transactions only

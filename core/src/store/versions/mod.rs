@@ -150,6 +150,10 @@ impl DiskVersions {
         Store::open(disk, name, cache_bytes)?.compact()
     }
 
+    pub(crate) fn resize_cache(&self, bytes: usize) {
+        self.store.resize_cache(bytes);
+    }
+
     /// Removes the versions in the file `name` of `disk`, if there are any. No process may have
     /// them open.
     ///

@@ -111,6 +111,10 @@ impl Store {
         &self.cache.alarm
     }
 
+    pub(super) fn resize_cache(&self, bytes: usize) {
+        self.cache.resize(bytes);
+    }
+
     pub(super) fn is_manifest_damaged(&self) -> bool {
         self.is_manifest_damaged.load(Ordering::Relaxed)
     }

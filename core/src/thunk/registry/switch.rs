@@ -49,10 +49,7 @@ impl Registry {
                 0,
             );
         }
-        let access = match view.has_groups() {
-            true => Access::Discovered(&transaction.footprint),
-            false => Access::Within(&[KeyRange::from(Key::default())], None),
-        };
+        let access = Access::Within(&[KeyRange::from(Key::default())], None);
         self.declare_all((transaction, now), access, view).0
     }
 

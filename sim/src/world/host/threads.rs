@@ -17,11 +17,15 @@ use super::super::event::{Event, Timer};
 use super::super::machines::{Job, Machines};
 use super::super::outside::Outside;
 use super::Host;
-use super::worker::{Load, Task};
+use super::worker::{Load, Task, batches_in};
 use crate::calibration::Effort;
 
 /// How many keys of a read count as one transaction. A transfer reads two and writes two.
 const KEYS_PER_ITEM: usize = 4;
+
+/// A record that waits for another group is scheduled and tried again, and its contribution is stored
+/// and deleted. That costs as much as so many local transactions.
+const ITEMS_PER_CONTRIBUTION: usize = 4;
 
 fn machines(outside: &mut Outside) -> &mut Machines {
     outside
@@ -65,18 +69,30 @@ impl Host {
             Task::Work(Work::Groups { tasks, .. }) => {
                 let load = Load::of(tasks, self.storage.layout());
                 machines.backlogs[self.machine].unflushed += load.records as u64;
-                load.records + load.reads.div_ceil(KEYS_PER_ITEM)
+                load.records + ITEMS_PER_CONTRIBUTION * load.received + load.reads.div_ceil(KEYS_PER_ITEM)
             }
             Task::Question(Question::Read { query, .. } | Question::Part { query, .. }) => {
                 query.keys.len() / KEYS_PER_ITEM + query.ranges.len()
             }
             Task::Work(_) | Task::Question(_) => 1,
         };
+        let steps = match &task {
+            Task::Work(work) => batches_in(work).len().max(1) as u64,
+            Task::Question(_) => 1,
+        };
         let job = match task {
             Task::Work(work) => Job::Work(work),
             Task::Question(question) => Job::Read(question),
         };
-        machines.post(self.machine, Thread::Executor, Effort::step(items as u64), job);
+        machines.post(
+            self.machine,
+            Thread::Executor,
+            Effort {
+                steps,
+                ..Effort::items(items as u64)
+            },
+            job,
+        );
     }
 
     /// Hands a write of so many records and bytes to the log's thread.

@@ -13,6 +13,7 @@ use plimsoll::driver::{Answer, Done, Input, Question, Report, Work};
 use plimsoll::groups::Layout;
 use plimsoll::handoff::Batch;
 use plimsoll::id::GroupId;
+use plimsoll::key::Key;
 use plimsoll::protocol::Effect;
 use plimsoll::protocol::host::{self, News};
 use plimsoll::thunk::is_submitted_by_nodes;
@@ -23,7 +24,6 @@ use super::super::storage::{Bounds, snapshots_in};
 use super::replicas::Trail;
 use super::{Caller, Host};
 use crate::cost::bytes_ns;
-use plimsoll_core::internal::builds::Build;
 
 /// Work in transit to the worker or from it.
 #[derive(Default)]
@@ -71,6 +71,8 @@ impl Desk {
 pub(super) struct Load {
     pub(super) records: usize,
     pub(super) reads: usize,
+    /// How many of the reads are contributions that are taken in.
+    pub(super) received: usize,
     snapshot_bytes: usize,
 }
 
@@ -80,7 +82,9 @@ impl Load {
         for (group, task) in tasks {
             match task {
                 host::Task::Evaluate { batch, .. } => load.records += batch.records.len(),
-                host::Task::Receive(_, given) => load.reads += given.len(),
+                host::Task::Receive(_, given) => {
+                    (load.reads, load.received) = (load.reads + given.len(), load.received + given.len())
+                }
                 host::Task::Answer(_, records) => load.reads += records.len(),
                 host::Task::Read(_, query) | host::Task::Fetch(_, query) => {
                     let owned = query
@@ -118,7 +122,8 @@ pub(super) fn batches_in(work: &Work) -> Vec<(GroupId, &Batch)> {
 fn note_own(batch: &Batch, noted: Option<&Noted>) {
     if let Some(noted) = noted {
         let all = batch.records.iter().map(|(at, record)| (*at, &record.transaction));
-        let own = all.filter(|(_, one)| is_submitted_by_nodes(one) || Build::of(one).is_some());
+        let own =
+            all.filter(|(_, one)| is_submitted_by_nodes(one) || one.footprint.reads.last().is_some_and(Key::is_system));
         noted.borrow_mut().extend(own.map(|(at, one)| (at, one.clone())));
     }
 }
@@ -168,7 +173,7 @@ impl Host {
                 let reads = query.keys.len() + query.ranges.len();
                 self.executor.work(reads as u64 * prices.read);
             }
-            Task::Question(Question::DryRun { .. }) => {
+            Task::Question(Question::DryRun { .. } | Question::Trial(..)) => {
                 self.executor.work(prices.evaluation);
             }
             Task::Work(Work::AddChunk(bytes)) => {

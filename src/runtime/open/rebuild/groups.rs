@@ -10,6 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use plimsoll_core::internal::groups::rests_on_other;
 use plimsoll_core::internal::{is_cut_off, next_by};
 
 use super::super::failure::OpenError;
@@ -45,6 +46,10 @@ struct Group<'a> {
 type Groups<'a> = BTreeMap<GroupId, Group<'a>>;
 
 impl<'a> Group<'a> {
+    fn given(&self, at: Timestamp) -> Option<Given> {
+        Some(self.participant.answer(self.state.executor(), &[at]).pop()?.1)
+    }
+
     /// Copies the versions of the first source to which the logs of the others reach back.
     fn open(
         sources: &'a Sources,
@@ -213,9 +218,27 @@ fn replay(
     // All groups get the same effects, even of a thunk that is not deterministic.
     let mut effects = None;
     let is_whole = apply(groups, due, &batch, |transaction, view| {
-        let effects = effects.get_or_insert_with(|| results.effects(at, transaction, view));
-        effects.as_ref().ok().cloned()
+        let found = effects.take().unwrap_or_else(|| results.effects(at, transaction, view));
+        // The runner has to fetch first.
+        effects = Some(found).filter(|_| !view.is_abandoned());
+        effects.as_ref()?.as_ref().ok().cloned()
     });
+    // A runner that has flushed gives the result that it has kept, whatever its partners have lost
+    // since.
+    let is_unfounded = route
+        .evaluators
+        .iter()
+        .filter(|id| due.contains(*id) && may_have_lost(&groups[id]))
+        .any(|id| {
+            let mut kept = route
+                .evaluators
+                .iter()
+                .filter(|id| !due.contains(*id))
+                .filter_map(|id| groups[&id].given(at));
+            groups[&id]
+                .given(at)
+                .is_some_and(|own| kept.any(|word| rests_on_other(&word, (id, &own), &record.transaction.footprint)))
+        });
     let is_flushed = route.evaluators.iter().any(|id| groups[&id].began >= at.hlc);
     let may_differ = effects
         .transpose()?
@@ -226,7 +249,7 @@ fn replay(
         });
     gathered
         .torn
-        .extend((may_differ || !is_whole).then_some(record.transaction.id));
+        .extend((may_differ || !is_whole || is_unfounded).then_some(record.transaction.id));
     gathered.replayed += u64::from(!due.is_empty());
     Ok(())
 }
@@ -239,22 +262,21 @@ fn apply(
     batch: &Batch,
     mut run: impl FnMut(&Transaction, &dyn View) -> Option<Effects>,
 ) -> bool {
-    /// The home gives, the group in which the record is open tells the outcome, and the home takes
-    /// it.
-    const ROUNDS: usize = 3;
     let (at, mut is_whole) = (batch.records[0].0, true);
     for (_, group) in groups.iter_mut().filter(|(id, _)| due.contains(**id)) {
         group.participant.add(batch, &[]);
     }
-    for id in (0..ROUNDS).flat_map(|_| due.iter()) {
-        let ask = |giver| {
-            let Group { participant, state, .. } = &groups[&giver];
-            Some((giver, participant.answer(state.executor(), &[at]).pop()?.1))
-        };
+    // After a whole round without news, a group that has flushed lacks what the thunk now reads.
+    let mut idle = 0;
+    for id in due.iter().cycle() {
+        if idle > 2 * due.len() || due.iter().all(|id| groups[&id].participant.first().is_none()) {
+            break;
+        }
+        let ask = |giver| Some((giver, groups[&giver].given(at)?));
         let answers = Vec::from_iter(groups[&id].participant.awaited(at).iter().filter_map(ask));
         let Group { participant, state, .. } = groups.get_mut(&id).expect("every group is open");
         for (giver, given) in answers {
-            let is_lost = given == Given::Forgotten;
+            let is_lost = given == Given::Forgotten || idle >= due.len() && !due.contains(giver);
             is_whole &= !is_lost;
             participant.receive(giver, at, if is_lost { Given::Absent } else { given });
         }
@@ -263,7 +285,12 @@ fn apply(
         }) {
             state.apply(&mut state.executor().begin(&bound(at.hlc)), computed);
         }
-        drop((participant.take_gifts(), participant.take_ended()));
+        drop(participant.take_ended());
+        idle = if participant.take_gifts().is_empty() {
+            idle + 1
+        } else {
+            0
+        };
     }
     is_whole
 }

@@ -40,8 +40,9 @@ impl Look<'_> {
         let mut bytes = Vec::new();
         codec::encode_plain(contribution, &mut bytes);
         let print = xxh3_64(&bytes);
-        match seen.given.iter().copied().find(|(giver, _)| *giver == group) {
-            None => seen.given.push((group, print)),
+        let word = (group, contribution.note().map_or(0, |note| note.number()));
+        match seen.given.iter().copied().find(|(known, _)| *known == word) {
+            None => seen.given.push((word, print)),
             Some((_, known)) => self.require(known == print, Invariant::Below, || {
                 format!("gives another contribution to {at} than another replica of {group}")
             }),

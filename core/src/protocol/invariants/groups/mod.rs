@@ -55,8 +55,8 @@ struct RecordSeen {
     route: Route,
     /// What the first evaluator reported: a hash of the outcome, or none if it ran no thunk.
     verdict: Option<Option<u64>>,
-    /// A hash of each group's contribution.
-    given: Vec<(GroupId, u64)>,
+    /// A hash of each group's contributions, by the numbers of their notes.
+    given: Vec<((GroupId, usize), u64)>,
 }
 
 /// The checks of one event at one host.

@@ -1,0 +1,44 @@
+//! What shells and models need of partitions and claims.
+
+pub use crate::groups::implied::implied_rules;
+use crate::groups::{Claims, Given, Layout, Note};
+use crate::id::{GroupId, TransactionId};
+use crate::key::{Key, Value};
+use crate::replica::DiskState;
+pub use crate::replica::partition::{load_groups, save_groups};
+use crate::thunk::Registry;
+use crate::transaction::{Footprint, ThunkId, Transaction};
+
+/// The group at whose members a thunk without declared keys is best submitted, and an id near `id`
+/// whose home is that group.
+pub fn destination(
+    registry: &Registry,
+    id: TransactionId,
+    called: (&ThunkId, &Value),
+) -> Option<(GroupId, TransactionId)> {
+    let layout = Layout::of(registry)?;
+    layout
+        .destination(registry, id, called)
+        .map(|group| (group, layout.id_at_home(id, group)))
+}
+
+/// Marks a transaction as a front does after a dry run that has `touched` this, and these misses.
+pub fn claim(layout: &Layout, transaction: &mut Transaction, touched: Footprint, missed: &[Key]) {
+    let mut claims = Claims::default();
+    claims.add(layout.map(), touched);
+    for (number, key) in missed.iter().enumerate() {
+        claims.widen(layout.map(), key, number == 0);
+    }
+    layout.mark_claims(transaction, &mut claims);
+}
+
+/// Gives the cache of a group's state another size.
+pub fn resize_cache(state: &mut DiskState, bytes: usize) {
+    state.resize_cache(bytes);
+}
+
+/// Whether `word` is the result of a runner that may have had other values of `partner` than
+/// `given`.
+pub fn rests_on_other(word: &Given, (partner, given): (GroupId, &Given), footprint: &Footprint) -> bool {
+    matches!(word.note(), Some(Note::Ran(ran)) if !ran.inputs.contains(&(partner, given.hash_of(footprint))))
+}

@@ -1,0 +1,90 @@
+//! Where a thunk without declared keys belongs, as far as its arguments tell.
+
+use std::cell::OnceCell;
+
+use super::{Registry, evaluate_once};
+use crate::id::{GroupId, TransactionId};
+use crate::key::{Direction, Key, KeyRange, Value};
+use crate::thunk::access::Access;
+use crate::thunk::invocation::{Invocation, Rules};
+use crate::thunk::unwind::catch;
+use crate::thunk::view::{Portion, View};
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::{Footprint, ThunkId, Versioned};
+
+pub(crate) enum Destination {
+    /// The hash of the first partition that it names.
+    Partition(u64),
+    /// The first key that it touches, which depends on no data.
+    Key(Key),
+}
+
+impl Registry {
+    /// The hashes of the partitions that a thunk names.
+    pub(crate) fn partitions(&self, (thunk, arguments): (&ThunkId, &Value)) -> Vec<u64> {
+        catch(|| self.thunks.get(thunk)?.partitions(arguments))
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+            .0
+    }
+
+    pub(crate) fn destination(
+        &self,
+        id: TransactionId,
+        called @ (thunk, arguments): (&ThunkId, &Value),
+    ) -> Option<Destination> {
+        let code = self.thunks.get(thunk).filter(|code| code.finds_keys())?;
+        if let Some(hash) = self.partitions(called).first() {
+            return Some(Destination::Partition(*hash));
+        }
+        let (now, probe) = (
+            Timestamp::last_at(Hlc::from_unix_millis(id.unix_millis())),
+            Probe::default(),
+        );
+        let invocation = Invocation {
+            id,
+            thunk,
+            arguments,
+            now,
+            rules: Rules::Stamped,
+            cost: 0,
+            run: None,
+            is_marked: false,
+        };
+        if cfg!(panic = "unwind") {
+            evaluate_once(&**code, &invocation, Access::Noted(Footprint::new()), &probe);
+        }
+        probe.0.into_inner().map(Destination::Key)
+    }
+}
+
+/// Stops a thunk at its first access. It unwinds, which no panic hook reports, because a thunk
+/// might unwrap an error.
+#[derive(Default)]
+struct Probe(OnceCell<Key>);
+
+impl Probe {
+    fn stop(&self, key: &Key) -> ! {
+        self.0.get_or_init(|| key.clone());
+        std::panic::resume_unwind(Box::new(()))
+    }
+}
+
+impl View for Probe {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        self.stop(key)
+    }
+
+    fn scan(&self, range: &KeyRange, _: Portion, _: Direction) -> Vec<(Key, Versioned)> {
+        self.stop(range.start())
+    }
+
+    fn owner(&self, key: &Key) -> Option<GroupId> {
+        self.stop(key)
+    }
+
+    fn catalog(&self, _: &Key) -> Option<Value> {
+        None
+    }
+}

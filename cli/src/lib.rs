@@ -97,6 +97,7 @@ enum Command {
     Status(StatusArguments),
     Member(MemberArguments),
     Group(command::group::GroupArguments),
+    Rebalance(command::rebalance::RebalanceArguments),
     Skip(SkipArguments),
     Export(ExportArguments),
     Import(ImportArguments),
@@ -135,7 +136,7 @@ pub fn main_with(registry: Registry) -> ExitCode {
     let tell = |answer: Result<Answer, Failure>| answer?.tell(arguments.json);
     let result = match &arguments.command {
         Command::Certs(certs) => tell(command::certs::run(certs)),
-        Command::Init(init) => tell(command::init::run(init)),
+        Command::Init(init) => tell(command::init::run(init, &registry)),
         Command::Serve(serve) => command::serve::run(serve, registry),
         Command::Repair(repair) => tell(command::repair::run(repair)),
         Command::Rebuild(rebuild) => tell(command::rebuild::run(rebuild, registry)),
@@ -158,6 +159,7 @@ pub fn main_with(registry: Registry) -> ExitCode {
         Command::Trace(trace) => tell(ask::run(trace, &registry)),
         Command::Status(status) => tell(ask::run(status, &registry)),
         Command::Member(member) => tell(ask::run(member, &registry)),
+        Command::Rebalance(rebalance) => tell(ask::run(rebalance, &registry)),
         Command::Group(group) => tell(ask::run(group, &registry)),
         Command::Skip(skip) => tell(ask::run(skip, &registry)),
         Command::Export(export) => command::export::run(export, &registry),

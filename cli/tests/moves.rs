@@ -112,7 +112,18 @@ async fn grow(ballast: u32, throttled: Option<Duration>) {
     if let Some(lasts) = throttled {
         throttle_move(&cluster, lasts).await;
     }
-    cluster.asked(&[1], &["group", "move", "2", "--to", "4,5,6"]).await;
+    cluster.asked(&[1], &["group", "move", "2", "--to", "4"]).await;
+    let planned = async || cluster.asked(&[1], &["rebalance", "--dry-run"]).await;
+    assert_eq!(
+        planned().await,
+        "would move group 2 from n2 to n5\nwould move group 2 from n3 to n6\n"
+    );
+    tokio::select! {
+        () = async { while planned().await.contains("n5") {} } => {}
+        _ = cluster.asked(&[1], &["rebalance"]) => {}
+    }
+    cluster.asked(&[1], &["rebalance"]).await;
+    assert_eq!(planned().await, "the groups are spread evenly\n");
     assert!(refused(&cluster.ask(&[1], &["member", "remove", "5"]).await, 1).contains("still holds group 2"));
     cluster.kill(2).await;
     std::fs::remove_dir_all(cluster.folder().join("data-2")).unwrap();

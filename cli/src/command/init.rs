@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use plimsoll::Plimsoll;
 use plimsoll::runtime::OpenError;
+use plimsoll::thunk::Registry;
 use serde_json::json;
 
 use super::{Answer, Failure};
@@ -45,8 +46,8 @@ pub(crate) struct InitArguments {
     /// Number of nodes that store each group, which is also the number of zones [default: 3].
     #[arg(long, value_name = "N", requires = "groups")]
     replicas: Option<u32>,
-    /// TOML file whose `[[place]]` entries each give a `table` or `prefix`, and its `group`, `buckets`
-    /// or `hashed_by`. Other keys are hashed.
+    /// TOML file whose `[[place]]` entries each give a `table` or `prefix`, and its `group`, `buckets`,
+    /// `hashed_by` or `shared = true`. Other keys are hashed.
     #[arg(long, value_name = "FILE", requires = "groups")]
     place: Option<PathBuf>,
     /// Directory to create them in, created if missing.
@@ -54,7 +55,7 @@ pub(crate) struct InitArguments {
     out: PathBuf,
 }
 
-pub(crate) fn run(arguments: &InitArguments) -> Result<Answer, Failure> {
+pub(crate) fn run(arguments: &InitArguments, registry: &Registry) -> Result<Answer, Failure> {
     let folder = |node: u32| (node, arguments.out.join(format!("node-{node}")));
     let counted = 1..=arguments.nodes.unwrap_or_default();
     let folders: Vec<(u32, PathBuf)> = counted.chain(arguments.members.iter().copied()).map(folder).collect();
@@ -66,7 +67,8 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<Answer, Failure> {
         .map_err(Failure::Usage)?;
     let mut cluster = Plimsoll::cluster()
         .groups(arguments.groups)
-        .place(rules.unwrap_or_default());
+        .place(rules.unwrap_or_default())
+        .place_tables(registry);
     if let Some(replicas) = arguments.replicas {
         cluster = cluster.replicas(replicas);
     }

@@ -260,11 +260,13 @@ async fn all(database: &Plimsoll) -> Found {
 
 /// The members of the newest epoch.
 pub(super) async fn current(database: &Plimsoll) -> Result<Vec<NodeId>, Failure> {
+    Ok(latest(database).await?.members)
+}
+
+/// The status of a node in that epoch.
+pub(super) async fn latest(database: &Plimsoll) -> Result<ReplicaStatus, Failure> {
     let found = all(database).await;
-    Ok(newest(&found.answered)
-        .ok_or_else(|| found.nobody(NOBODY))?
-        .members
-        .clone())
+    newest(&found.answered).cloned().ok_or_else(|| found.nobody(NOBODY))
 }
 
 /// Reports the status of the nodes that were asked.

@@ -18,6 +18,7 @@ pub(crate) mod man;
 pub(crate) mod members;
 pub(crate) mod query;
 pub(crate) mod read;
+pub(crate) mod rebalance;
 pub(crate) mod rebuild;
 pub(crate) mod recover;
 pub(crate) mod repair;

@@ -21,6 +21,8 @@ struct Entry {
     group: Option<u32>,
     buckets: Option<u16>,
     hashed_by: Option<String>,
+    #[serde(default)]
+    shared: bool,
 }
 
 /// Reads the rules. The error says in words what is wrong with the file.
@@ -43,13 +45,15 @@ impl Entry {
             _ => return Err("needs either `table` or `prefix`"),
         };
         match (self.group, self.buckets, &self.hashed_by) {
+            (None, None, None) if self.shared => Ok(Rule::shared(range)),
+            _ if self.shared => Err("is `shared`, and so can have no `group`, `buckets` or `hashed_by`"),
             (Some(group), None, None) => Ok(Rule::in_group(range, group)),
             (None, Some(buckets), None) => Ok(Rule::hashed(range, buckets)),
             (None, None, Some(component)) => Ok(Rule::hashed_by_name(
                 self.table.as_ref().ok_or("needs `table` for `hashed_by`")?,
                 component,
             )),
-            _ => Err("needs exactly one of `group`, `buckets` and `hashed_by`"),
+            _ => Err("needs exactly one of `group`, `buckets`, `hashed_by` and `shared`"),
         }
     }
 }

@@ -4,9 +4,8 @@
 All nodes share this machine and its disk, so their plain throughput would say nothing. Instead:
 
 1. Each cluster gets the same two loads, which separate the cost of gossip from that of a commit.
-2. Each node gets a tenth of a core, and its cluster as much load as it takes.
-3. The simulator's prices are fitted to the first runs, and it predicts both kinds. Then it predicts
-   clusters with a machine for each node.
+2. Each cluster gets as much load as it takes, on the whole machine and with a tenth of a core a node.
+3. The simulator predicts these runs from a calibration, to which none of them was fitted.
 
 Ticks and timeouts of the real nodes are ten times as long as usual, so latencies say nothing.
 """
@@ -24,7 +23,7 @@ from pathlib import Path
 
 from bank import Bank, Load, Result, Shape
 from postgres import BenchError
-from predictions import Simulator
+from predictions import BUNDLED, Simulator
 
 # The last two are controls.
 SHAPES = [Shape(3, 1), Shape(6, 2), Shape(12, 4), Shape(12, 4, by_tenant=False), Shape(12, 1)]
@@ -32,6 +31,7 @@ KEYS = ["declared", "found", "staged"]
 RATES = [500, 3000]
 # A commit takes longer in a larger cluster, so a fixed number of clients would measure its latency.
 CLIENTS_PER_NODE = 128
+FULL_CLIENTS = 2048
 # With fewer idle cores than this, the machine may have been the limit.
 IDLE_MIN = 0.1
 
@@ -39,6 +39,11 @@ IDLE_MIN = 0.1
 def usual(shape: Shape) -> Load:
     """The full load by which clusters are compared."""
     return Load("declared", 0.1 if shape.groups > 1 and shape.by_tenant else 0, CLIENTS_PER_NODE * shape.nodes)
+
+
+def full(shape: Shape) -> Load:
+    """The load that fills the machine if there are no quotas."""
+    return replace(usual(shape), clients=FULL_CLIENTS)
 
 
 def paced(shape: Shape) -> list[Load]:
@@ -53,6 +58,8 @@ def shares(shape: Shape) -> list[float]:
 
 def counts(load: Load, result: Result) -> bool:
     """Whether the cluster has kept up with its rate, or else its quotas were the limit."""
+    if load.clients == FULL_CLIENTS:
+        return True
     return result.idle >= IDLE_MIN if math.isinf(load.rate) else result.rate >= 0.9 * load.rate
 
 
@@ -82,7 +89,7 @@ def measure(shape: Shape, options: argparse.Namespace, found: Measurements) -> N
     """Runs the loads on a new cluster."""
     with ExitStack() as stack:
         bank = Bank(stack, options.build.resolve(), shape)
-        for load in paced(shape):
+        for load in [*paced(shape), full(shape)]:
             found.add(shape, load, bank.measure(load, 1, options.seconds))
         if str(shape) not in found.stored:
             found.stored[str(shape)] = bank.stored()
@@ -119,20 +126,16 @@ def report(found: Measurements) -> None:
 
 
 def predict(simulator: Simulator, found: Measurements) -> None:
-    """Fits the simulator, and prints its errors and what it predicts for separate machines."""
+    """Prints the errors of the simulator."""
 
     def errors(shape: Shape) -> list[str]:
         ratios = [simulator.here(shape, one).used["cores"] / found.median(shape, one, "cores") for one in paced(shape)]
+        ratios.append(simulator.together(shape, full(shape)).rate / found.median(shape, full(shape)))
         ratios.append(simulator.here(shape, usual(shape)).rate / found.median(shape, usual(shape)))
         return [f"{100 * ratio - 100:+.0f} %" for ratio in ratios]
 
-    simulator.fit([(shape, load) for shape in SHAPES[:3] for load in paced(shape)], found.median)
-    print(f"\nFactors on the prices of two-cores: {simulator.factors}")
-    columns = [*(f"processor time at {rate}/s" for rate in RATES), "rate under quotas"]
+    columns = [*(f"processor time at {rate}/s" for rate in RATES), "rate", "rate under quotas"]
     table("Errors of the simulator", columns, ((shape, usual(shape).across, errors(shape)) for shape in SHAPES))
-    loads = [(shape, replace(usual(shape), across=across)) for shape in SHAPES for across in shares(shape)]
-    rows = ((shape, load.across, [f"{simulator.apart(shape, load).rate:,.0f}"]) for shape, load in loads)
-    table("Simulated, with a machine for each node", ["commits/s"], rows)
 
 
 def main() -> None:
@@ -144,7 +147,8 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=1, help="how often the clusters take turns (default: 1)")
     parser.add_argument("--brief", action="store_true", help="under quotas, only declared keys with a tenth across")
     parser.add_argument("--measurements", type=Path, help="a file to whose results the rounds are added")
-    parser.add_argument("--predict", action="store_true", help="fit and run the simulator too")
+    parser.add_argument("--predict", action="store_true", help="run the simulator too")
+    parser.add_argument("--calibration", type=Path, default=BUNDLED, help="its file (default: that of two-cores)")
     options = parser.parse_args()
     # An exception, unlike the default action, stops the servers and removes their data.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
@@ -157,7 +161,7 @@ def main() -> None:
         report(found)
         if options.predict:
             with ExitStack() as stack:
-                predict(Simulator(stack, options.build.resolve()), found)
+                predict(Simulator(stack, options.build.resolve(), options.calibration), found)
     except (BenchError, OSError) as error:
         sys.exit(f"error: {error}")
 

@@ -263,11 +263,11 @@ fn conditions_hold_and_nothing_is_retried_where_everybody_wants_one_district() {
     assert!(counts["delivered orders"] > 20, "{counts:?}");
 }
 
-/// With groups, keys are found by key discovery, which retries when transactions meet.
+/// Without rules, claims widen to whole tables when transactions meet.
 #[test]
 fn conditions_hold_where_keys_are_found() {
     let passed = tpcc(HOT, &Counts::default()).groups(2).seeds([1]).run();
-    assert!(passed.committed > 0 && passed.reruns > 5, "{passed:?}");
+    assert!(passed.committed > 0 && passed.reruns == 0, "{passed:?}");
 }
 
 #[test]
@@ -277,7 +277,7 @@ fn conditions_hold_in_five_hundred_seeds_where_keys_are_found() {
         .groups(2)
         .seeds(some_of(1..501))
         .run();
-    assert!(passed.reruns > 0, "{passed:?}");
+    assert_eq!(passed.reruns, 0, "{passed:?}");
 }
 
 /// Four warehouses, each in a group of its own. The items are hashed over all groups.

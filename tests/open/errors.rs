@@ -34,7 +34,11 @@ async fn errors_and_traces_name_the_thunk_and_no_wrapper() {
             );
         }
         match database.submit(&bump(10_001)).await {
-            Ok(_) => assert_eq!(method, Method::Open, "it has no footprint to outgrow"),
+            Ok(_) => assert_ne!(
+                method,
+                Method::Unwrapped,
+                "only key discovery has a footprint to outgrow"
+            ),
             Err(error) => assert!(error.to_string().contains("bump v1"), "{error}"),
         }
         database.shutdown().await;

@@ -233,7 +233,10 @@ impl Cluster {
     /// Runs a command against these nodes: an administrator's with the credentials of one, others
     /// with those of a writer.
     pub(crate) async fn ask(&self, nodes: &[u32], arguments: &[&str]) -> Output {
-        let who = if matches!(arguments, ["member" | "skip", ..] | ["group", "move" | "rebuild", ..]) {
+        let who = if matches!(
+            arguments,
+            ["member" | "skip" | "rebalance", ..] | ["group", "move" | "rebuild", ..]
+        ) {
             "admin"
         } else {
             "client"

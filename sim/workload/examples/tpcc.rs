@@ -14,21 +14,24 @@ use std::time::{Duration, Instant};
 
 use drive::Tally;
 use plimsoll::Plimsoll;
+use plimsoll::groups::Rule;
 use plimsoll::protocol::ReadMode;
-use plimsoll_workload::tpcc::{self as workload, drive};
+use plimsoll_workload::tpcc::{self as workload, drive, schema};
 use workload::Scale;
 
-const USAGE: &str = "tpcc [--seconds 20] [--clients 16] [--warehouses 2] [--districts 10] [--customers 300] [--items 1000] [--orders 300] [--seed 1]
+const USAGE: &str = "tpcc [--seconds 20] [--clients 16] [--warehouses 2] [--districts 10] [--customers 300] [--items 1000] [--orders 300] [--seed 1] [--groups 1]
 
   --seconds       how long clients call
   --clients       how many call at once, each as soon as it was answered
   --warehouses    and so on: how much there is; the standard has 10 districts, 3000 customers, 100000 items and 3000 orders
+  --groups        among how many the warehouses are spread; the items are shared
   --seed          what data and transactions are drawn of";
 
 struct Options {
     seconds: u64,
     clients: u64,
     seed: u64,
+    groups: u32,
     scale: Scale,
 }
 
@@ -38,6 +41,7 @@ impl Options {
             seconds: 20,
             clients: 16,
             seed: 1,
+            groups: 1,
             scale: Scale {
                 warehouses: 2,
                 customers: 300,
@@ -55,6 +59,7 @@ impl Options {
                 "--clients" => options.clients = u64::from(number),
                 // Accepted for compatibility: it tunes staged transactions, and there are none here.
                 "--look-every-ms" => {}
+                "--groups" => options.groups = number,
                 "--seed" => options.seed = u64::from(number),
                 "--warehouses" => scale.warehouses = number,
                 "--districts" => scale.districts = number,
@@ -78,15 +83,34 @@ impl Options {
     }
 }
 
+fn by_warehouse() -> [Rule; 11] {
+    [
+        schema::WAREHOUSE.hashed_by::<u32>(),
+        schema::DISTRICT.hashed_by::<u32>(),
+        schema::CUSTOMER.hashed_by::<u32>(),
+        schema::CUSTOMER_BY_NAME.hashed_by::<u32>(),
+        schema::ORDER.hashed_by::<u32>(),
+        schema::ORDER_BY_CUSTOMER.hashed_by::<u32>(),
+        schema::NEW_ORDER.hashed_by::<u32>(),
+        schema::ORDER_LINE.hashed_by::<u32>(),
+        schema::STOCK.hashed_by::<u32>(),
+        schema::HISTORY.hashed_by::<u32>(),
+        schema::ITEM.shared(),
+    ]
+}
+
 async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     let Options {
         seconds,
         clients,
         seed,
+        groups,
         scale,
     } = options;
     let builder = Plimsoll::builder().replicas(3).deadline(Duration::from_secs(60));
-    let database = drive::with_thunks(builder).open().await?;
+    let database = drive::with_thunks(builder.groups(groups).place(by_warehouse()))
+        .open()
+        .await?;
     println!("{scale:?}, {clients} clients");
     let started = Instant::now();
     drive::load(&database, &scale, seed).await?;

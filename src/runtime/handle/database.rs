@@ -220,8 +220,7 @@ impl Plimsoll {
                 match self.race_for(transaction, group).await {
                     Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => {}
                     // Below level 4, keys must be discovered.
-                    Err(SubmitError::Refused(Refusal::NotWithGroups { .. }))
-                        if registry.finds_keys(thunk) && self.layout().is_some() => {}
+                    Err(SubmitError::Refused(Refusal::NotWithGroups { .. })) if registry.finds_keys(thunk) => {}
                     Ok(Settled { settlement, .. }) if settlement.ends_attempt() && registry.finds_keys(thunk) => {
                         first = Some(settlement)
                     }

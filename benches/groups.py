@@ -95,7 +95,8 @@ def measure(shape: Shape, options: argparse.Namespace, found: Measurements) -> N
             found.stored[str(shape)] = bank.stored()
         if options.cgroup:
             bank.limit(options.cgroup)
-            loads = [replace(usual(shape), keys=keys, across=across) for keys in KEYS for across in shares(shape)]
+            # Crossing comes last, because its contributions are deleted during the next load.
+            loads = [replace(usual(shape), keys=keys, across=across) for across in shares(shape) for keys in KEYS]
             for load in [usual(shape)] if options.brief else loads:
                 found.add(shape, load, bank.measure(load, 2, options.seconds))
 

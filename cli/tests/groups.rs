@@ -3,9 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Output;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::{Cluster, plimsoll, refused, succeeded};
@@ -76,4 +79,51 @@ async fn groups_are_listed_as_they_were_placed_and_only_administrators_resume_th
 
     let undivided = Cluster::of_groups(1, 1).await;
     assert!(refused(&undivided.ask(&[1], &["group", "list"]).await, 3).contains("has no groups"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_front_that_is_suspended_relays_its_transactions() {
+    let (mut cluster, all) = (Cluster::new(3), [1, 2, 3]);
+    plimsoll::Plimsoll::cluster()
+        .groups(2)
+        .begin(all.map(|node| (node, cluster.folder().join(format!("data-{node}")))))
+        .unwrap();
+    cluster.has_begun = true;
+    for node in all {
+        cluster
+            .start_with(
+                node,
+                &all,
+                "profile = 'wan'\ntick = '25ms'\nhttp = '127.0.0.1:0'",
+                "it answers http://",
+            )
+            .await;
+    }
+    let log = cluster.log(3);
+    let address = log.split("it answers http://").nth(1).unwrap().lines().next().unwrap();
+    let body = r#"{"operations":[{"add":{"key":"n","number":1}}]}"#;
+    let add = || {
+        let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), String::new());
+        let head = format!(
+            "Host: {address}\r\nContent-Type: application/json\r\nContent-Length: {}",
+            body.len()
+        );
+        write!(stream, "POST /v1/txn HTTP/1.0\r\n{head}\r\n\r\n{body}").unwrap();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    };
+    // On a slow machine a suspension may end before the next call, but each is longer than the last.
+    for _ in 0..6 {
+        assert!((0..1_000).any(|_| add().contains("@n3")), "{}", add());
+        cluster.signal(3, Signal::STOP);
+        cluster.asked(&[1], &["put", "a", "1"]).await;
+        cluster.signal(3, Signal::CONT);
+        if (0..3)
+            .map(|_| add())
+            .any(|response| response.contains("@n1") || response.contains("@n2"))
+        {
+            return;
+        }
+    }
+    panic!("node 3 has issued all its transactions itself");
 }

@@ -131,7 +131,7 @@ impl World {
         }
     }
 
-    fn draw(&mut self, number: u8) -> Call {
+    fn draw(&mut self, number: u8, has_index: bool) -> Call {
         let (dice, id) = (
             &mut self.dice,
             TransactionId::from_parts(NOW_MS - u64::from(number), [number; 10]),
@@ -140,6 +140,19 @@ impl World {
         let (thunk, arguments) = if is_declared {
             let mut key = || dice.pick(&TABLES).key((dice.below(4) as u8, dice.below(2) as u8));
             (ThunkId::of::<Assign>(), arguments(&Assign(key(), key())).unwrap())
+        } else if has_index {
+            // Tenants write blindly where their sequences say, and others scan that table.
+            let (tenant, first) = (Some(dice.below(4) as u8), Some(0));
+            let appends = vec![(0, 0, tenant, first), (6, 0, tenant, first), (6, 2, first, None)];
+            (
+                ThunkId::of::<Program>(),
+                arguments(&Program(if dice.one_in(4) {
+                    vec![(4, 2, first, first)]
+                } else {
+                    appends
+                }))
+                .unwrap(),
+            )
         } else {
             let fixed =
                 |dice: &mut Dice, count| Some(dice.below(count + 1) as u8).filter(|drawn| u64::from(*drawn) < count);
@@ -266,9 +279,10 @@ fn walk(seed: u64) -> [usize; 3] {
             records: Vec::new(),
             upto: world.now,
         });
-        calls.extend((0..8).map(|number| world.draw(8 * round + number)));
+        calls.extend((0..8).map(|number| world.draw(8 * round + number, seed.is_multiple_of(3))));
         calls.iter().for_each(|call| counts[call.missed.len()] += 1);
-        calls.reverse();
+        let first = world.dice.below(calls.len() as u64);
+        calls.rotate_left(first as usize);
         calls = world.round(calls);
     }
     world.settle(6);

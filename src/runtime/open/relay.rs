@@ -1,4 +1,5 @@
-//! Passes the calls of a node that does not run the active build to one that does.
+//! Passes the calls of a node that does not run the active build to one that does, and likewise
+//! those of a front that is suspended.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -194,15 +194,34 @@ impl<C: Caller> Driver<C> {
         }
     }
 
-    /// The member to which a shell may pass a call that this one would refuse for its build.
+    /// The member to which a shell may pass a call that this one would refuse: for its build, or
+    /// because it is suspended as a coordinator, since fronts do not forward by the protocol.
     pub(crate) fn relay_for(&self, call: &Call, now: Monotonic) -> Option<NodeId> {
         let Err(Refusal::Behind { .. }) = self.check_build(call) else {
-            return None;
+            return (self.host.is_divided && matches!(call, Call::Submit { .. })).then(|| self.seated_front(now))?;
         };
         self.node.check_serves().ok()?;
         let membership = self.node.membership();
         let members = self.running(self.builds.build()?, &membership.members, now);
         members.min_by_key(|member| (!membership.is_coordinator(*member), self.node.distance(*member)))
+    }
+
+    /// The nearest front that coordinates in all available groups, unless this one does.
+    fn seated_front(&self, now: Monotonic) -> Option<NodeId> {
+        let is_seated = |front: NodeId| {
+            self.nodes().all(|(group, node)| {
+                node.membership().is_coordinator(front)
+                    || group != GroupId::ROOT && !self.host.is_available(group, &self.node, now)
+            })
+        };
+        if is_seated(self.node.id()) || self.level() < Level::SCHEMAS || self.limits.vitals.turns_away {
+            return None;
+        }
+        self.node.check_serves().and(self.node.check_takes(now)).ok()?;
+        let fronts = self.running(self.code.registry.build()?, &self.node.membership().coordinators, now);
+        fronts
+            .filter(|front| is_seated(*front))
+            .min_by_key(|front| self.node.distance(*front))
     }
 
     /// What the node declares to its peers.

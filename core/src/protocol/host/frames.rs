@@ -9,6 +9,9 @@ use crate::id::{GroupId, NodeId};
 use crate::limits::APPEND_BYTES_MAX;
 use crate::time::{Monotonic, Now};
 
+/// So many frames with contributions may leave in a tick, because dependent records wait for each.
+const GIFTS_PER_TICK: u32 = 4;
+
 /// Messages that leave at the end of the step.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frames {
@@ -121,7 +124,13 @@ impl Frames {
         // The messages of a group left with a frame of the root group, unless they did not fit.
         let is_due = |frame: &mut Frame| !is_busy || frame.has_group || self.extra_at.get(&frame.to) <= Some(&now);
         for Frame { to, messages, .. } in Vec::from_iter(self.frames.extract_if(.., is_due)) {
-            self.extra_at.insert(to, now.plus(root.profile().active_tick));
+            let gives = messages
+                .iter()
+                .any(|message| matches!(message, Message::Host(HostMessage::Give { .. })));
+            self.extra_at.insert(
+                to,
+                now.plus(root.profile().active_tick / if gives { GIFTS_PER_TICK } else { 1 }),
+            );
             let messages = root
                 .introduction(to, raw)
                 .into_iter()

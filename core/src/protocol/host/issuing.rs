@@ -49,7 +49,7 @@ struct Litter {
 
 impl Step<'_> {
     pub(super) fn on_submit(&mut self, request: RequestId, mut transaction: Transaction) -> Result<(), Refusal> {
-        self.root.state.check_takes(&self.root.process, self.now.monotonic)?;
+        self.root.check_takes(self.now.monotonic)?;
 
         if self.host.layout.mark(&mut transaction) && !Layout::fits(&transaction) {
             let reason = "its record leaves no room to name its groups; split the transaction".to_owned();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::config::Profile;
-use super::super::{Effect, LogEntry, SyncMark};
+use super::super::{Effect, LogEntry, Refusal, SyncMark};
 
 use super::{GroupState, Node, Period, Process};
 use crate::id::{Epoch, GroupId, NodeId};
@@ -131,6 +131,11 @@ impl Node {
     pub(crate) fn keep_promises(&mut self) {
         self.state.epochs.keeps_promises = true;
         self.state.epochs.promises = self.is_member().then(Promises::default);
+    }
+
+    /// Checks that this front takes transactions at all.
+    pub(crate) fn check_takes(&self, now: Monotonic) -> Result<(), Refusal> {
+        self.state.check_takes(&self.process, now)
     }
 
     /// Whether the process has heard `node` recently.

@@ -4,8 +4,27 @@
 use super::{GroupState, Node};
 use crate::handoff::Voiding;
 use crate::id::NodeId;
+use crate::protocol::declared::Declarations;
 use crate::thunk::build::Build;
+use crate::thunk::is_of_program;
 use crate::time::{Hlc, Monotonic, Timestamp};
+use crate::transaction::Transaction;
+
+/// What a replica does with calls from before the first switch, which name no build.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unmarked {
+    Run,
+    /// No member has declared its build yet.
+    Wait,
+    /// Other code may have run them, so a snapshot takes their place.
+    Leap,
+}
+
+impl Unmarked {
+    pub(super) fn holds_back(self, transaction: &Transaction) -> bool {
+        self != Self::Run && Build::of(transaction).is_none() && is_of_program(transaction)
+    }
+}
 
 impl Node {
     /// The build that a node has declared last.
@@ -91,6 +110,25 @@ impl GroupState {
     /// A proposal holds for one epoch, because each attempt interrupts the cluster.
     pub(super) fn proposes_to_void(&self, skip: Timestamp) -> bool {
         self.replica.stops.proposed == Some((skip, self.membership().epoch))
+    }
+
+    /// Members keep results for each other until all have flushed them, but not for a later learner.
+    pub(super) fn unmarked(&self, code: &Declarations) -> Unmarked {
+        let (own, membership) = (self.config.id, self.membership());
+        let has_switched = |node: &NodeId| code.build_of(*node).is_some_and(|(_, switches)| switches > 0);
+        if membership.is_member(own) || code.build_of(own).is_none() {
+            Unmarked::Run
+        } else if membership.members.iter().chain([&own]).any(has_switched) {
+            Unmarked::Leap
+        } else if membership
+            .members
+            .iter()
+            .all(|member| code.awaits(std::iter::once(*member)))
+        {
+            Unmarked::Wait
+        } else {
+            Unmarked::Run
+        }
     }
 
     /// How far this node may run marked records. No decree asks a learner whether it has run one,

@@ -11,6 +11,7 @@ use super::super::message::{Decided, Message};
 use super::super::pacing::Pacing;
 use super::super::reconfiguration::Progress;
 use super::super::{Batch, Bug, Effect, LogEntry, Refusal, Reply, SyncMark};
+use super::builds::Unmarked;
 use super::door::History;
 use super::front::HeldBack;
 use super::period::{Appended, Period};
@@ -430,7 +431,12 @@ impl GroupState {
             .chain(self.replica.stop().map(|stop| stop.at))
             .min();
         let (mut stop, marked_upto) = (None, self.runs_marked_upto());
+        let (unmarked, mut left) = (self.unmarked(&process.declarations), None);
         let stops = |at, record: &Record| {
+            if unmarked.holds_back(&record.transaction) {
+                left = (unmarked == Unmarked::Leap).then_some(record.hlc);
+                return true;
+            }
             if self.has_groups && !self.epochs.skipped.contains(&at) {
                 stop = self.replica.stops.check(at, &record.transaction, &process.declarations);
             }
@@ -440,6 +446,9 @@ impl GroupState {
         let batch = evaluation.next_batch((limit, waits_before), streams, now, stops);
         if stop.is_some() {
             self.set_stop(process, stop);
+        }
+        if let Some(at) = left {
+            self.on_forgotten(at);
         }
         let mut batch = batch?;
         self.epochs.pass_over_skipped(&mut batch);

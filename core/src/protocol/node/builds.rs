@@ -112,7 +112,7 @@ impl GroupState {
         self.replica.stops.proposed == Some((skip, self.membership().epoch))
     }
 
-    /// Members keep results for each other until all have flushed them, but not for a later learner.
+    /// Members keep results for each other until all have flushed them, but not for a learner.
     pub(super) fn unmarked(&self, code: &Declarations) -> Unmarked {
         let (own, membership) = (self.config.id, self.membership());
         let has_switched = |node: &NodeId| code.build_of(*node).is_some_and(|(_, switches)| switches > 0);

@@ -183,14 +183,9 @@ fn sweep(name: &str, seeds: Range<u64>) -> Passed {
 
 #[test]
 fn tenants_keep_their_books_in_the_swarms() {
-    for (name, seeds) in chosen_seeds("groups-swarm:1..4,deploy-groups-swarm:4..5") {
+    for (name, seeds) in chosen_seeds("groups-swarm:1..4,deploy-groups-swarm:4..6") {
         assert!(sweep(&name, seeds).committed > 0);
     }
-}
-
-#[test]
-fn a_learner_of_a_later_build_runs_no_call_from_before_the_first_switch() {
-    assert!(sweep("deploy-groups-swarm", 1_535..1_536).faults["switch"] > 1);
 }
 
 #[test]

@@ -107,6 +107,29 @@ async fn adding_a_node_that_lacks_a_thunk_names_the_thunk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_joiner_with_edited_code_runs_no_call_from_before_the_first_switch() {
+    let cluster = Cluster::begun("joiner-is-edited", 4, 3, Plimsoll::cluster());
+    let open = async |(number, name): (u32, &str)| {
+        node(&cluster, number)
+            .thunk::<Pay>()
+            .build_name(name)
+            .open()
+            .await
+            .unwrap()
+    };
+    // No build has a majority until the third node restarts.
+    let mut nodes = join_all([(1, "a"), (2, "b"), (3, "c")].map(&open)).await;
+    pay_thousand(&nodes[0]).await;
+    nodes.pop().unwrap().shutdown().await;
+    nodes.push(open((3, "a")).await);
+    join_all(nodes.iter().map(super::rollouts::build_of)).await;
+
+    let edited = node(&cluster, 4).thunk::<Limited>().open().await.unwrap();
+    soon(async || nodes[0].change_members(1, Change::Join(NodeId::new(4))).await.ok()).await;
+    assert_eq!(balance(&edited).await, Some(1000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn named_members_found_one_cluster_and_a_node_that_lost_its_disk_founds_no_second() {
     let cluster = Cluster::new("founding", 3);
     fs::remove_dir_all(&cluster.folder).unwrap();

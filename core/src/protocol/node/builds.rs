@@ -112,19 +112,20 @@ impl GroupState {
         self.replica.stops.proposed == Some((skip, self.membership().epoch))
     }
 
-    /// Members keep results for each other until all have flushed them, but not for a learner.
-    pub(super) fn unmarked(&self, code: &Declarations) -> Unmarked {
-        let (own, membership) = (self.config.id, self.membership());
-        let has_switched = |node: &NodeId| code.build_of(*node).is_some_and(|(_, switches)| switches > 0);
-        if membership.is_member(own) || code.build_of(own).is_none() {
-            Unmarked::Run
-        } else if membership.members.iter().chain([&own]).any(has_switched) {
+    /// The rule for the records of an epoch with these members. They keep results for each other
+    /// until all have flushed them, but not for a node that joins later.
+    pub(super) fn unmarked(&self, then: &[NodeId], code: &Declarations) -> Unmarked {
+        let Some((own, _)) = code
+            .build_of(self.config.id)
+            .filter(|_| !then.contains(&self.config.id))
+        else {
+            return Unmarked::Run;
+        };
+        let donors = || then.iter().copied().filter(|node| self.membership().is_member(*node));
+        let had_other_code = |(build, switches)| switches > u32::from(build == own);
+        if donors().filter_map(|node| code.build_of(node)).any(had_other_code) {
             Unmarked::Leap
-        } else if membership
-            .members
-            .iter()
-            .all(|member| code.awaits(std::iter::once(*member)))
-        {
+        } else if donors().next().is_some() && donors().all(|node| code.awaits(std::iter::once(node))) {
             Unmarked::Wait
         } else {
             Unmarked::Run

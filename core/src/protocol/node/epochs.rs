@@ -431,7 +431,8 @@ impl GroupState {
             .chain(self.replica.stop().map(|stop| stop.at))
             .min();
         let (mut stop, marked_upto) = (None, self.runs_marked_upto());
-        let (unmarked, mut left) = (self.unmarked(&process.declarations), None);
+        let then = unfinished.map_or(self.membership(), |(period, _)| period.membership());
+        let (unmarked, mut left) = (self.unmarked(&then.members, &process.declarations), None);
         let stops = |at, record: &Record| {
             if unmarked.holds_back(&record.transaction) {
                 left = (unmarked == Unmarked::Leap).then_some(record.hlc);

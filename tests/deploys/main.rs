@@ -6,5 +6,5 @@ mod ledger;
 mod levels;
 mod rebuild;
 mod restarts;
-mod rollouts;
+pub(crate) mod rollouts;
 mod values;

@@ -129,7 +129,7 @@ mod b {
 
 struct Nodes(Cluster, Vec<Plimsoll>);
 
-pub(super) async fn build_of(db: &Plimsoll) -> BuildStatus {
+pub(crate) async fn build_of(db: &Plimsoll) -> BuildStatus {
     soon(async || {
         db.builds_of(db.asked_nodes())
             .await

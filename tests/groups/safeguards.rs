@@ -16,6 +16,7 @@ use plimsoll::thunk::Registry;
 
 use super::cluster::{close, cluster, open, until};
 use super::{ACCOUNTS, Pay, audit, by_tens, pay};
+use crate::deploys::rollouts::build_of;
 use crate::loopback::{Cluster, PATIENCE};
 
 /// Takes the next number in group 1, and writes under it in group 2.
@@ -104,7 +105,10 @@ fn rebuild(cluster: &Cluster, sources: &[u32], nodes: u32) -> Result<Rebuilt, Op
 async fn a_transfer_that_the_survivor_of_a_group_has_missed_is_completed_from_its_partner() {
     let cluster = cluster("groups-survivor", 2, 3);
     let (nodes, survivor) = tokio::join!(open(&cluster, [1, 2, 3, 5, 6]), open(&cluster, [4]));
+    // The survivor is to miss transfers only. A switch under way would leave a hole in its log.
+    join_all(nodes.iter().chain(&survivor).map(build_of)).await;
     nodes[0].submit(&pay(10, 20, 1)).await.unwrap();
+    assert_eq!(balances(&survivor[0]).await, [(10, -1), (20, 1)]);
     close(survivor).await;
     nodes[0].submit(&pay(10, 20, 2)).await.unwrap();
     // This one is lost with its group's majority, so the next one would have had another result.

@@ -10,6 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use plimsoll_core::internal::builds::Active;
 use plimsoll_core::internal::groups::rests_on_other;
 use plimsoll_core::internal::{is_cut_off, next_by};
 
@@ -29,7 +30,7 @@ use crate::replica::{DiskState, ReplicaState};
 use crate::store::StoreError;
 use crate::thunk::{Effects, Registry, View};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Record, Transaction};
+use crate::transaction::{Abort, Outcome, Record, Transaction};
 
 /// The replica of a group that is being rebuilt.
 struct Group<'a> {
@@ -242,6 +243,7 @@ fn replay(
     let is_flushed = route.evaluators.iter().any(|id| groups[&id].began >= at.hlc);
     let may_differ = effects
         .transpose()?
+        .filter(|effects| !is_overtaken_switch(effects))
         .is_some_and(|effects| match results.journalled(at) {
             _ if results.is_changed(&record.transaction) => is_supplied,
             Some(before) => is_flushed && before != effects,
@@ -252,6 +254,11 @@ fn replay(
         .extend((may_differ || !is_whole || is_unfounded).then_some(record.transaction.id));
     gathered.replayed += u64::from(!due.is_empty());
     Ok(())
+}
+
+/// Several nodes may submit a switch. All but the first abort by the catalog, in any program.
+fn is_overtaken_switch(effects: &Effects) -> bool {
+    matches!(&effects.outcome, Outcome::Aborted(Abort::Stale { keys, .. }) if *keys == [Active::key()])
 }
 
 /// Lets the `due` groups exchange their contributions to one record, and apply it. Returns whether
@@ -305,13 +312,18 @@ fn whole_upto(sources: &Sources, groups: &Groups<'_>) -> Result<Hlc, OpenError> 
             group
                 .log
                 .records(GroupId::ROOT)
-                .any(|(at, _)| at.hlc > whole)
+                .any(|(at, record)| at.hlc > whole && Forget::of(&record.transaction).is_none())
                 .then_some((whole, node, id))
         });
     match holes.min() {
-  Some((whole, node, id)) if groups.values().any(|group| group.began > whole) => Err(groups[id].source.fault(format!(
-    "its log of group {} has a hole: it lacks the transactions that {node} issued after {whole}, and other groups \
-             have gone on; give the directory of another member of that group too, or restore a backup", id.number()))),
-  hole => Ok(hole.map_or(Hlc::MAX, |(whole, ..)| whole)),
- }
+        Some((whole, node, id)) if groups.values().any(|group| group.began > whole) => {
+            let number = id.number();
+            Err(groups[id].source.fault(format!(
+                "its log of group {number} has a hole: it lacks the transactions that {node} issued after {whole}, \
+                 and other groups have gone on; give the directory of another member of that group too, or restore \
+                 a backup"
+            )))
+        }
+        hole => Ok(hole.map_or(Hlc::MAX, |(whole, ..)| whole)),
+    }
 }

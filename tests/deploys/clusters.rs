@@ -130,6 +130,21 @@ async fn a_joiner_with_edited_code_runs_no_call_from_before_the_first_switch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_founder_that_starts_late_with_edited_code_does_not_run_the_first_calls() {
+    let cluster = Cluster::new("founder-is-edited", 3);
+    let first = async |number| node(&cluster, number).thunk::<Pay>().open().await.unwrap();
+    // The call is admitted before a majority runs, and so before any switch.
+    let one = first(1).await;
+    let call = pay(1000);
+    let (paid, two) = tokio::join!(one.submit(&call), first(2));
+    assert_eq!(paid.unwrap().output, 1000);
+    super::rollouts::build_of(&two).await;
+
+    let edited = node(&cluster, 3).thunk::<Limited>().open().await.unwrap();
+    assert_eq!(balance(&edited).await, Some(1000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn named_members_found_one_cluster_and_a_node_that_lost_its_disk_founds_no_second() {
     let cluster = Cluster::new("founding", 3);
     fs::remove_dir_all(&cluster.folder).unwrap();

@@ -185,7 +185,8 @@ impl<C: Caller> Driver<C> {
         gate: Arc<Gate>,
     ) -> Self {
         let code = CodeWatch::default();
-        code.findings.raise_to(Level::at_genesis(config.genesis));
+        let first_level = Level::at_genesis(config.genesis);
+        code.findings.raise_to(first_level);
         let (host, node) = match shape {
             Shape::Whole(first) => Host::undivided(config, first, restart),
             Shape::Groups(layout) => {
@@ -208,7 +209,7 @@ impl<C: Caller> Driver<C> {
                 watchdog: Watchdog::default(),
             },
             code,
-            builds: Default::default(),
+            builds: builds::Builds::new(first_level),
             following: Default::default(),
             voids: Default::default(),
             healing: Default::default(),

@@ -104,6 +104,11 @@ impl Declarations {
         self.builds.get(&node).copied()
     }
 
+    /// The builds of all nodes, each with the number of switches that its node has applied.
+    pub(crate) fn builds(&self) -> impl Iterator<Item = (Build, u32)> {
+        self.builds.values().copied()
+    }
+
     /// Whether a node takes the results of a record of this build from others.
     pub(crate) fn follows(&self, node: NodeId, build: Option<Build>) -> bool {
         build.is_some_and(|build| self.build_of(node).is_some_and(|(own, _)| own != build))

@@ -13,6 +13,8 @@ use crate::transaction::{Content, Footprint, ThunkId, Transaction};
 /// A mark sorts behind every other key of the system, so it is always the last read.
 const MARK: [u8; 3] = [0xff; 3];
 const BUILD_BYTES: usize = 6;
+/// What a mark holds that names no build.
+const NO_BUILD: Build = Build([0; BUILD_BYTES]);
 const DECLARED: &str = "plimsoll.build.";
 const SWITCH: &str = "plimsoll.switch";
 /// It lies among the keys of levels, which every group keeps and no backup holds.
@@ -34,7 +36,7 @@ impl Build {
 
     /// The build whose code a record needs.
     pub fn of(transaction: &Transaction) -> Option<Self> {
-        let build = Marked::of(&transaction.footprint)?.build;
+        let build = Marked::of(&transaction.footprint)?.build?;
         (!super::skipped::Skipped::is(&transaction.thunk)).then_some(build)
     }
 
@@ -78,7 +80,8 @@ impl FromStr for Build {
 /// What the node that admits a call adds to its footprint.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Marked {
-    pub(crate) build: Build,
+    /// `None` if every replica runs the call with its own code.
+    pub(crate) build: Option<Build>,
     /// It is the same under every build, and a follower could not compute it.
     pub(crate) content: Content,
 }
@@ -92,7 +95,7 @@ impl Marked {
             .strip_prefix(&MARK)?
             .split_first_chunk()?;
         Some(Self {
-            build: Build(*build),
+            build: Some(Build(*build)).filter(|build| *build != NO_BUILD),
             content: Content::from_bits(u32::from_be_bytes(content.try_into().ok()?)),
         })
     }
@@ -110,7 +113,12 @@ impl Marked {
 
     pub(crate) fn put(self, footprint: &mut Footprint) {
         footprint.reads.push(Key::new(
-            [&MARK[..], &self.build.0, &self.content.bits().to_be_bytes()].concat(),
+            [
+                &MARK[..],
+                &self.build.unwrap_or(NO_BUILD).0,
+                &self.content.bits().to_be_bytes(),
+            ]
+            .concat(),
         ));
     }
 }

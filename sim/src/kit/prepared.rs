@@ -34,8 +34,6 @@ pub(super) struct Prepared {
     attempts: usize,
     /// When the waiting transaction is tried again, in microseconds.
     due_us: u64,
-    /// Whether the set-up is done, and the clients wait for the first switch.
-    is_held: bool,
     /// Why the set-up failed.
     refused: Option<String>,
 }
@@ -61,7 +59,6 @@ impl Prepared {
             nodes,
             attempts: 0,
             due_us: 0,
-            is_held: false,
             refused: None,
         }
     }
@@ -75,12 +72,7 @@ impl Prepared {
     /// Submits the next transaction of the set-up, or lets the clients begin.
     fn go_on(&mut self, now_us: u64, actions: &mut Vec<Action>) {
         let Some((id, drawn)) = self.waiting.front().cloned() else {
-            self.is_held = self.seen.borrow().awaits_switch;
-            return if self.is_held {
-                self.pause(now_us, actions)
-            } else {
-                self.fleet.start(actions)
-            };
+            return self.fleet.start(actions);
         };
         let Drawn { thunk, arguments, .. } = drawn;
         let body = RequestBody::Submit { id, thunk, arguments };
@@ -99,21 +91,13 @@ impl Prepared {
         });
     }
 
-    fn pause(&mut self, now_us: u64, actions: &mut Vec<Action>) {
-        self.due_us = now_us + PATIENCE_US / 20;
-        actions.push(Action::WakeAt {
-            client: STEWARD,
-            time_us: self.due_us,
-        });
-    }
-
     /// Lets the first switch declare the tables before the set-up.
     pub(super) fn await_switch(&mut self) {
         self.due_us = PATIENCE_US;
     }
 
     fn is_preparing(&self) -> bool {
-        (self.is_held || !self.waiting.is_empty()) && self.refused.is_none()
+        !self.waiting.is_empty() && self.refused.is_none()
     }
 
     fn on_answer(&mut self, now_us: u64, body: ResponseBody, actions: &mut Vec<Action>) {
@@ -140,8 +124,14 @@ impl Prepared {
             }) => {
                 self.refused = Some(format!("{} of the set-up was aborted: {abort}", drawn.name));
             }
-            // A switch may have overtaken it.
-            ResponseBody::Refused(_) => self.pause(now_us, actions),
+            ResponseBody::Refused(_) => {
+                // A switch may have overtaken it.
+                self.due_us = now_us + PATIENCE_US / 20;
+                actions.push(Action::WakeAt {
+                    client: STEWARD,
+                    time_us: self.due_us,
+                });
+            }
             // In every other case the transaction is tried again at the next wake.
             _ => {}
         }
@@ -190,7 +180,6 @@ impl Clients for Prepared {
     }
 
     fn stop(&mut self) {
-        self.seen.borrow_mut().awaits_switch = false;
         self.fleet.stop();
     }
 }

@@ -146,9 +146,6 @@ impl Kit {
             .for_each(|drawn| builds[0].name(&drawn.thunk, &mut drawn.arguments));
         let mut clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, random);
         self.next.as_ref().inspect(|_| clients.await_switch());
-        // A build of built-in thunks alone is never switched to.
-        seen.borrow_mut().awaits_switch =
-            self.next.is_some() && registries[0].ids().any(|thunk| !thunk.name.starts_with("plimsoll."));
         let mut world = World::new(scenario, Seed(seed), clients, &registries[0])?;
         if let Ok(both) = registries.clone().try_into() {
             let (seen, count) = (Rc::clone(&seen), setup.len());
@@ -156,11 +153,7 @@ impl Kit {
                 both,
                 !scenario.faults.crash.is_empty(),
                 Seed(seed).stream("kit.deploys"),
-                Box::new(move |has_switched| {
-                    let mut seen = seen.borrow_mut();
-                    seen.awaits_switch &= !has_switched;
-                    !seen.awaits_switch && seen.replies.len() >= count
-                }),
+                Box::new(move || seen.borrow().replies.len() >= count),
             );
         }
         let jobs = world.note_jobs();

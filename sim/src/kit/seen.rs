@@ -18,9 +18,6 @@ use crate::port::{Action, Answer, RequestBody};
 /// The observations of one run.
 #[derive(Default)]
 pub(super) struct Seen {
-    /// Whether clients and deploys wait for the first switch. Calls before it name no build, and
-    /// the start of a real process, which copies their results from its peers, is not simulated.
-    pub(super) awaits_switch: bool,
     /// Every transaction that was sent, by its id.
     pub(super) submitted: BTreeMap<TransactionId, Submitted>,
     /// The transactions of thunks that each client sent, oldest first.

@@ -35,8 +35,8 @@ enum Manner {
 pub(super) struct Operator {
     builds: [Arc<Registry>; 2],
     random: Stream,
-    /// Is told whether a build is active, and says whether the first build's set-up is done.
-    is_set_up: Box<dyn Fn(bool) -> bool>,
+    /// Whether the set-up is done, which is written for the first build.
+    is_set_up: Box<dyn Fn() -> bool>,
     /// How many deploys have begun, and the nodes that the last one has yet to restart.
     deploys: usize,
     left: VecDeque<usize>,
@@ -52,7 +52,7 @@ impl<C: Clients> World<C> {
         builds: [Arc<Registry>; 2],
         cuts_power: bool,
         mut random: Stream,
-        is_set_up: Box<dyn Fn(bool) -> bool>,
+        is_set_up: Box<dyn Fn() -> bool>,
     ) {
         self.keeps_journals = (!cuts_power || random.below(3) > 0).then_some(true);
         self.operator = Some(Operator {
@@ -80,7 +80,6 @@ impl<C: Clients> World<C> {
             let switches = self.outside.faults.entry("switch").or_default();
             *switches = u64::from(last).max(*switches);
         }
-        let is_set_up = (operator.is_set_up)(self.outside.faults.contains_key("switch"));
         let blocked = answers().filter_map(|(node, (standing, _))| match standing {
             Standing::Blocked(stop) => Some((stop.at, node, builds::awaited(stop)?)),
             _ => None,
@@ -138,7 +137,7 @@ impl<C: Clients> World<C> {
             }
         } else if (self.phase == Phase::Load || !operator.left.is_empty() && !self.clients.is_idle())
             && time_us >= operator.next_us
-            && is_set_up
+            && (operator.is_set_up)()
         {
             let is_hasty = operator.manner == Manner::Hasty && !operator.left.is_empty();
             if is_ready || is_hasty || time_us >= operator.next_us + PATIENCE_US {

@@ -56,6 +56,9 @@ pub(super) struct Builds {
     pub(super) applied: Applied,
     /// The last switch that was applied here, or of which a peer has told.
     pub(super) active: Option<Arc<Active>>,
+    /// Whether calls are marked before the first switch. In an upgraded cluster they are not, since
+    /// a node that has yet to learn of the level would repeat an id with another content.
+    marks_from_start: bool,
     /// How many switches this node has declared as applied.
     declared: u32,
     look_at: Monotonic,
@@ -69,6 +72,13 @@ pub(super) struct Builds {
 }
 
 impl Builds {
+    pub(super) fn new(first_level: Level) -> Self {
+        Self {
+            marks_from_start: first_level >= Level::SCHEMAS,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn wake_at(&self) -> Monotonic {
         self.switch_at.map_or(Monotonic::NEVER, |_| self.look_at)
     }
@@ -155,9 +165,13 @@ impl<C: Caller> Driver<C> {
         stamp(transaction, self.level());
         Marked::take(&mut transaction.footprint);
         let registry = &self.code.registry;
-        if (self.builds.active.is_some() && is_of_program(transaction) || build::is_switch(&transaction.thunk))
-            && let Some(build) = registry.build().or(self.builds.build())
+        let is_bound = self.builds.active.is_some() || build::is_switch(&transaction.thunk);
+        if let Some(build) = registry.build().or(self.builds.build())
+            && (is_bound || self.builds.marks_from_start)
+            && (is_of_program(transaction) || build::is_switch(&transaction.thunk))
         {
+            // Members that were compiled separately never switch, and must not depend on one of them.
+            let build = (is_bound || self.builds.switch_at.is_some() || !self.node.has_mixed_builds()).then_some(build);
             let Transaction {
                 thunk,
                 arguments,
@@ -273,7 +287,10 @@ impl<C: Caller> Driver<C> {
         self.tend_switch(own, now);
         self.tend_voids(now, effects);
         self.tell_active(now, effects);
-        *self.builds.shown.lock().unwrap_or_else(PoisonError::into_inner) = self.rollout(now.monotonic);
+        let rollout = self.rollout(now.monotonic);
+        let mut shown = self.builds.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let misses = std::mem::take(&mut shown.misses);
+        *shown = Rollout { misses, ..rollout };
     }
 
     /// Whether this build should take over. A member of which nothing is known counts for the
@@ -342,7 +359,7 @@ impl<C: Caller> Driver<C> {
                 && members.iter().filter(lags).any(|one| is_live(&one))
         };
         let is_switching = match own == active.build {
-            // Nothing before the first switch needs a build.
+            // The first switch replaces no build.
             true => active.switches > 1 && self.owners().any(is_unconfirmed),
             false => self.is_due(own, now) || self.node.awaits_builds(now),
         };
@@ -351,6 +368,7 @@ impl<C: Caller> Driver<C> {
         })
     }
 
+    /// All but the misses, which are counted where they are shown.
     pub(crate) fn rollout(&self, now: Monotonic) -> Rollout {
         let groups = || self.owners().map(|(_, node)| &node.membership().members);
         let evaluating = |members: &[NodeId]| {
@@ -368,13 +386,7 @@ impl<C: Caller> Driver<C> {
         };
         Rollout {
             own: self.code.registry.build(),
-            misses: self
-                .builds
-                .shown
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .misses
-                .clone(),
+            misses: BTreeMap::new(),
             active: self.builds.active.clone(),
             members: self
                 .node

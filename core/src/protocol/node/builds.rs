@@ -10,7 +10,7 @@ use crate::thunk::is_of_program;
 use crate::time::{Hlc, Monotonic, Timestamp};
 use crate::transaction::Transaction;
 
-/// What a replica does with calls from before the first switch, which name no build.
+/// What a replica does with calls that name no build.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unmarked {
     Run,
@@ -35,6 +35,12 @@ impl Node {
     /// How many switches it has declared as applied.
     pub(crate) fn switches_of(&self, node: NodeId) -> Option<u32> {
         Some(self.process.declarations.build_of(node)?.1)
+    }
+
+    /// Whether any node has declared another build than this one.
+    pub(crate) fn has_mixed_builds(&self) -> bool {
+        let code = &self.process.declarations;
+        code.builds().any(|(build, _)| code.is_foreign(Some(build)))
     }
 
     /// What decrees have voided since `after`, each with the start of its epoch.

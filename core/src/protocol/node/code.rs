@@ -125,12 +125,13 @@ impl GroupState {
         let may_lack = Wrapped::is(thunk) && !code.is_common(thunk);
         let lacking = may_lack.then(|| code.lacking(thunk, members.iter().copied()));
         let build = Build::of(transaction);
-        let evaluators = self
-            .present(process, members, now)
-            .filter(move |member| !code.follows(*member, build));
-        if build.is_some() && evaluators.clone().next().is_none() {
+        let present = self.present(process, members, now);
+        if build.is_some() && present.clone().all(|member| code.follows(member, build)) {
             return Err(Refusal::Behind { node: self.config.id });
         }
+        // Until the first switch every member needs the code, whether the call names a build or not.
+        let build = build.filter(|_| is_switch(thunk) || code.builds().any(|(_, switches)| switches > 0));
+        let evaluators = present.filter(move |member| !code.follows(*member, build));
         let verdict = match lacking.filter(|nodes| !nodes.is_empty()) {
             Some(nodes) => {
                 let thunk = thunk.clone();

@@ -115,7 +115,7 @@ fn a_repeated_id_gets_its_first_outcome_behind_a_switch() {
     )
     .unwrap();
     Marked {
-        build: Build::of_hash(u64::MAX / 3),
+        build: Some(Build::of_hash(u64::MAX / 3)),
         content: Content::UNKNOWN,
     }
     .put(&mut transaction.footprint);

@@ -56,7 +56,8 @@ const EXIT_STATUS: &str = "\
 Exit status:
   0  success, and all checks passed
   1  the operation or a check failed
-  2  invalid arguments; nothing was done";
+  2  invalid arguments; nothing was done
+  3  what was asked for does not exist";
 
 /// Run and operate Plimsoll, a replicated, strictly serializable database.
 #[derive(Parser)]
@@ -118,8 +119,7 @@ pub fn registry() -> Registry {
 
 /// Runs the command in the arguments of this process, with these thunks. Returns the exit status.
 ///
-/// All nodes of a cluster, and all programs that submit to it, must have the same code for a
-/// thunk's name and version.
+/// Each executable is a build of its own, and a cluster runs the thunks of one build at a time.
 pub fn main_with(registry: Registry) -> ExitCode {
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,

@@ -16,8 +16,8 @@ use crate::ask::Ask;
 use crate::ask::access::Access;
 
 const ABOUT: &str = "\
-Moves one replica at a time, while the cluster serves, until the nodes of each zone differ by at most
-one group. If it is interrupted, the present move goes on; run it again to do the rest.
+Moves one replica at a time, while the cluster serves, until the nodes of each zone differ by at
+most one group. If it is interrupted, the present move goes on; run it again to do the rest.
 
 Exit status:
   0  the groups are spread evenly, or --dry-run has listed the moves

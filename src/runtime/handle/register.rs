@@ -22,9 +22,9 @@ impl Plimsoll {
     /// transaction because it lacked this thunk goes on.
     ///
     /// The registration ends with the process: register the thunk with the builder as well. A
-    /// cluster takes transactions of the thunk once every member has it. This call waits until the
-    /// replicas of this process know that of each other, at most for the deadline of calls. Outside
-    /// of a tokio runtime it does not wait.
+    /// cluster takes transactions of the thunk once every running member of the active build has
+    /// it. This call waits until the replicas of this process know that of each other, at most for
+    /// the deadline of calls. Outside of a tokio runtime it does not wait.
     ///
     /// # Errors
     ///

@@ -170,7 +170,7 @@ impl<C: Caller> Driver<C> {
             && (is_bound || self.builds.marks_from_start)
             && (is_of_program(transaction) || build::is_switch(&transaction.thunk))
         {
-            // Members that were compiled separately never switch, and must not depend on one of them.
+            // Separately compiled members never switch, and must not depend on one of them.
             let build = (is_bound || self.builds.switch_at.is_some() || !self.node.has_mixed_builds()).then_some(build);
             let Transaction {
                 thunk,

@@ -129,7 +129,7 @@ impl GroupState {
         if build.is_some() && present.clone().all(|member| code.follows(member, build)) {
             return Err(Refusal::Behind { node: self.config.id });
         }
-        // Until the first switch every member needs the code, whether the call names a build or not.
+        // Until the first switch every member needs the code, even if the call names a build.
         let build = build.filter(|_| is_switch(thunk) || code.builds().any(|(_, switches)| switches > 0));
         let evaluators = present.filter(move |member| !code.follows(*member, build));
         let verdict = match lacking.filter(|nodes| !nodes.is_empty()) {

@@ -124,7 +124,7 @@ impl fmt::Display for Stop {
                 f,
                 "transaction {id} (thunk {thunk}) crashed the process each time it was evaluated; skip it with \
                  `plimsoll skip {at}`, or fix the thunk, delete the file `evaluating` from each node's data \
-                 directory and restart the nodes"
+                 directory and restart the nodes, in a cluster one of them with `--stand-in`"
             ),
         }
     }

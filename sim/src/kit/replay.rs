@@ -237,7 +237,10 @@ impl Replay<'_> {
                 let evaluated = self.admitted((at, id), thunk, arguments).and_then(|transaction| {
                     let build = Build::of(&transaction);
                     let is_call = !transaction.footprint.may_write(&builds::Active::key());
-                    if build.is_some() && is_call && build != builds::active_in(replayed).map(|active| active.build) {
+                    if build.is_some()
+                        && is_call
+                        && builds::active_in(replayed).is_some_and(|active| Some(active.build) != build)
+                    {
                         return Err("its build was not active (R-1)".to_owned());
                     }
                     let registry = self

@@ -109,6 +109,11 @@ pub fn void<'a>(
     (is_voided || thunk::is_void(transaction, active_in(view).map(|active| active.build))).then(Effects::void)
 }
 
+/// Whether a registry has more than what is built in. A cluster's first switch needs that.
+pub fn has_program(registry: &Registry) -> bool {
+    registry.has_program()
+}
+
 /// Whether a replica has applied a switch.
 pub fn has_switched(state: &impl ReplicaState) -> bool {
     state.executor().active.is_some()

@@ -138,6 +138,8 @@ impl<C: Clients> World<C> {
         } else if (self.phase == Phase::Load || !operator.left.is_empty() && !self.clients.is_idle())
             && time_us >= operator.next_us
             && (operator.is_set_up)()
+            // Among mixed builds of which none is active, every replica would run its own code.
+            && (self.outside.faults.contains_key("switch") || !builds::has_program(&operator.builds[0]))
         {
             let is_hasty = operator.manner == Manner::Hasty && !operator.left.is_empty();
             if is_ready || is_hasty || time_us >= operator.next_us + PATIENCE_US {

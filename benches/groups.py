@@ -5,7 +5,7 @@ All nodes share this machine and its disk, so their plain throughput would say n
 
 1. Each cluster gets the same two loads, which separate the cost of gossip from that of a commit.
 2. Each cluster gets as much load as it takes, on the whole machine and with a tenth of a core a node.
-3. The simulator predicts these runs from a calibration, to which none of them was fitted.
+3. The simulator predicts these runs from a calibration without groups.
 
 Ticks and timeouts of the real nodes are ten times as long as usual, so latencies say nothing.
 """

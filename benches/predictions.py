@@ -51,7 +51,9 @@ class Simulator:
         """Simulates one seed."""
         settings = [*settings, f"world.nodes_per_region={shape.nodes}", f"workload.clients_per_region={load.clients}"]
         if shape.groups > 1:
-            spans = [1 - load.across, load.across] if shape.by_tenant else []
+            # Without spans the simulated audits, which the real clients lack, would touch all groups.
+            across = load.across if shape.by_tenant else 1 - 1 / shape.groups
+            spans = [1 - across, across]
             settings.append(f"world.groups={{count={shape.groups}, replicas=3, spans={spans}}}")
         self.programs.run(self.program, "run", "scenario.toml", "--json=run.json", *(f"--set={one}" for one in settings))
         report = json.loads((self.programs.directory / "run.json").read_text())

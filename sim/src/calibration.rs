@@ -15,6 +15,10 @@ pub const BUNDLED: &str = "two-cores";
 /// The longest time in a calibration, in microseconds.
 const TIME_US_MAX: f64 = 1e7;
 
+/// A group that has messages in a frame costs as much as so many calls, since it works through the
+/// streams of all fronts. This matches the protocol threads of `benches/groups.py`.
+const ITEMS_PER_GROUP: u64 = 6;
+
 /// The costs of one kind of machine.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -49,9 +53,9 @@ pub struct Price {
 pub struct Effort {
     /// How often the thread was woken.
     pub wakes: u64,
-    /// Frames, other inputs of the protocol, syncs or batches.
+    /// Frames, syncs or batches.
     pub steps: u64,
-    /// Calls, answers or records.
+    /// Calls, answers, records, or other inputs of the protocol.
     pub items: u64,
     /// Bytes of frames.
     pub bytes: u64,
@@ -74,15 +78,14 @@ impl Effort {
         }
     }
 
-    /// One frame of this size. Each group that has messages in it takes a step of its own.
+    /// One frame of this size.
     pub(crate) fn frame(bytes: usize, messages: &[Message]) -> Self {
         let groups = messages
             .iter()
             .filter(|message| matches!(message, Message::Host(HostMessage::Group(_))));
         Self {
             bytes: bytes as u64,
-            steps: 1 + groups.count() as u64,
-            ..Self::default()
+            ..Self::step(ITEMS_PER_GROUP * groups.count() as u64)
         }
     }
 

@@ -20,6 +20,10 @@ const ROUNDS: u64 = 4;
 /// How often the prices are corrected for one set of efforts.
 const CORRECTIONS: usize = 200;
 
+/// Among three nodes nearly every frame wakes a thread, so the trials cannot tell the two prices
+/// apart. Without this limit frames come out nearly free for a thread that never sleeps.
+const STEPS_PER_WAKE_MAX: f64 = 6.0;
+
 /// The prices to begin with. A price of zero stays zero.
 const GUESSES: [(Thread, [f64; 4]); 5] = [
     (Thread::Protocol, [15.0, 10.0, 2.0, 4.0]),
@@ -114,6 +118,9 @@ fn solve(mut price: Price, targets: &[Target]) -> Price {
                 0.0
             }
         }));
+        if price.step_us > 0.0 {
+            price.step_us = price.step_us.max(price.wake_us / STEPS_PER_WAKE_MAX);
+        }
     }
     price
 }

@@ -23,10 +23,6 @@ use crate::calibration::Effort;
 /// How many keys of a read count as one transaction. A transfer reads two and writes two.
 const KEYS_PER_ITEM: usize = 4;
 
-/// A record that waits for another group is scheduled and tried again, and its contribution is stored
-/// and deleted. That costs as much as so many local transactions.
-const ITEMS_PER_CONTRIBUTION: usize = 4;
-
 fn machines(outside: &mut Outside) -> &mut Machines {
     outside
         .machines
@@ -55,7 +51,7 @@ impl Host {
                 self.set_timer(machines.now_us, Timer::Protocol, outside)
             }
             Input::Call(Caller::Client { .. }, _) => machines.receive(self.machine, Effort::items(1), input),
-            _ => machines.post(self.machine, Thread::Protocol, Effort::step(0), Job::Step(input)),
+            _ => machines.post(self.machine, Thread::Protocol, Effort::items(1), Job::Step(input)),
         }
     }
 
@@ -69,7 +65,7 @@ impl Host {
             Task::Work(Work::Groups { tasks, .. }) => {
                 let load = Load::of(tasks, self.storage.layout());
                 machines.backlogs[self.machine].unflushed += load.records as u64;
-                load.records + ITEMS_PER_CONTRIBUTION * load.received + load.reads.div_ceil(KEYS_PER_ITEM)
+                load.records + load.received + load.reads.div_ceil(KEYS_PER_ITEM)
             }
             Task::Question(Question::Read { query, .. } | Question::Part { query, .. }) => {
                 query.keys.len() / KEYS_PER_ITEM + query.ranges.len()
@@ -140,7 +136,7 @@ impl Host {
             (Timer::Log, _) => machines(outside).write_group(self.machine),
             (Timer::Protocol, wake_us) if wake_us > time_us => self.wake_at(wake_us, outside),
             (Timer::Protocol, _) => {
-                machines(outside).post(self.machine, Thread::Protocol, Effort::step(0), Job::Step(Input::Wake))
+                machines(outside).post(self.machine, Thread::Protocol, Effort::items(1), Job::Step(Input::Wake))
             }
         }
     }

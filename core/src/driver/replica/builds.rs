@@ -259,6 +259,8 @@ impl<C: Caller> Driver<C> {
                 .for_each(|active| self.builds.learn(Arc::clone(active)));
             self.builds.look_at = Monotonic(0);
         }
+        self.host
+            .note_switched(&mut self.node, |group| applied.active.contains_key(&group));
         self.builds.applied = applied;
     }
 

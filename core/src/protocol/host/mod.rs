@@ -400,6 +400,14 @@ impl Host {
         self.groups.values_mut().for_each(|group| group.node.plant(bug));
     }
 
+    /// Notes which replicas here have applied a switch.
+    pub(crate) fn note_switched(&mut self, root: &mut Node, has_switched: impl Fn(GroupId) -> bool) {
+        root.note_switched(has_switched(GroupId::ROOT));
+        for (id, group) in &mut self.groups {
+            group.node.note_switched(has_switched(*id));
+        }
+    }
+
     /// Removes and returns the traces of the transactions that this front has answered.
     pub(crate) fn take_traces(&mut self) -> impl Iterator<Item = (TransactionId, Trace)> {
         self.groups.values_mut().flat_map(|group| group.node.take_traces())

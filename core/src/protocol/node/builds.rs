@@ -37,6 +37,10 @@ impl Node {
         Some(self.process.declarations.build_of(node)?.1)
     }
 
+    pub(crate) fn note_switched(&mut self, has_switched: bool) {
+        self.state.replica.has_switched = has_switched;
+    }
+
     /// Whether any node has declared another build than this one.
     pub(crate) fn has_mixed_builds(&self) -> bool {
         let code = &self.process.declarations;
@@ -123,7 +127,7 @@ impl GroupState {
     pub(super) fn unmarked(&self, then: &[NodeId], code: &Declarations) -> Unmarked {
         let Some((own, _)) = code
             .build_of(self.config.id)
-            .filter(|_| !then.contains(&self.config.id))
+            .filter(|_| !self.replica.has_switched && !then.contains(&self.config.id))
         else {
             return Unmarked::Run;
         };

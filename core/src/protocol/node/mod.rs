@@ -182,6 +182,7 @@ impl GroupState {
                 exists: true,
                 limit: None,
                 stops: Default::default(),
+                has_switched: false,
             },
             front: Front::default(),
             links: Links {

@@ -64,6 +64,8 @@ pub(crate) struct Replica {
     /// The root watermark, above which nothing is evaluated. None in the root group.
     pub(super) limit: Option<Hlc>,
     pub(crate) stops: Stops,
+    /// Whether it has applied a switch, behind which calls without a build are void.
+    pub(super) has_switched: bool,
 }
 
 /// Which nodes get which messages, and when.

@@ -189,6 +189,16 @@ fn tenants_keep_their_books_in_the_swarms() {
 }
 
 #[test]
+fn a_distant_replica_catches_up_from_a_log_that_ends_early() {
+    assert!(sweep("groups-swarm", 581..582).faults["cut-one-way"] > 0);
+}
+
+#[test]
+fn a_moved_replica_passes_void_calls_without_a_snapshot() {
+    assert!(sweep("deploy-groups-swarm", 1_591..1_592).faults["switch"] > 1);
+}
+
+#[test]
 #[ignore = "a sweep of the long tier"]
 fn tenants_keep_their_books_in_two_thousand_swarms() {
     assert!(sweep("groups-swarm", some_of(1..1_501)).committed > 0);

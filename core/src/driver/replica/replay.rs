@@ -43,6 +43,8 @@ struct Attempt {
     /// The last request for each stream, and its time; never if the source has no more.
     asked: BTreeMap<(Epoch, NodeId), (Hlc, Monotonic)>,
     progress_at: Monotonic,
+    /// Whether the source has sent a piece since then, or was never asked.
+    is_answered: bool,
     took: Option<Duration>,
 }
 
@@ -53,7 +55,16 @@ impl Attempt {
             gone,
             asked: BTreeMap::new(),
             progress_at: now,
+            is_answered: true,
             took: None,
+        }
+    }
+
+    /// Streams also grow without the source, which must not hide that it has fallen silent.
+    fn on_asked(&mut self, fetch: &Fetch, now: Monotonic) {
+        let last = self.asked.insert((fetch.epoch, fetch.coordinator), (fetch.after, now));
+        if last.is_none_or(|(after, _)| after != fetch.after) && std::mem::take(&mut self.is_answered) {
+            self.progress_at = now;
         }
     }
 }
@@ -83,17 +94,19 @@ impl Replay {
         now: Monotonic,
     ) -> Option<Message> {
         let attempt = self.attempt.as_mut().filter(|attempt| attempt.source == from)?;
-        let (_, asked_at) = attempt
-            .asked
-            .get_mut(&(fetch.epoch, fetch.coordinator))
-            .filter(|(after, _)| *after == fetch.after)?;
-        let Some(piece) = piece else {
-            return self.fail(now).map(Message::Gone);
-        };
-        if piece.upto <= fetch.after {
+        let (after, asked_at) = attempt.asked.get_mut(&(fetch.epoch, fetch.coordinator))?;
+        // A stream that comes from its coordinator too has moved on by the time of any answer.
+        if piece.as_ref().is_some_and(|piece| piece.upto <= fetch.after) {
             *asked_at = Monotonic::NEVER;
             return None;
         }
+        if *after != fetch.after {
+            return None;
+        }
+        let Some(piece) = piece else {
+            return self.fail(now).map(Message::Gone);
+        };
+        attempt.is_answered = true;
         attempt.took = Some(
             now.since(now.min(*asked_at))
                 .max(attempt.took.unwrap_or_default() * 7 / 8),
@@ -182,8 +195,7 @@ impl<C: Caller> Driver<C> {
                 is_done = false;
                 let open = last.filter(|(after, _)| *after == fetch.after);
                 if fits && open.is_none_or(|(_, asked_at)| at.since(asked_at) >= wait) {
-                    attempt.progress_at = if open.is_none() { at } else { attempt.progress_at };
-                    attempt.asked.insert(stream, (fetch.after, at));
+                    attempt.on_asked(&fetch, at);
                     self.say(
                         attempt.source,
                         &Said::Help(*group, Help::WantRecords(fetch, bytes_max as u32)),
@@ -229,5 +241,46 @@ impl<C: Caller> Driver<C> {
             ),
             false => self.say(to, &Said::Help(group, Help::Records(fetch, None)), now, effects),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::time::at;
+
+    #[test]
+    fn a_stream_that_grows_by_itself_is_no_progress_and_ends_with_a_late_answer() {
+        let (epoch, coordinator, source) = (Epoch::FIRST, NodeId::new(1), NodeId::new(2));
+        let fetches = [at(10), at(20)].map(|after| Fetch {
+            epoch,
+            coordinator,
+            after: after.hlc,
+        });
+        let gone = Gone {
+            epoch,
+            coordinator,
+            through: at(5).hlc,
+        };
+        let mut attempt = Attempt::new(source, (source, gone), Monotonic(0));
+        attempt.on_asked(&fetches[0], Monotonic(1));
+        attempt.on_asked(&fetches[1], Monotonic(2));
+        assert_eq!(attempt.progress_at, Monotonic(1));
+
+        let mut replay = Replay {
+            attempt: Some(attempt),
+            ..Replay::default()
+        };
+        let nothing = Append {
+            epoch,
+            coordinator,
+            prev: at(10).hlc,
+            upto: at(5).hlc,
+            ahead_ms: 0,
+            records: Vec::new(),
+        };
+        replay.on_records(source, (&fetches[0], Some(nothing)), Monotonic(3));
+        let asked = replay.attempt.expect("it has not failed").asked;
+        assert_eq!(asked[&(epoch, coordinator)].1, Monotonic::NEVER);
     }
 }

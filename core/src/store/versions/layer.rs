@@ -57,9 +57,15 @@ impl Layer {
         }
     }
 
-    /// Whether it is emptied at little cost: its keys have no memory of their own.
-    pub(super) fn is_quickly_emptied(&self) -> bool {
-        self.keys_bytes == KEY_BYTES * self.keys() as u64
+    /// Takes out what is emptied at little cost, which keys with memory of their own are not.
+    pub(super) fn take_buffers(&mut self) -> Self {
+        if self.keys_bytes == KEY_BYTES * self.keys() as u64 {
+            return std::mem::take(self);
+        }
+        Self {
+            arena: std::mem::take(&mut self.arena),
+            ..Self::default()
+        }
     }
 
     /// The newest version of `key` at or below `at`, which may be a deletion. If it is `None`, the

@@ -329,10 +329,10 @@ impl DiskVersions {
                     "the flush that ends is the last commit"
                 );
                 self.erasures.drain(..frozen.erasures.len());
-                match flushed.retained {
-                    Some(versions) => self.retained.keep(versions, frozen.layer, frozen.state.evaluated),
-                    None => self.retained.discard(frozen.layer),
+                if let Some(versions) = flushed.retained {
+                    self.retained.keep(versions, frozen.state.evaluated);
                 }
+                self.retained.discard(frozen.layer);
                 Ok(report)
             }
             Err(error) => {
@@ -584,7 +584,7 @@ impl Versions for DiskVersions {
         self.retained.release(self.oldest);
         if self.active.keys() == 0 {
             // Perhaps no flush comes that would drop them.
-            drop(self.retained.take_discarded());
+            self.retained.drop_unused();
         }
     }
 }

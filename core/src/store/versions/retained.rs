@@ -87,13 +87,9 @@ impl RetainedLayers {
 
     /// Keeps the covered `versions` of a layer that was flushed at the evaluated bound `upto`. The
     /// bound is above all others.
-    pub(super) fn keep(&mut self, versions: Packed, layer: Layer, upto: Hlc) {
+    pub(super) fn keep(&mut self, versions: Packed, upto: Hlc) {
         self.bytes += versions.memory_bytes();
         self.layers.push_back(Retained { versions, upto });
-        match layer.is_hot() && layer.is_quickly_emptied() {
-            true => self.spare = Some(layer),
-            false => self.discard(layer),
-        }
     }
 
     /// Returns a layer whose memory can be used again, or an empty one.
@@ -106,9 +102,6 @@ impl RetainedLayers {
         while let Some(first) = self.layers.pop_front_if(|first| first.upto <= oldest) {
             self.bytes -= first.versions.memory_bytes();
             self.discarded.packed.push(first.versions);
-        }
-        if self.layers.is_empty() {
-            self.discarded.layers.extend(self.spare.take());
         }
     }
 
@@ -123,8 +116,10 @@ impl RetainedLayers {
             .map(|retained| &retained.versions)
     }
 
-    /// Takes a layer that was flushed, to be dropped later.
-    pub(super) fn discard(&mut self, layer: Layer) {
+    /// Takes a layer that was flushed, to be dropped later. The next layer reuses the buffers of a
+    /// hot one, because an allocator holds on to many freed buffers of slightly different sizes.
+    pub(super) fn discard(&mut self, mut layer: Layer) {
+        self.spare = layer.is_hot().then(|| layer.take_buffers());
         self.discarded.layers.push(layer);
     }
 
@@ -136,6 +131,12 @@ impl RetainedLayers {
     /// Whether there are files that only have to be dropped.
     pub(super) fn holds_files(&self) -> bool {
         !self.discarded.readers.is_empty()
+    }
+
+    /// Drops what would wait for the next flush.
+    pub(super) fn drop_unused(&mut self) {
+        self.discarded = Discarded::default();
+        self.spare.take_if(|_| self.layers.is_empty());
     }
 
     /// Returns what only has to be dropped.

@@ -14,7 +14,7 @@ use plimsoll_sim::{Kit, bundled};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::some_of;
+use crate::{chosen_seeds, some_of};
 
 /// By payment: its price, and how often its job has run.
 const RECEIPTS: Table<u64, (u64, u32)> = Table::new("receipts");
@@ -264,11 +264,8 @@ fn builds_take_turns_unaided() {
 
 #[test]
 fn builds_take_turns_in_the_swarms() {
-    let chosen =
-        std::env::var("SEEDS").unwrap_or("swarm:1..6,swarm:23..24,groups-swarm:1..3,calm-groups-swarm:1..2".to_owned());
-    for (name, seeds) in chosen.split(',').map(|part| part.split_once(':').unwrap()) {
-        let (first, end) = seeds.split_once("..").unwrap();
-        sweep(name, first.parse().unwrap()..end.parse().unwrap());
+    for (name, seeds) in chosen_seeds("swarm:1..6,swarm:23..24,groups-swarm:1..3,calm-groups-swarm:1..2") {
+        sweep(&name, seeds);
     }
 }
 

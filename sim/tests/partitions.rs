@@ -216,6 +216,18 @@ fn an_index_is_deployed_while_its_table_is_written() {
     assert!(passed.faults["switch"] >= 4, "{:?}", passed.faults);
 }
 
+#[thunk]
+fn pad(tx: &mut Evaluation<'_>, rows: u64) -> Result<(), Abort> {
+    const PADDING: Table<u64, String> = Table::new("padding");
+    (0..rows).try_for_each(|row| PADDING.put(tx, row, &"x".repeat(10_000)))
+}
+
+#[test]
+fn the_kit_reads_a_state_of_several_pages() {
+    let kit = Kit::new().setup(pad(80)).workload(|random| reprice(random.below(2)));
+    assert!(kit.groups(2).clients(2).seconds(1).seeds([1]).run().committed > 0);
+}
+
 #[test]
 fn entries_lie_with_their_rows_unless_they_are_unique() {
     let mut registry = plimsoll::thunk::Registry::new();

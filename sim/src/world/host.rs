@@ -122,6 +122,8 @@ struct Running {
     /// machine has still to receive.
     calls: Vec<(Caller, Call)>,
     calls_unread: usize,
+    /// The reads under way, by client and call.
+    reads: BTreeMap<(usize, u64), clients::Reading>,
 }
 
 impl Running {
@@ -141,6 +143,7 @@ impl Running {
             effects: Vec::new(),
             calls: Vec::new(),
             calls_unread: 0,
+            reads: BTreeMap::new(),
         }
     }
 }

@@ -3,11 +3,11 @@
 use plimsoll::client;
 use plimsoll::client::failover::Miss;
 use plimsoll::driver::{Answer, Call, Done, Input, LocalReader, Page, Question};
-use plimsoll::executor::Known;
+use plimsoll::executor::{self, Known};
 use plimsoll::groups::Route;
 use plimsoll::id::NodeId;
 use plimsoll::id::TransactionId;
-use plimsoll::protocol::{ChangeError, Refusal, Reply};
+use plimsoll::protocol::{ChangeError, Query, ReadMode, Refusal, Reply};
 use plimsoll::thunk::Thunk;
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
@@ -26,7 +26,40 @@ use plimsoll_core::internal::reads::{Testimony, testimony};
 /// On a machine without calibration, the calls of handles that arrive within so long are one batch.
 const READ_EVERY_US: u64 = 100;
 
+/// A client's read, which gets all its pages in one answer.
+pub(super) struct Reading {
+    rest: Query,
+    /// What earlier pages had, and whether the last one ended within a range.
+    found: Option<(executor::Answer, bool)>,
+}
+
 impl Running {
+    /// Returns the whole answer, or queues the call for the next page of a read.
+    fn turn_page(&mut self, caller: Caller, mut answer: Answer) -> Option<Answer> {
+        let Caller::Client { client, call, .. } = caller else {
+            return Some(answer);
+        };
+        let (Some(reading), Answer::Rows(Ok(page), _)) = (self.reads.remove(&(client, call)), &mut answer) else {
+            return Some(answer);
+        };
+        if let Some((before, is_within)) = reading.found {
+            let more = std::mem::replace(&mut page.found, before);
+            page.found.append(more, is_within);
+        }
+        let Some(end) = &page.end else { return Some(answer) };
+        let (mode, query) = (ReadMode::At(page.at), reading.rest.behind(end));
+        let found = Some((std::mem::take(&mut page.found), end.within.is_some()));
+        self.reads.insert(
+            (client, call),
+            Reading {
+                rest: query.clone(),
+                found,
+            },
+        );
+        self.calls.push((caller, Call::Read { mode, query }));
+        None
+    }
+
     /// Converts a request to a call.
     fn call_of(&self, body: RequestBody) -> Result<Call, Refusal> {
         let node = self.driver.node().id();
@@ -130,7 +163,11 @@ impl Host {
             }
         };
         match &mut asked {
-            Call::Read { mode, .. } => *mode = outside.planted.map_or(*mode, |planted| planted.read_mode(*mode)),
+            Call::Read { mode, query } => {
+                *mode = outside.planted.map_or(*mode, |planted| planted.read_mode(*mode));
+                let (rest, found) = (query.clone(), None);
+                running.reads.insert((client, call), Reading { rest, found });
+            }
             Call::Submit { transaction, .. }
                 if outside.planted.is_some_and(|planted| planted.answers_early(self.place)) =>
             {
@@ -236,6 +273,13 @@ impl Host {
 
     /// Passes an answer on, at `at_us`.
     pub(super) fn answer(&mut self, at_us: u64, caller: Caller, answer: Answer, outside: &mut Outside) {
+        let whole = match &mut self.running {
+            Some(running) => running.turn_page(caller, answer),
+            None => Some(answer),
+        };
+        let Some(answer) = whole else {
+            return self.wake_at(at_us, outside);
+        };
         match caller {
             Caller::Client { client, call, about } => {
                 // A cancelled transaction may have no record anywhere.
@@ -302,7 +346,6 @@ impl Host {
             }
             Answer::Reply(Reply::Refused(refusal)) => ResponseBody::Refused(refusal.to_string()),
             Answer::Reply(Reply::Unknown(doubt)) => ResponseBody::Unknown(doubt.to_string()),
-            // No workload reads more than one page.
             Answer::Rows(Ok(Page { at, found, end: None }), _) => ResponseBody::Rows { at, answer: found },
             Answer::Rows(Err(why), _) => ResponseBody::Refused(why.to_string()),
             Answer::Status(status) => ResponseBody::Status(status),

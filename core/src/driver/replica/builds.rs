@@ -165,10 +165,11 @@ impl<C: Caller> Driver<C> {
         stamp(transaction, self.level());
         Marked::take(&mut transaction.footprint);
         let registry = &self.code.registry;
-        let is_bound = self.builds.active.is_some() || build::is_switch(&transaction.thunk);
+        let is_switch = build::is_switch(&transaction.thunk);
+        let is_bound = is_switch || self.builds.active.is_some();
         if let Some(build) = registry.build().or(self.builds.build())
             && (is_bound || self.builds.marks_from_start)
-            && (is_of_program(transaction) || build::is_switch(&transaction.thunk))
+            && (is_switch || is_of_program(transaction))
         {
             // Separately compiled members never switch, and must not depend on one of them.
             let build = (is_bound || self.builds.switch_at.is_some() || !self.node.has_mixed_builds()).then_some(build);

@@ -199,6 +199,15 @@ fn a_moved_replica_passes_void_calls_without_a_snapshot() {
 }
 
 #[test]
+fn a_former_member_runs_the_calls_of_a_build_that_only_it_has() {
+    let faults = sweep("deploy-groups-swarm", 1_516..1_517).faults;
+    assert!(
+        faults["switch"] > 1 && !faults.contains_key("build-recalled"),
+        "{faults:?}"
+    );
+}
+
+#[test]
 #[ignore = "a sweep of the long tier"]
 fn tenants_keep_their_books_in_two_thousand_swarms() {
     assert!(sweep("groups-swarm", some_of(1..1_501)).committed > 0);

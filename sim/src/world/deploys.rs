@@ -40,8 +40,6 @@ pub(super) struct Operator {
     /// How many deploys have begun, and the nodes that the last one has yet to restart.
     deploys: usize,
     left: VecDeque<usize>,
-    /// The node that has gone back to the build before.
-    gone_back: Option<usize>,
     manner: Manner,
     next_us: u64,
     blocked_since_us: Option<u64>,
@@ -62,7 +60,6 @@ impl<C: Clients> World<C> {
             random,
             is_set_up,
             deploys: 0,
-            gone_back: None,
             left: VecDeque::new(),
             manner: Manner::Clean,
             next_us: FIRST_US,
@@ -97,25 +94,13 @@ impl<C: Clients> World<C> {
             && operator.left.is_empty()
             && let Some((node, _)) = answers().next()
         {
-            (operator.manner, operator.gone_back) = (Manner::Together, Some(node));
+            operator.manner = Manner::Together;
             let trigger = Trigger::AtSync(1 + operator.random.below(24) as u32);
             self.restart_with(
                 time_us,
                 node,
                 &operator.builds[1 - operator.deploys % 2],
                 (trigger, 1_000),
-            );
-        } else if self.phase != Phase::Load
-            && !self.clients.is_idle()
-            && time_us >= operator.next_us + PATIENCE_US
-            && let Some(node) = operator.gone_back.take()
-        {
-            // R-7 promises progress once all have one build. Until then each record takes a decree.
-            self.restart_with(
-                time_us,
-                node,
-                &operator.builds[operator.deploys % 2],
-                (Trigger::Now, 50_000),
             );
         } else if let Some((_, node, build)) = blocked {
             // Each new epoch may have voided a record.
@@ -166,7 +151,6 @@ impl<C: Clients> World<C> {
 
     fn deploy_next(&mut self, time_us: u64, operator: &mut Operator) {
         if operator.left.is_empty() {
-            operator.gone_back = None;
             let topology = &self.outside.topology;
             let zone = |node: &usize| {
                 topology

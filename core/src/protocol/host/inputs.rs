@@ -143,7 +143,8 @@ impl Step<'_> {
         let speaks_for = |group| self.host.layout.members(group).contains(&from);
         let holds = |group| self.host.groups.get(&group).is_some_and(|group| group.node.is_member());
         let stores = |group| self.host.groups.get(&group).is_some_and(|group| group.holds());
-        let learns = |group| self.host.layout.learners(group).any(|learner| learner == from);
+        // Learners and former members evaluate too. One that could run a record forbids voiding it.
+        let may_store = |group| speaks_for(group) || speaks_for(GroupId::ROOT) && self.host.groups.contains_key(&group);
         match message {
             HostMessage::Give { giver, receiver, given } if speaks_for(giver) && stores(receiver) => {
                 self.out.tasks.push((receiver, Task::Receive(giver, given)));
@@ -152,7 +153,7 @@ impl Step<'_> {
                 giver,
                 receiver,
                 records,
-            } if (speaks_for(receiver) || learns(receiver)) && holds(giver) => {
+            } if may_store(receiver) && holds(giver) => {
                 self.on_want(giver, (from, receiver), records);
             }
             HostMessage::Ended { home, settlements } if speaks_for(home) => {

@@ -1,5 +1,6 @@
 """Connections that are cut or stall at any byte, and nodes that freeze or die."""
 
+import os
 from contextlib import ExitStack, closing
 
 import pytest
@@ -9,14 +10,19 @@ from faults import Fault, Proxy
 
 # A client that waits for a share of its deadline before it leaves a node fails with this one.
 FOREVER = 100 * TIMEOUT
+# The least distance between the bytes that faults hit. The long tier sets it to 1.
+STEP_MIN = int(os.environ.get("FAULT_STEP", "13"))
 
 
 def sweep(client, cluster, kind, call, directions=("request", "response"), step=1, **options):
     """Runs `call(name)` through a proxy with a fault at each byte. Returns results by name.
 
     The client knows a second node too, unless `once` makes the faulty connection its only one.
+    `prepare` runs before each batch of calls.
     """
-    once = options.pop("once", False)
+    once, prepare = options.pop("once", False), options.pop("prepare", lambda: None)
+    step = max(step, STEP_MIN)
+    prepare()
     with closing(Proxy(cluster.ports[0])) as proxy:
         client.values([proxy.url], call("measuring...."))
     # Timestamps vary in length, so a response's last bytes may not exist the next time.
@@ -27,6 +33,7 @@ def sweep(client, cluster, kind, call, directions=("request", "response"), step=
     # A fault does not fire if the machine is so slow that the other node wins before it.
     for repeat, width in enumerate((64, 16, 4, 1, 1, 1)):
         for begin in range(0, len(faults), width):
+            prepare()
             batch = faults[begin : begin + width]
             names = [f"{repeat}-{fault.direction[:7]}-{fault.offset:03}" for fault in batch]
             with ExitStack() as stack:
@@ -83,11 +90,19 @@ def test_a_watch_has_each_change_once_whatever_byte_the_fault_hits(
     client, cluster, prefix, kind, step
 ):
     written = [(prefix + "a", "one\u2028two"), (prefix + "b", "😀")]
-    start, *_ = client.values(cluster.urls, ("put", "start", ""), *(("put", *w) for w in written))
-    results = sweep(
-        client, cluster, kind, lambda _: ("watch", prefix, start, 2), ["response"], step
-    )
+    starts = []
+
+    # A cursor is kept for 30 s, and a sweep may take longer.
+    def write():
+        puts = [("put", *pair) for pair in [("start", ""), *written]]
+        starts.append(client.values(cluster.urls, *puts)[0])
+
+    def watch(_):
+        return "watch", prefix, starts[-1], 2
+
+    results = sweep(client, cluster, kind, watch, ["response"], step, prepare=write)
     for name, result in results.items():
+        assert "value" in result, name
         assert [(change["key"], change["value"]) for change in result["value"]] == written, name
 
 

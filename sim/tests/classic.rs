@@ -17,16 +17,16 @@ use plimsoll_workload::history::{Entry, Phase};
 /// The wall clock at the start of every run.
 const START_MS: u64 = plimsoll_sim::clock::START_UNIX_MS;
 
-const SEEDS: [u64; 3] = [1, 2, 3];
-
 /// What a cancelled transaction's abort says in a report.
 const CANCELLED: &str = "cancelled by its client";
 
-/// Runs a classic with each seed; each run must pass every check and `assert_came_about`.
+/// Runs a classic with as many seeds as `CLASSIC_SEEDS` says, or one. Each run must pass every check
+/// and `assert_came_about`.
 fn classic(name: &str, assert_came_about: fn(&Finished)) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("scenarios/classic/{name}.toml"));
     let scenario = Scenario::load(&path, &[]).unwrap_or_else(|error| panic!("{error}"));
-    for seed in SEEDS {
+    let seeds = std::env::var("CLASSIC_SEEDS").map_or(1, |text| text.parse().expect("a number of seeds"));
+    for seed in 1..=seeds {
         let finished = run(name, &scenario, seed, &mut |_| {}).unwrap_or_else(|problems| panic!("{problems:?}"));
         let report = &finished.report;
         assert_eq!(

@@ -298,6 +298,13 @@ impl Calls {
     }
 }
 
+/// Ends all calls that a stopped replica has not taken. Merely dropping the receiver would leave a
+/// call that is being sent in the channel, and its caller would wait until the deadline.
+pub(crate) async fn turn_away(mut calls: Receiver<(Caller, Call)>) {
+    calls.close();
+    while calls.recv().await.is_some() {}
+}
+
 fn calls_wait() -> Refusal {
     Refusal::Overloaded {
         what: "calls wait for this replica".into(),
@@ -308,6 +315,18 @@ fn calls_wait() -> Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_call_that_is_sent_while_its_replica_stops_ends_at_once() {
+        let (calls, taken) = Calls::new(NodeId::new(1), Gate::new(1));
+        let (place, (caller, mut answer)) = (calls.reserve().expect("there is room"), calls.caller());
+        let late = async {
+            calls.sender.closed().await;
+            place.send((caller, Call::Inspect));
+        };
+        tokio::join!(turn_away(taken), late);
+        assert!(matches!(answer.try_recv(), Err(oneshot::error::TryRecvError::Closed)));
+    }
 
     #[test]
     fn each_refusal_that_a_caller_gets_is_counted_once() {

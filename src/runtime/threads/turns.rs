@@ -20,8 +20,7 @@ use super::pool::Pool;
 use super::ticker::Ticker;
 use super::worker::{Asked, Order};
 use crate::driver::{Call, Driver, Effect, Gate, Input, Pipeline, Question, Work, Write};
-use crate::runtime::mail::calls::Caller;
-use crate::runtime::mail::calls::{Origin, ReaderHere, Relay};
+use crate::runtime::mail::calls::{Caller, Origin, ReaderHere, Relay, turn_away};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Event;
 use crate::runtime::mail::transport::Transport;
@@ -84,6 +83,7 @@ impl<T: Transport> Replica<T> {
         }
         // Callers learn of the end when the inlets close, which is after this.
         self.driver.end();
+        turn_away(inlets.calls).await;
         tracing::info!(node = %self.driver.node().id(), "replica stopped");
         self.driver.node().evaluated()
     }

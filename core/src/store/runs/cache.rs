@@ -141,7 +141,7 @@ impl BlockCache {
         self.keep_memory(evicted.into_iter().flatten());
     }
 
-    /// Removes a block of a run that is closed.
+    /// Removes a block that no read is expected to ask for.
     pub(super) fn remove(&self, place: Place) {
         self.keep_memory(self.blocks.remove(&place));
     }

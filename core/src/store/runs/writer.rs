@@ -111,6 +111,12 @@ impl RunWriter {
             self.end_chain()?;
             self.keys += 1;
             self.hashes.push(hash_of(key));
+        } else if let Some(cache) = &self.cache
+            && self.block.is_empty()
+            && self.chain_start < self.index.lengths.len()
+        {
+            // The last block has only covered versions, which hardly any read asks for.
+            cache.remove((self.entry.number, self.index.lengths.len() - 1));
         }
         let hlc = timestamp_of(at).hlc;
         if covers || value.is_none() {
@@ -209,5 +215,32 @@ impl RunWriter {
         let mut run = Run::new(self.entry, self.path, self.file, self.index, Arc::clone(cache));
         run.chains = self.chains;
         Ok(Some(run))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::RowName;
+    use super::*;
+
+    use crate::store::disk::SimulatedDisk;
+    use crate::time::{Hlc, Timestamp};
+
+    #[test]
+    fn the_cache_gets_the_newest_versions_of_hot_keys_and_not_their_history() {
+        for bytes in [BLOCK_BYTES / 10, BLOCK_BYTES * 2] {
+            let (cache, mut name) = (Arc::new(BlockCache::new(64 << 20)), RowName::default());
+            let mut writer = RunWriter::create(&SimulatedDisk::new(1), "versions", 1, 3)
+                .unwrap()
+                .keep_in(&cache);
+            for key in [b"a", b"b", b"c"] {
+                for at in (1..100).map(Hlc::from_bits).map(Timestamp::last_at) {
+                    writer.add(name.of(key, at), Some(&vec![7; bytes])).unwrap();
+                }
+            }
+            let run = writer.finish(&cache).unwrap().unwrap();
+            let cached = Vec::from_iter((0..300).filter(|block| cache.peek((1, *block)).is_some()));
+            assert_eq!(cached, [0, 1, 2].map(|key| run.chains[key].end - 1));
+        }
     }
 }

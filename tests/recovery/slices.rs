@@ -14,7 +14,7 @@ use plimsoll::protocol::host::Task;
 use plimsoll::protocol::{Batch, SyncMark};
 use plimsoll::replica::{DiskState, Notes, ReplicaState, StateOptions};
 use plimsoll::store::disk::SimulatedDisk;
-use plimsoll::thunk::Registry;
+use plimsoll::thunk::{Put, Registry};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::{Record, Settlement, ThunkId};
 
@@ -40,12 +40,12 @@ fn registry() -> Arc<Registry> {
 }
 
 /// Records under so many different ids. Three coordinators have one at each time.
-fn batch(thunk: &Amplify, ids: u64) -> Arc<Batch> {
+fn batch<T: Thunk>(thunk: &T, ids: u64) -> Arc<Batch> {
     const START_MS: u64 = 1_800_000_000_000;
     let (registry, arguments) = (registry(), client::arguments(thunk).unwrap());
     let record = |number: u64| {
         let id = TransactionId::from_parts(START_MS + number % ids, [0; 10]);
-        let transaction = client::admit(&registry, id, ThunkId::of::<Amplify>(), arguments.clone()).unwrap();
+        let transaction = client::admit(&registry, id, ThunkId::of::<T>(), arguments.clone()).unwrap();
         let (hlc, node) = (
             Hlc::from_unix_millis(START_MS + number / 3),
             NodeId::new(1 + number as u32 % 3),
@@ -77,7 +77,19 @@ fn at_once(disk: &SimulatedDisk, batch: &Arc<Batch>) -> Vec<Settlement> {
     }
 }
 
-/// Evaluates a batch on the slowest disk: a flush ends only when the worker has nothing else to do.
+/// Grants credit at once, and ends a flush only when the worker has nothing else to do.
+fn answer_slowly(done: Done<()>, queue: &mut VecDeque<Work>) {
+    match done {
+        Done::Report(Report::Flush { flush, .. }) => queue.push_back(Work::EndFlush(flush.write())),
+        Done::Report(Report::Pressure(_)) => queue.push_front(Work::Groups {
+            tasks: Vec::new(),
+            behind: SyncMark(0),
+        }),
+        _ => {}
+    }
+}
+
+/// Evaluates a batch on the slowest disk.
 fn in_slices(worker: Worker<DiskState>, batch: Arc<Batch>) -> Vec<Settlement> {
     let (mut worker, behind) = (worker.within(Budget::new(BUDGET)), SyncMark(0));
     let (mut queue, mut settled) = (VecDeque::from([Work::Evaluate { batch, behind }]), Vec::new());
@@ -98,12 +110,7 @@ fn in_slices(worker: Worker<DiskState>, batch: Arc<Batch>) -> Vec<Settlement> {
                     assert!(slice.settlements.iter().all(|one| one.record.hlc <= slice.upto));
                     settled.extend(slice.settlements);
                 }
-                Done::Report(Report::Flush { flush, .. }) => queue.push_back(Work::EndFlush(flush.write())),
-                Done::Report(Report::Pressure(_)) => queue.push_front(Work::Groups {
-                    tasks: Vec::new(),
-                    behind,
-                }),
-                _ => {}
+                done => answer_slowly(done, &mut queue),
             }
         }
     }
@@ -137,6 +144,40 @@ fn a_replica_flushes_what_it_has_applied_while_a_record_waits_for_a_dead_group()
         }
     }
     assert_eq!(worker.states().last().unwrap().1.flushed(), below);
+}
+
+#[test]
+fn the_hot_rows_of_all_groups_together_take_little_of_a_large_budget() {
+    let (groups, behind) = ([1, 2, 3, 4], SyncMark(0));
+    let key = |group: u32| Key::from(group.to_string().as_str());
+    let rules = [("", 1), ("2", 2), ("3", 3), ("4", 4)]
+        .map(|(prefix, group)| Rule::in_group(KeyRange::prefix(prefix.into()), group));
+    let layout = Arc::new(Layout::new(GroupMap::new(4, rules).unwrap(), |_| vec![NodeId::new(1)]).unwrap());
+    let state = || DiskState::open(Arc::new(SimulatedDisk::new(2)), registry(), StateOptions::default()).unwrap();
+    let states = groups.map(|group| (GroupId::new(group), state()));
+    let worker = worker(&SimulatedDisk::new(1), registry()).with_groups(&layout, states.into());
+    let mut worker = worker.unwrap().within(Budget::new(8 << 30));
+    let tasks = Vec::from(groups.map(|group| {
+        let entries = vec![(key(group), Value::new(vec![7; LARGE]))];
+        let (batch, void) = (Arc::unwrap_or_clone(batch(&Put { entries }, RECORDS)), Vec::new());
+        (GroupId::new(group), Task::Evaluate { batch, void })
+    }));
+    let (mut queue, mut most) = (VecDeque::from([Work::Groups { tasks, behind }]), 0);
+    while let Some(work) = queue.pop_front() {
+        let mut done = Vec::<Done<()>>::new();
+        worker.step(work, &mut done).unwrap();
+        most = most.max(
+            worker
+                .states()
+                .map(|(_, state)| state.executor().unflushed_bytes())
+                .sum::<u64>(),
+        );
+        worker.follow_up(&mut done);
+        done.into_iter().for_each(|done| answer_slowly(done, &mut queue));
+    }
+    assert!((16 << 20..26 << 20).contains(&most), "{most} bytes wait for a flush");
+    let upto = batch(&amplify(0, 0), 1).upto;
+    assert!(worker.states().skip(1).all(|(_, state)| state.evaluated() == upto));
 }
 
 #[test]

@@ -100,8 +100,8 @@ impl Budget {
         self.0 / 16
     }
 
-    /// The last changes, for watches.
-    pub(super) fn changes_bytes(self) -> usize {
-        (self.0 / 64).clamp(PAGE_BYTES_MAX, CHANGES_RECENT_BYTES_MAX)
+    /// The last changes, for watches, of one of so many groups.
+    pub(super) fn changes_bytes(self, groups: usize) -> usize {
+        ((self.0 / 64).min(CHANGES_RECENT_BYTES_MAX) / groups).max(PAGE_BYTES_MAX)
     }
 }

@@ -6,6 +6,7 @@
 //! while a thunk runs. The worker only begins a flush. The driver has it written once the log
 //! entries before it are durable, and evaluation continues meanwhile.
 
+mod churn;
 mod credit;
 mod flushes;
 mod healing;

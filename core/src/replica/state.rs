@@ -133,12 +133,6 @@ pub trait ReplicaState: Send + Sync {
         0
     }
 
-    /// Whether unflushed versions of a few keys outweigh the live data.
-    #[doc(hidden)]
-    fn is_outgrown(&self) -> bool {
-        false
-    }
-
     /// The space on the disk, if there is one and it tells.
     fn space(&self) -> Option<Space> {
         None
@@ -367,6 +361,10 @@ impl DiskState {
         open_versions(disk, current(&**disk)?, cache_bytes)
     }
 
+    pub(crate) fn retain_among(&mut self, groups: usize) {
+        self.executor.versions_mut().retain_among(groups);
+    }
+
     pub(crate) fn resize_cache(&mut self, bytes: usize) {
         self.options.cache_bytes = bytes;
         self.versions().resize_cache(bytes);
@@ -559,10 +557,6 @@ impl ReplicaState for DiskState {
         self.executor.unflushed_memory_bytes()
     }
 
-    fn is_outgrown(&self) -> bool {
-        self.versions().is_outgrown()
-    }
-
     fn space(&self) -> Option<Space> {
         self.executor.versions().space()
     }
@@ -580,9 +574,7 @@ impl ReplicaState for DiskState {
             own(&mut self.source).forget();
         }
         let worth = self.executor.unflushed_bytes() + u64::from(self.executor.versions().has_to_merge());
-        let is_due = !self.is_flushing
-            && self.versions().loss().is_none()
-            && (worth >= bytes_min || self.versions().is_churning());
+        let is_due = !self.is_flushing && self.versions().loss().is_none() && worth >= bytes_min;
         is_due.then(|| {
             self.is_flushing = true;
             self.executor.begin_flush()

@@ -7,6 +7,7 @@
 //! `tests/recovery/slices.rs`, and `tight` in the simulator.
 
 use super::super::budget::Budget;
+use super::churn::Churn;
 use crate::executor::{BatchRun, Computed};
 use crate::replica::ReplicaState;
 
@@ -16,6 +17,8 @@ pub(super) struct Credit {
     bytes: u64,
     used: u64,
     is_asked: bool,
+    /// The last measurement, and what was applied since.
+    pub(super) churn: Churn,
 }
 
 impl Credit {
@@ -24,6 +27,7 @@ impl Credit {
             bytes: budget.credit_bytes(),
             used: 0,
             is_asked: false,
+            churn: Churn::default(),
         }
     }
 
@@ -39,9 +43,12 @@ impl Credit {
             computed.price().max(computed.bytes() as u64),
             state.unflushed_memory_bytes(),
         );
+        let churned = Churn::bytes_of(state);
         state.apply(run, computed);
+        let churned_more = Churn::bytes_of(state).saturating_sub(churned);
+        self.churn.bytes += churned_more;
         self.used += stated.max(state.unflushed_memory_bytes().saturating_sub(before));
-        if self.bytes < u64::MAX && state.is_outgrown() {
+        if self.bytes < u64::MAX && churned_more > 0 && self.churn.is_outgrown() {
             self.used = self.used.max(self.bytes);
         }
     }

@@ -61,7 +61,7 @@ impl<S: ReplicaState> Worker<S> {
                 return Some(flush);
             }
         }
-        let share = (self.flushes.policy.flush_bytes / self.owners() as u64).max(1);
+        let share = (self.credit.churn.flush_bytes(self.flushes.policy.flush_bytes) / self.owners() as u64).max(1);
         let bytes = if is_urgent { 1 } else { has_evaluated.then_some(share)? };
         let mut order = Vec::from_iter(
             self.replicas
@@ -77,9 +77,13 @@ impl<S: ReplicaState> Worker<S> {
     /// Begins a flush if the replica has so many bytes, if it is late, or with `None` if it is
     /// urged.
     fn flush_if_due(&mut self, group: GroupId, bytes: Option<u64>) -> Option<Report> {
+        let owners = self.owners();
         let (replica, flushes) = (self.replicas.get_mut(&group)?, &mut self.flushes);
         let effort = self.shared.pipeline().effort();
         let mut state = replica.shared.write();
+        if let Some(state) = state.on_disk_mut() {
+            state.retain_among(owners);
+        }
         if flushes.is_closing {
             state.flush_history();
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::super::budget::Budget;
 use super::super::work::{Pressure, Report};
 use super::Worker;
+use super::churn::Churn;
 use super::credit::Credit;
 use super::replica::Replica;
 use crate::id::GroupId;
@@ -71,7 +72,11 @@ impl<S: ReplicaState> Worker<S> {
         let each = self.gauge.budget.of_each(owners);
         self.shared.pipeline().limit(each);
         for replica in self.replicas.values_mut() {
-            replica.shared.read().executor().limit_changes(each.changes_bytes());
+            replica
+                .shared
+                .read()
+                .executor()
+                .limit_changes(self.gauge.budget.changes_bytes(owners));
             replica.recent.shared_by = owners;
             if let Some(stores) = self.stores.as_ref().filter(|_| replica.shared.id != GroupId::ROOT) {
                 stores.divide(&mut replica.shared.write(), owners);
@@ -81,8 +86,7 @@ impl<S: ReplicaState> Worker<S> {
 
     /// The report of the last measurement, if the driver needs one or the worker needs credit.
     pub(super) fn report_pressure(&mut self) -> Option<Report> {
-        // However large the budget is, memory follows the live data while a long merge runs.
-        let is_outgrown = self.flushes.under_way.is_some() && self.states().any(|(_, state)| state.is_outgrown());
+        let is_outgrown = self.flushes.under_way.is_some() && self.credit.churn.is_outgrown();
         let gauge = &mut self.gauge;
         // A group that waits for another between two records of one time cannot be flushed. So if
         // no flush has begun, only further evaluation can free the memory.
@@ -99,6 +103,9 @@ impl<S: ReplicaState> Worker<S> {
 
     /// Measures the versions. Returns whether they should be flushed before their time.
     pub(super) fn measure(&mut self) -> bool {
+        self.credit.churn = self
+            .states()
+            .fold(Churn::default(), |churn, (_, state)| churn.with(&*state));
         let evaluated = self.states().map(|(_, state)| state.evaluated()).max();
         let (mut found, evaluated) = (self.gauge.last, evaluated.unwrap_or_default());
         let memory: u64 = self.states().map(|(_, state)| state.unflushed_memory_bytes()).sum();

@@ -65,9 +65,6 @@ const FETCHED_MAX: usize = 256;
 /// it is.
 const HOT_BYTES_MAX: u64 = 64 << 20;
 
-/// See [`DiskVersions::is_churning`].
-const CHURN_BYTES: u64 = 16 << 20;
-
 /// A range is deleted key by key if its rows on disk take less than a thousandth of all, within
 /// these bounds. So there are few erasures, each of which frees much.
 const ERASED_FROM_BYTES: (u64, u64) = (256 << 10, 16 << 20);
@@ -173,6 +170,11 @@ impl DiskVersions {
         self.hot = HotRows::within((bytes_max / 2).min(HOT_BYTES_MAX) as usize);
     }
 
+    /// Divides what is retained beyond the live data among so many groups.
+    pub(crate) fn retain_among(&mut self, groups: usize) {
+        self.retained.shared_by = groups as u64;
+    }
+
     /// The state of the executor at the last flush.
     pub fn standing(&self) -> &Standing {
         &self.reader.state.beside
@@ -210,14 +212,14 @@ impl DiskVersions {
         self.active.memory_bytes()
     }
 
-    /// Whether a few keys have so many unflushed versions that waiting for more would save no work.
-    pub(crate) fn is_churning(&self) -> bool {
-        self.active.bytes() >= CHURN_BYTES && self.active.versions() >= 4 * self.active.keys() as u64
+    /// The unflushed bytes if their keys have four versions or more on average, or else 0.
+    pub(crate) fn churned_bytes(&self) -> u64 {
+        self.active.bytes() * u64::from(self.active.versions() >= 4 * self.active.keys() as u64)
     }
 
-    /// Whether those versions also outweigh the live data.
-    pub(crate) fn is_outgrown(&self) -> bool {
-        self.is_churning() && self.active.bytes() >= self.reader.live_bytes().max(CHURN_BYTES * 3 / 2)
+    /// About how many bytes on disk are not covered within their run.
+    pub(crate) fn live_bytes(&self) -> u64 {
+        self.reader.live_bytes()
     }
 
     /// The space on the disk, if it tells.

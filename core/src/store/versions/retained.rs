@@ -39,6 +39,8 @@ pub(super) struct RetainedLayers {
     bytes: u64,
     /// The largest size that they may have.
     bytes_max: u64,
+    /// How many groups share [`BYTES_OF_ANY`].
+    pub(super) shared_by: u64,
     /// The layer of the last flush, if its memory is worth using again for the next one.
     spare: Option<Layer>,
     discarded: Discarded,
@@ -82,7 +84,7 @@ impl RetainedLayers {
         } else {
             BYTES_OF_ANY / 4
         };
-        self.bytes + layer.memory_bytes() < self.bytes_max.min(least.max(live_bytes))
+        self.bytes + layer.memory_bytes() < self.bytes_max.min(live_bytes.max(least / self.shared_by.max(1)))
     }
 
     /// Keeps the covered `versions` of a layer that was flushed at the evaluated bound `upto`. The

@@ -69,6 +69,10 @@ impl Key {
 /// user may touch them, and no scan sees them.
 pub const SYSTEM_PREFIX: [u8; 2] = [0xFF, 0xFF];
 
+/// The prefix of the rows in which a group keeps what it has given to others. They are written
+/// once, hardly read and soon deleted, so the store does not count them as live data.
+pub(crate) const TRANSIENT_PREFIX: &[u8] = b"\xff\xffg";
+
 impl Key {
     /// Whether the key belongs to Plimsoll.
     #[inline]

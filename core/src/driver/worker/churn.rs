@@ -1,4 +1,4 @@
-//! Unflushed versions of rows that are rewritten again and again.
+//! Unflushed versions of rows that are rewritten again and again, or soon deleted.
 //!
 //! Waiting for more of them saves a flush no work. So they are bounded by the live data, however
 //! large the budget is, and for all groups of a process together. Tests:

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::codec;
 use crate::groups::{Contribution, Forget, Given};
-use crate::key::{Direction, Key, KeyRange, SYSTEM_PREFIX, Value};
+use crate::key::{Direction, Key, KeyRange, TRANSIENT_PREFIX, Value};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::store::{Portion, Versions};
 use crate::time::{Hlc, Timestamp};
@@ -17,7 +17,7 @@ const NEWEST: Timestamp = Timestamp::last_at(Hlc::MAX);
 /// The key of one piece of the contribution to the record at `at`. Keys ascend as timestamps do.
 fn key(at: Timestamp, piece: u8) -> Key {
     let (hlc, node) = (at.hlc.bits().to_be_bytes(), at.node.number().to_be_bytes());
-    Key::new([&SYSTEM_PREFIX[..], b"g", &hlc, &node, &[piece]].concat())
+    Key::new([TRANSIENT_PREFIX, &hlc, &node, &[piece]].concat())
 }
 
 /// The rows that keep a contribution. It may be larger than one value.

@@ -20,7 +20,7 @@ use super::row::Row;
 use super::tree::BlockTree;
 use crate::codec;
 use crate::encoding::{Decode, Encode};
-use crate::key::{Key, KeyRange};
+use crate::key::{Key, KeyRange, TRANSIENT_PREFIX};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, File};
 use crate::store::hurry;
@@ -163,6 +163,9 @@ pub(in crate::store) struct Run {
     /// Blocks that hold the versions of one key and nothing else, ascending. Only the process that
     /// wrote the run knows them, which is enough because versions are soon merged away.
     pub(super) chains: Vec<Range<usize>>,
+    /// About how many of its bytes are neither covered nor transient. The process that wrote the
+    /// run has counted them, and another goes by the number of rows.
+    pub(in crate::store) live_bytes: u64,
 }
 
 impl Run {
@@ -180,6 +183,7 @@ impl Run {
             Some(start)
         });
         Self {
+            live_bytes: entry.data_bytes / entry.rows.max(1) * entry.rows.saturating_sub(entry.garbage),
             starts: starts.collect(),
             tree: BlockTree::new(index.lengths.len(), |block| index.key(block), cut(&index.last).0),
             table_sizes: index.table_sizes(),
@@ -370,7 +374,11 @@ impl Run {
         let mut bytes = self.cache.buffer(self.index.lengths[number] as usize);
         self.read_from(number, Arc::make_mut(&mut bytes))?;
         let block = self.verified(number, bytes)?;
-        self.cache.insert(place, block.clone());
+        // Scans of neighbouring keys may enter the first and the last block of transient rows.
+        let is_transient = |block| block < self.blocks() && self.index.key(block).starts_with(TRANSIENT_PREFIX);
+        if !(number > 0 && is_transient(number - 1) && is_transient(number + 1)) {
+            self.cache.insert(place, block.clone());
+        }
         Ok(block)
     }
 

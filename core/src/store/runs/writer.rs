@@ -13,6 +13,7 @@ use super::name::{compare, compare_keys, cut, timestamp_of};
 use super::row::Row;
 use super::run::{Index, Run, RunEntry, file_name};
 use crate::codec;
+use crate::key::TRANSIENT_PREFIX;
 use crate::store::StoreError;
 use crate::store::disk::{Disk, File};
 use crate::store::touch::touch;
@@ -44,6 +45,10 @@ pub(in crate::store) struct RunWriter {
     /// See [`Run::chains`], and the first block that begins with the last key or a later one.
     chains: Vec<Range<usize>>,
     chain_start: usize,
+    /// The bytes of all rows, of the live ones, and of the last one if it is live.
+    row_bytes: u64,
+    live_bytes: u64,
+    last_bytes: u64,
 }
 
 impl RunWriter {
@@ -73,6 +78,9 @@ impl RunWriter {
             may_compress: false,
             chains: Vec::new(),
             chain_start: 0,
+            row_bytes: 0,
+            live_bytes: 0,
+            last_bytes: 0,
         })
     }
 
@@ -123,6 +131,14 @@ impl RunWriter {
             self.entry.garbage += 1;
             self.entry.garbage_until = self.entry.garbage_until.max(hlc);
         }
+        let bytes = (name.len() + value.map_or(0, <[u8]>::len)) as u64;
+        let live = if value.is_some() && !key.starts_with(TRANSIENT_PREFIX) {
+            bytes
+        } else {
+            0
+        };
+        self.live_bytes = self.live_bytes + live - if covers { self.last_bytes } else { 0 };
+        (self.row_bytes, self.last_bytes) = (self.row_bytes + bytes, live);
         self.entry.rows += 1;
         self.entry.newest = self.entry.newest.max(Some(hlc));
         if self.block.is_empty() {
@@ -164,7 +180,9 @@ impl RunWriter {
         let start = self.buffer.len();
         let rows = self.block.finish(&mut self.buffer);
         let block = &self.buffer[start..];
-        if let Some(cache) = &self.cache {
+        if let Some(cache) = &self.cache
+            && !cut(&self.last).0.starts_with(TRANSIENT_PREFIX)
+        {
             let place = (self.entry.number, self.index.lengths.len());
             cache.insert(place, Block::built(cache.buffer(block.len()), block, rows));
         }
@@ -214,6 +232,8 @@ impl RunWriter {
         self.entry.data_bytes -= self.entry.index_bytes;
         let mut run = Run::new(self.entry, self.path, self.file, self.index, Arc::clone(cache));
         run.chains = self.chains;
+        run.live_bytes =
+            (u128::from(run.entry().data_bytes) * u128::from(self.live_bytes) / u128::from(self.row_bytes)) as u64;
         Ok(Some(run))
     }
 }
@@ -242,5 +262,26 @@ mod tests {
             let cached = Vec::from_iter((0..300).filter(|block| cache.peek((1, *block)).is_some()));
             assert_eq!(cached, [0, 1, 2].map(|key| run.chains[key].end - 1));
         }
+    }
+
+    #[test]
+    fn transient_rows_are_neither_cached_nor_counted_as_live() {
+        let (cache, mut name) = (Arc::new(BlockCache::new(64 << 20)), RowName::default());
+        let mut writer = RunWriter::create(&SimulatedDisk::new(1), "versions", 1, 101)
+            .unwrap()
+            .keep_in(&cache);
+        let transient = (0..100).map(|row| [TRANSIENT_PREFIX, &[row]].concat());
+        for key in std::iter::once(b"a".to_vec()).chain(transient) {
+            writer
+                .add(name.of(&key, Timestamp::last_at(Hlc::ZERO)), Some(&[7; BLOCK_BYTES]))
+                .unwrap();
+        }
+        let run = writer.finish(&cache).unwrap().unwrap();
+        assert_eq!(run.live_bytes / BLOCK_BYTES as u64, 1);
+        (0..=100).for_each(|block| drop(run.block(block).unwrap()));
+        assert_eq!(
+            Vec::from_iter((0..=100).filter(|block| cache.peek((1, *block)).is_some())),
+            [0, 1, 100]
+        );
     }
 }

@@ -10,7 +10,7 @@ use indexmap::map::{Entry, RawEntryApiV1};
 
 use super::arena::{Arena, Borrowed, Stored};
 use super::order::{Chains, Order};
-use crate::key::{Key, KeyRange, Value};
+use crate::key::{Key, KeyRange, TRANSIENT_PREFIX, Value};
 use crate::store::touch::touch;
 use crate::time::{Hlc, Timestamp};
 
@@ -34,6 +34,8 @@ pub(super) struct Layer {
     keys_bytes: u64,
     /// How many versions were put here.
     versions: u64,
+    /// How many of them are [transient](TRANSIENT_PREFIX), and their bytes.
+    transient: (u64, u64),
     /// No version here lies below this timestamp.
     lowest: Option<Timestamp>,
     /// No version here lies above this one.
@@ -136,7 +138,11 @@ impl Layer {
     pub(super) fn put(&mut self, key: Key, at: Timestamp, value: Option<&[u8]>) {
         self.versions += 1;
         let key_bytes = key.as_bytes().len();
-        self.bytes += (key_bytes + value.map_or(0, <[u8]>::len)) as u64;
+        let bytes = (key_bytes + value.map_or(0, <[u8]>::len)) as u64;
+        self.bytes += bytes;
+        if key.as_bytes().starts_with(TRANSIENT_PREFIX) {
+            self.transient = (self.transient.0 + 1, self.transient.1 + bytes);
+        }
         self.lowest = Some(self.lowest.map_or(at, |lowest| lowest.min(at)));
         self.highest = self.highest.max(Some(at));
         match self.chains.entry(key) {
@@ -172,6 +178,15 @@ impl Layer {
     pub(super) fn is_hot(&self) -> bool {
         let covered = self.versions - self.keys() as u64;
         covered * 4 > self.versions
+    }
+
+    /// The bytes of transient rows, and of the others if they have four versions each on average.
+    pub(super) fn churned_bytes(&self) -> u64 {
+        let (rows, bytes) = self.transient;
+        match self.versions - rows >= 4 * (self.keys() as u64).saturating_sub(rows) {
+            true => self.bytes,
+            false => bytes,
+        }
     }
 
     pub(super) fn highest(&self) -> Option<Timestamp> {

@@ -212,9 +212,9 @@ impl DiskVersions {
         self.active.memory_bytes()
     }
 
-    /// The unflushed bytes if their keys have four versions or more on average, or else 0.
+    /// About how many unflushed bytes will soon be garbage.
     pub(crate) fn churned_bytes(&self) -> u64 {
-        self.active.bytes() * u64::from(self.active.versions() >= 4 * self.active.keys() as u64)
+        self.active.churned_bytes()
     }
 
     /// About how many bytes on disk are not covered within their run.

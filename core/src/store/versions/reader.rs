@@ -75,10 +75,7 @@ impl Reader {
 
     /// About how many of them belong to the newest version of a key in its run.
     pub(super) fn live_bytes(&self) -> u64 {
-        let entries = self.versions.iter().map(|run| run.entry());
-        entries
-            .map(|run| run.data_bytes / run.rows.max(1) * run.rows.saturating_sub(run.garbage))
-            .sum()
+        self.versions.iter().map(|run| run.live_bytes).sum()
     }
 
     /// The space on `disk`, if it tells. `unflushed` is what the next flush adds.

@@ -63,6 +63,34 @@ async fn a_cluster_that_began_at_a_later_level_is_refused() {
     assert!(error.contains("version that wrote it"), "{error}");
 }
 
+const BILLS: Table<u64, u64> = Table::new("bills");
+
+/// Takes the next number, and writes rows under it in both groups.
+#[thunk]
+fn bill(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    let number = BILLS.get(tx, 0)?.unwrap_or(0) + 1;
+    BILLS.put(tx, 0, &number)?;
+    (0..10).try_for_each(|line| BILLS.put(tx, 10 * number + line, &1))
+}
+
+#[thunk]
+fn bill_now(tx: &mut Evaluation<'_>, count: u64) -> Result<(), Abort> {
+    (0..count).try_for_each(|_| tx.schedule(tx.now().hlc, &bill()).map(drop))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_claims_jobs_that_contend_over_groups_discover_their_keys_in_turn() {
+    const JOBS: u64 = 40;
+    let cluster = begun_at("contending-jobs", internal::level(3), 2);
+    let earlier = || internal::registry_at(Registry::with_builtins(), internal::level(3));
+    let nodes = three(&cluster, |node| node.registry(earlier()).thunks::<(Bill, BillNow)>()).await;
+    nodes[0].submit(&bill_now(JOBS)).await.unwrap();
+    let billed = async || nodes[0].row(ReadMode::Snapshot, BILLS, 0).await.ok().flatten();
+    soon(async || billed().await.filter(|count| *count == JOBS)).await;
+    let records = nodes[0].replicas().await[0].counters.submitted;
+    assert!(records < 12 * JOBS, "{records} records");
+}
+
 async fn upgrade(first: Level, groups: u32) {
     let cluster = begun_at("levels", first, groups);
     let folder = |number: u32| cluster.folder.join(format!("node-{number}"));

@@ -39,7 +39,8 @@ SOURCE = WORK / "source"
 PATIENCE_S = 400
 # The same for the one test of a fault, which may also take all the memory there is.
 FAULT_PATIENCE_S = 120
-FAULT_MEMORY_BYTES = 8 << 30
+# This bounds address space, of which the stacks of a few clusters take more than half.
+FAULT_MEMORY_BYTES = 16 << 30
 # What the scripts of the cases run.
 PROGRAM = WORK / "build" / "debug" / "plimsoll"
 # In the build, the faults are numbered from here on.
@@ -208,6 +209,8 @@ def try_faults(faults, numbers):
         what, test, begun = faults[number - 1]["what"], faults[number - 1]["test"], time.monotonic()
         if test not in sound:
             sound[test] = passes(test, programs, 0, PATIENCE_S)
+            if not sound[test]:
+                (WORK / "fault-0.txt").rename(WORK / f"fault-{number}.txt")
             # A timeout counts as noticed, so a test that is slow anyway must not run into it.
             timeouts[test] = max(FAULT_PATIENCE_S, 3 * (time.monotonic() - begun))
         if not sound[test]:

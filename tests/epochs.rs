@@ -10,9 +10,10 @@ use std::time::Duration;
 use cluster::{Answer, Cluster, START_MS, node};
 use plimsoll::id::{Epoch, NodeId, RequestId};
 use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::decree::{Ballot, Decree};
-use plimsoll::protocol::message::{Accept, Message, Prepare};
-use plimsoll::protocol::{Effect, Input, LogEntry, ReadMode, Reply};
+use plimsoll::protocol::decree::{self, Ballot, Decree};
+use plimsoll::protocol::message::{Accept, Append, Message, Prepare};
+use plimsoll::protocol::node::Node;
+use plimsoll::protocol::{Effect, Input, LogEntry,  ReadMode, Reply};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::Record;
 
@@ -90,33 +91,62 @@ fn who_answers_for_the_end_of_an_epoch_counts_the_records_that_it_holds() {
             transaction,
         })],
     };
-    let mut started = cluster.recovered(own, &[LogEntry::Ceiling(at_ms(100)), held]);
-    let (round, skip, mut effects) = (9, None, Vec::new());
-    let ballot = Ballot { round, proposer: asks };
-    let messages = vec![Message::Prepare(Prepare { epoch, ballot, skip })];
-    started.step(cluster.now(own), Input::Receive { from: asks, messages }, &mut effects);
+    let started = cluster.recovered(own, &[LogEntry::Ceiling(at_ms(100)), held]);
+    let answer = answer_to_prepare(&cluster, started, asks, Vec::new());
+    assert!(answer.clock >= at_ms(400), "{answer:?}");
+}
+
+/// The coordinator's clock is 400 ms fast, and it promises 250 ms beyond that. When it resigns, it
+/// repeats the promise without the lead, which is too far ahead for this member's clock to follow.
+#[test]
+fn the_next_epoch_starts_above_the_last_promise_of_a_resigned_coordinator() {
+    let cluster = Cluster::new(3, 1, Profile::lan());
+    let (coordinator, promise) = (node(2), Hlc::from_unix_millis(START_MS + 650));
+    let appends = [
+        (Hlc::ZERO, promise, 250),
+        (Hlc::ZERO, promise, 0),
+        (promise, Hlc::MAX, 0),
+    ];
+    let appends = appends.map(|(prev, upto, ahead_ms)| {
+        Message::Append(Append {
+            epoch: Epoch::FIRST,
+            coordinator,
+            prev,
+            upto,
+            ahead_ms,
+            records: Vec::new(),
+        })
+    });
+    let answer = answer_to_prepare(&cluster, cluster.node(node(1)).clone(), coordinator, appends.into());
+    assert!(answer.positions.contains(&(coordinator, Hlc::MAX)), "{answer:?}");
+    assert!(answer.clock >= promise, "{answer:?}");
+}
+
+/// What `member` answers when `from` sends it these messages and then asks to end the first epoch.
+fn answer_to_prepare(cluster: &Cluster, mut member: Node, from: NodeId, mut messages: Vec<Message>) -> decree::Answer {
+    let (mut now, mut effects) = (cluster.now(member.id()), Vec::new());
+    let (epoch, round, skip) = (Epoch::FIRST, 9, None);
+    let ballot = Ballot { round, proposer: from };
+    messages.push(Message::Prepare(Prepare { epoch, ballot, skip }));
+    member.step(now, Input::Receive { from, messages }, &mut effects);
     let marks = effects.iter().filter_map(|effect| match effect {
         Effect::Persist { mark, .. } => Some(*mark),
         _ => None,
     });
     let mark = marks.max().expect("the promise is written first");
-    started.step(cluster.now(own), Input::Persisted(mark), &mut effects);
+    member.step(now, Input::Persisted(mark), &mut effects);
     // The frame has a slot of its own.
-    let mut later = cluster.now(own);
-    later.monotonic = later.monotonic.plus(Duration::from_millis(200));
-    started.step(later, Input::Wake, &mut effects);
-    let sent = effects.iter().filter_map(|effect| match effect {
+    now.monotonic = now.monotonic.plus(Duration::from_millis(200));
+    member.step(now, Input::Wake, &mut effects);
+    let sent = effects.into_iter().filter_map(|effect| match effect {
         Effect::Send { messages, .. } => Some(messages),
         _ => None,
     });
-    let clocks: Vec<Hlc> = sent
-        .flatten()
-        .filter_map(|message| match message {
-            Message::Promise(promise) => Some(promise.answer.clock),
-            _ => None,
-        })
-        .collect();
-    assert!(clocks.first().is_some_and(|clock| *clock >= at_ms(400)), "{clocks:?}");
+    let answer = sent.flatten().find_map(|message| match message {
+        Message::Promise(promise) => Some(promise.answer),
+        _ => None,
+    });
+    answer.expect("the member answers")
 }
 
 #[test]

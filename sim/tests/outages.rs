@@ -155,7 +155,7 @@ fn sweep(seeds: Range<u64>) {
 
 #[test]
 fn commits_go_on_after_every_kind_of_outage() {
-    sweep(0..21);
+    sweep(0..KINDS.len() as u64);
 }
 
 #[test]

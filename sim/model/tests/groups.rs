@@ -23,6 +23,7 @@ fn walks_through_groups_break_nothing_and_see_void_records_and_snapshots() {
 }
 
 #[test]
+#[ignore = "a sweep of the long tier"]
 fn every_rule_that_is_left_out_breaks_a_check() {
     // The walks have neither moves nor staged transactions.
     let elsewhere = [GroupBug::LearnerForgotten, GroupBug::EarlyDelete, GroupBug::HomeByKey];

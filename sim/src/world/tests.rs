@@ -473,6 +473,7 @@ fn two_processes_give_the_same_trace() {
 }
 
 #[test]
+#[ignore = "part of the long tier"]
 fn every_scenario_settles_within_its_limit() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     let settings = ["world.load_s=2".to_owned(), "world.warm_up_s=0".to_owned()];

@@ -13,7 +13,7 @@ use plimsoll::protocol::config::Profile;
 use plimsoll::protocol::decree::{self, Ballot, Decree};
 use plimsoll::protocol::message::{Accept, Append, Message, Prepare};
 use plimsoll::protocol::node::Node;
-use plimsoll::protocol::{Effect, Input, LogEntry,  ReadMode, Reply};
+use plimsoll::protocol::{Effect, Input, LogEntry, ReadMode, Reply};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::Record;
 

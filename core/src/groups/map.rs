@@ -306,18 +306,16 @@ impl GroupMap {
             .filter(|(span, _)| span.owners.contains(group) && !span.start.is_system());
         let words = |(span, end): (&Span, Option<&Key>)| {
             let start = Some(&span.start).filter(|start| !start.as_bytes().is_empty());
-            let keys = match (start, end) {
-                (Some(start), _)
-                    if let Some(table) = name_in(start.as_bytes())
-                        && (start, end) == (range_of(table).start(), range_of(table).end()) =>
-                {
-                    format!("table {table}")
-                }
-                (Some(start), Some(end)) => format!("keys from {start} until {end}"),
-                (Some(start), None) => format!("keys from {start}"),
-                (None, Some(end)) => format!("keys until {end}"),
-                (None, None) => "all keys".to_owned(),
+            let is_whole = |table: &&str| (start, end) == (Some(range_of(table).start()), range_of(table).end());
+            let table = start.and_then(|start| name_in(start.as_bytes())).filter(is_whole);
+            let keys = match (table, start, end) {
+                (Some(table), ..) => format!("table {table}"),
+                (_, Some(start), Some(end)) => format!("keys from {start} until {end}"),
+                (_, Some(start), None) => format!("keys from {start}"),
+                (_, None, Some(end)) => format!("keys until {end}"),
+                (_, None, None) => "all keys".to_owned(),
             };
+
             match span.buckets.len() {
                 1 => keys,
                 _ => format!(
@@ -347,8 +345,10 @@ impl GroupMap {
             let row = row.as_bytes();
             let (head, by, skipped, is_shared) = match codec::decode_verified(row) {
                 Ok((head, EXTENDED, by, skipped, is_shared)) => (head, by, skipped, is_shared),
-                _ if let Ok((head, by)) = codec::decode_verified(row) => (head, Some(by), Widths::new(), false),
-                _ => (codec::decode_verified(row).ok()?, None, Widths::new(), false),
+                _ => match codec::decode_verified(row) {
+                    Ok((head, by)) => (head, Some(by), Widths::new(), false),
+                    Err(_) => (codec::decode_verified(row).ok()?, None, Widths::new(), false),
+                },
             };
             let (count, start, buckets): (u32, _, _) = head;
             all = Some((1..=count).map(GroupId::new).collect());

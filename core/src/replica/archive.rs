@@ -60,7 +60,8 @@ impl Archive {
                     coordinator,
                     records,
                 },
-            ) if let Some(last) = records.last() => {
+            ) => {
+                let Some(last) = records.last() else { return };
                 let mut index = self.index();
                 let spans = index.streams.entry((group, *epoch, *coordinator)).or_default();
                 let (first, before) = spans

@@ -130,14 +130,6 @@ impl<'a> KeyType<'a> {
                 true => inner.take(bytes),
                 false => Some(Datum::Null),
             },
-            Part::Plain(letter) if let Some((width, is_signed)) = integer(letter) => {
-                let digits = bytes.split_off(..width)?.iter();
-                let number = digits.fold(0, |number, byte| number << 8 | u128::from(*byte));
-                Some(match is_signed {
-                    true => Datum::from(number.wrapping_sub(1 << (8 * width - 1)).cast_signed()),
-                    false => Datum::Unsigned(number),
-                })
-            }
             Part::Plain(b'f') => one(bytes, |number: f32| Datum::Float(number.into())),
             Part::Plain(b'd') => one(bytes, Datum::Float),
             Part::Plain(b'!') => one(bytes, Datum::Bool),
@@ -145,7 +137,15 @@ impl<'a> KeyType<'a> {
             Part::Plain(b'u') => one(bytes, |id: Uuid| Datum::Text(id.to_string())),
             Part::Plain(b's') => one(bytes, Datum::Text),
             Part::Plain(b'y') => one(bytes, |all: Vec<u8>| Datum::Bytes(Value::new(all))),
-            Part::Plain(_) => None,
+            Part::Plain(letter) => {
+                let (width, is_signed) = integer(letter)?;
+                let digits = bytes.split_off(..width)?.iter();
+                let number = digits.fold(0, |number, byte| number << 8 | u128::from(*byte));
+                Some(match is_signed {
+                    true => Datum::from(number.wrapping_sub(1 << (8 * width - 1)).cast_signed()),
+                    false => Datum::Unsigned(number),
+                })
+            }
         };
         let mut parts = self.parts()?.into_iter().map(take).collect::<Option<Vec<_>>>()?;
         if parts.len() == 1 {
@@ -178,7 +178,10 @@ impl<'a> KeyType<'a> {
                 }
             };
             let bytes = || match component {
-                Datum::Map(entries) if let [(_, Datum::Text(digits))] = &entries[..] => Value::from_hex(digits),
+                Datum::Map(entries) => match &entries[..] {
+                    [(_, Datum::Text(digits))] => Value::from_hex(digits),
+                    _ => Some(Value::new(text())),
+                },
                 _ => Some(Value::new(text())),
             };
             match part {
@@ -188,7 +191,14 @@ impl<'a> KeyType<'a> {
                     out.push(1);
                     inner.encode(component, out)?;
                 }
-                Part::Plain(letter) if let Some((width, is_signed)) = integer(letter) => {
+                Part::Plain(b'f') => f32::encode(text().parse().ok()?, out),
+                Part::Plain(b'd') => f64::encode(text().parse().ok()?, out),
+                Part::Plain(b'!') => bool::encode(text().parse().ok()?, out),
+                Part::Plain(b't') => Hlc::encode(text().parse().ok()?, out),
+                Part::Plain(b'u') => Uuid::encode(text().parse().ok()?, out),
+                Part::Plain(b's' | b'y') => Vec::encode(bytes()?.as_bytes(), out),
+                Part::Plain(letter) => {
+                    let (width, is_signed) = integer(letter)?;
                     let number: u128 = match is_signed {
                         true => text()
                             .parse::<i128>()
@@ -201,13 +211,6 @@ impl<'a> KeyType<'a> {
                     let (above, digits) = all.split_at(all.len() - width);
                     out.extend(above.iter().all(|byte| *byte == 0).then_some(digits)?);
                 }
-                Part::Plain(b'f') => f32::encode(text().parse().ok()?, out),
-                Part::Plain(b'd') => f64::encode(text().parse().ok()?, out),
-                Part::Plain(b'!') => bool::encode(text().parse().ok()?, out),
-                Part::Plain(b't') => Hlc::encode(text().parse().ok()?, out),
-                Part::Plain(b'u') => Uuid::encode(text().parse().ok()?, out),
-                Part::Plain(b's' | b'y') => Vec::encode(bytes()?.as_bytes(), out),
-                Part::Plain(_) => return None,
             }
             Some(())
         })

@@ -240,15 +240,18 @@ impl Script for StagedScript {
                 outcome,
             })
         };
+        if matches!(reply, Reply::Aborted(_) | Reply::Refused(_) | Reply::Unknown(_))
+            && let Some(ended) = self.mailbox.ended()
+        {
+            return self.ended(ended);
+        }
         let told = match reply {
             Reply::Rows { at, answer } => Told::Rows(at, answer),
             Reply::Committed { at, output } => settled(at, Outcome::Committed(output)),
             Reply::Stale { at, abort } => settled(at, Outcome::Aborted(abort)),
             Reply::Passed => Told::Passed,
             Reply::Found(found) => Told::Found(found),
-            Reply::Aborted(_) | Reply::Refused(_) | Reply::Unknown(_) if let Some(ended) = self.mailbox.ended() => {
-                return self.ended(ended);
-            }
+
             // A read or a reservation without an answer has written nothing that counts.
             Reply::Unknown(why) if !self.is_end => return Ok(Next::Done(Ending::of(End::Refused(why)))),
             // A transaction that was refused or cancelled, or is in doubt, ends all of it. The

@@ -169,13 +169,18 @@ impl Plimsoll {
             }
             Ok(ended)
         };
+        if !matches!(driven, Ok(Ok(_)))
+            && let Some(ended) = driver.mailbox.ended()
+        {
+            return own(ended);
+        }
         match driven {
             Ok(Ok(ended)) => {
                 // The stages have released their reservation themselves.
                 driver.release = None;
                 own(ended)
             }
-            _ if let Some(ended) = driver.mailbox.ended() => own(ended),
+
             Ok(Err(StagedError::Submit(SubmitError::Unknown { why, .. }))) => unknown(why),
             Ok(Err(error)) => Err(error),
             Err(_) if driver.submitting == Some(Submitting::End) => unknown(Uncertain::Deadline(deadline)),

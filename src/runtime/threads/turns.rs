@@ -227,14 +227,14 @@ impl<T: Transport> Replica<T> {
                     None => drop(self.work.send(Some(work))),
                 },
                 // Waking the reader would take longer than most reads.
-                Effect::Ask(Question::Read { at, ref query, caller })
-                    if let Some(answer) = self
-                        .reader
-                        .get()
-                        .and_then(|reader| answer_at_once(reader, at, query, &caller)) =>
-                {
-                    caller.send(answer)
+                Effect::Ask(Question::Read { at, query, caller }) => {
+                    let reader = self.reader.get();
+                    match reader.and_then(|reader| answer_at_once(reader, at, &query, &caller)) {
+                        Some(answer) => caller.send(answer),
+                        None => drop(self.questions.send(Some(Question::Read { at, query, caller }))),
+                    }
                 }
+
                 Effect::Ask(question) => drop(self.questions.send(Some(question))),
                 Effect::Try(question) => self.trials.ask(question),
                 Effect::Flush(flush) => drop(self.flushes.send(flush)),

@@ -418,8 +418,10 @@ impl Course {
         let keys = match self.registry.finds_keys(&last.thunk) {
             false => Keys::Declared,
             true if self.is_open(last) => Keys::Open,
-            true if let Some(group) = self.group => Keys::in_group(group, None),
-            true => Keys::Discovered(self.discovered()),
+            true => match self.group {
+                Some(group) => Keys::in_group(group, None),
+                None => Keys::Discovered(self.discovered()),
+            },
         };
         let (reason, expiry) = (last.reason.clone(), last.expiry.clone());
         let wrapped = Wrapped {

@@ -42,10 +42,16 @@ impl Serialize for Datum {
         match self {
             Self::Null => serializer.serialize_unit(),
             Self::Bool(truth) => serializer.serialize_bool(*truth),
-            Self::Unsigned(number) if let Ok(number) = u64::try_from(*number) => serializer.serialize_u64(number),
-            Self::Negative(number) if let Ok(number) = i64::try_from(*number) => serializer.serialize_i64(number),
+            Self::Unsigned(number) => match u64::try_from(*number) {
+                Ok(number) => serializer.serialize_u64(number),
+                Err(_) => serializer.collect_str(self),
+            },
+            Self::Negative(number) => match i64::try_from(*number) {
+                Ok(number) => serializer.serialize_i64(number),
+                Err(_) => serializer.collect_str(self),
+            },
             Self::Float(number) if number.is_finite() => serializer.serialize_f64(*number),
-            Self::Unsigned(_) | Self::Negative(_) | Self::Float(_) => serializer.collect_str(self),
+            Self::Float(_) => serializer.collect_str(self),
             Self::Text(text) => serializer.serialize_str(text),
             Self::Bytes(bytes) => bytes.serialize(serializer),
             Self::List(elements) => serializer.collect_seq(elements),

@@ -205,14 +205,20 @@ impl<'de> NamedReader<'de> {
         match tag {
             Tag::Byte => plain.deserialize_u8(visitor),
             Tag::SignedByte => plain.deserialize_i8(visitor),
-            Tag::Unsigned => match u128::deserialize(plain)? {
-                number if let Ok(number) = u64::try_from(number) => visitor.visit_u64(number),
-                number => visitor.visit_u128(number),
-            },
-            Tag::Signed => match i128::deserialize(plain)? {
-                number if let Ok(number) = i64::try_from(number) => visitor.visit_i64(number),
-                number => visitor.visit_i128(number),
-            },
+            Tag::Unsigned => {
+                let number = u128::deserialize(plain)?;
+                match u64::try_from(number) {
+                    Ok(number) => visitor.visit_u64(number),
+                    Err(_) => visitor.visit_u128(number),
+                }
+            }
+            Tag::Signed => {
+                let number = i128::deserialize(plain)?;
+                match i64::try_from(number) {
+                    Ok(number) => visitor.visit_i64(number),
+                    Err(_) => visitor.visit_i128(number),
+                }
+            }
             Tag::Bool => plain.deserialize_bool(visitor),
             Tag::Char => plain.deserialize_char(visitor),
             Tag::Float32 => plain.deserialize_f32(visitor),

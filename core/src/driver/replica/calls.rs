@@ -86,11 +86,13 @@ impl<C: Caller> Driver<C> {
                 self.callers.listeners.add(known, caller);
                 return None;
             }
-            Call::Resign if let Some(resigning) = &mut self.callers.resigning => {
-                resigning.push(caller);
-                return node(Input::Resign);
-            }
-            Call::Resign => Answer::Resigned,
+            Call::Resign => match &mut self.callers.resigning {
+                Some(resigning) => {
+                    resigning.push(caller);
+                    return node(Input::Resign);
+                }
+                None => Answer::Resigned,
+            },
             Call::Resume([one, other]) => {
                 self.inputs.push(HostInput::Resume([one.min(other), one.max(other)]));
                 Answer::Groups(self.loads())

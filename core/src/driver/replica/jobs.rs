@@ -106,9 +106,10 @@ impl Jobs {
                 Outcome::Committed(_) => return,
                 Outcome::Aborted(abort) => Some(abort),
             },
-            Reply::Refused(refusal @ Refusal::Lacking { .. }) if let Some(attempt) = &attempt => {
-                return self.fail(attempt, &refusal, true);
-            }
+            Reply::Refused(refusal @ Refusal::Lacking { .. }) => match &attempt {
+                Some(attempt) => return self.fail(attempt, &refusal, true),
+                None => None,
+            },
             _ => None,
         };
         match attempt.zip(abort) {

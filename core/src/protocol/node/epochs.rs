@@ -71,16 +71,16 @@ impl GroupState {
         Reached {
             positions: period.durable_positions(),
             clock: clock.last().max(period.last_record()).max(period.ended_at()),
-            evaluated: match skip.filter(|_| has_groups) {
-                _ if let Some(skip) = skip.filter(voids) => {
+            evaluated: match skip {
+                Some(skip) if voids(&skip) => {
                     if replica.stops.consent == Some(skip) {
                         skip.hlc.prev()
                     } else {
                         Hlc::MAX
                     }
                 }
-                Some(record) => replica.stops.reached(record),
-                None => replica.evaluation.reached(skip),
+                Some(record) if has_groups => replica.stops.reached(record),
+                _ => replica.evaluation.reached(skip),
             },
         }
     }

@@ -109,18 +109,18 @@ pub struct Stop {
 impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { at, id, thunk, .. } = self;
-        match self.is_registered {
-            _ if let Some((build, _)) = Build::of_declared(thunk) => write!(
+        match Build::of_declared(thunk) {
+            Some((build, _)) => write!(
                 f,
                 "transaction {id} waits for the result of build {build}; start every member, with any build; if that \
                  does not help, restart one node with build {build} or, at your own risk, with `--stand-in {build}`"
             ),
-            false => write!(
+            None if !self.is_registered => write!(
                 f,
                 "transaction {id} needs thunk {thunk}, which is not registered on this node; restart the node with \
                  that thunk or, if no node has it, skip the transaction: `plimsoll skip {at}`"
             ),
-            true => write!(
+            None => write!(
                 f,
                 "transaction {id} (thunk {thunk}) crashed the process each time it was evaluated; skip it with \
                  `plimsoll skip {at}`, or fix the thunk, delete the file `evaluating` from each node's data \

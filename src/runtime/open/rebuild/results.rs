@@ -90,17 +90,14 @@ impl<'a> Results<'a> {
             writes: BTreeMap::new(),
             cost: 0,
         };
-        match journalled.and_then(Journal::effects_of) {
-            _ if self.sources.is_skipped(at) => Ok(skipped),
+        if self.sources.is_skipped(at) {
+            return Ok(skipped);
+        }
+        let logs = self.sources.all().iter().map(|source| &source.recovered);
+        let void = || builds::void((at, transaction), view, logs);
+        match journalled.and_then(Journal::effects_of).or_else(void) {
             Some(effects) => Ok(effects),
-            None if let Some(void) = builds::void(
-                (at, transaction),
-                view,
-                self.sources.all().iter().map(|source| &source.recovered),
-            ) =>
-            {
-                Ok(void)
-            }
+
             None if is_changed && at.hlc <= self.unjournalled_upto => Err(self.sources.kept().fault(format!(
                 "its log has a transaction of thunk {thunk} whose result is in none of the given directories; give \
                  the directories of all members, or rebuild with a program that has the thunk as it was"

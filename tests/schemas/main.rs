@@ -148,8 +148,9 @@ fn random_histories_match_the_model() {
     fn pick<T: Copy>(all: &[T], seed: (u32, u8)) -> T {
         all[BuildHasherDefault::<DefaultHasher>::new().hash_one(seed) as usize % all.len()]
     }
-    let percent = std::env::var("SEEDS_PERCENT").map_or(100, |text| text.parse().expect("SEEDS_PERCENT is a number"));
-    run_all((0..2_000 * percent / 100).map(|seed| {
+    let percent: u32 =
+        std::env::var("SEEDS_PERCENT").map_or(100, |text| text.parse().expect("SEEDS_PERCENT is a number"));
+    run_all((0..(2_000 * percent / 100).max(5)).map(|seed| {
         History {
             shape: pick(Shape::ALL, (seed, 0)),
             // A cluster takes as long as many of the others.

@@ -315,7 +315,6 @@ impl GroupMap {
                 (_, None, Some(end)) => format!("keys until {end}"),
                 (_, None, None) => "all keys".to_owned(),
             };
-
             match span.buckets.len() {
                 1 => keys,
                 _ => format!(

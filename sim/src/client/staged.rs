@@ -251,7 +251,6 @@ impl Script for StagedScript {
             Reply::Stale { at, abort } => settled(at, Outcome::Aborted(abort)),
             Reply::Passed => Told::Passed,
             Reply::Found(found) => Told::Found(found),
-
             // A read or a reservation without an answer has written nothing that counts.
             Reply::Unknown(why) if !self.is_end => return Ok(Next::Done(Ending::of(End::Refused(why)))),
             // A transaction that was refused or cancelled, or is in doubt, ends all of it. The

@@ -180,7 +180,6 @@ impl Plimsoll {
                 driver.release = None;
                 own(ended)
             }
-
             Ok(Err(StagedError::Submit(SubmitError::Unknown { why, .. }))) => unknown(why),
             Ok(Err(error)) => Err(error),
             Err(_) if driver.submitting == Some(Submitting::End) => unknown(Uncertain::Deadline(deadline)),

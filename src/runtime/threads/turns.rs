@@ -234,7 +234,6 @@ impl<T: Transport> Replica<T> {
                         None => drop(self.questions.send(Some(Question::Read { at, query, caller }))),
                     }
                 }
-
                 Effect::Ask(question) => drop(self.questions.send(Some(question))),
                 Effect::Try(question) => self.trials.ask(question),
                 Effect::Flush(flush) => drop(self.flushes.send(flush)),

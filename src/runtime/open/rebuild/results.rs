@@ -97,7 +97,6 @@ impl<'a> Results<'a> {
         let void = || builds::void((at, transaction), view, logs);
         match journalled.and_then(Journal::effects_of).or_else(void) {
             Some(effects) => Ok(effects),
-
             None if is_changed && at.hlc <= self.unjournalled_upto => Err(self.sources.kept().fault(format!(
                 "its log has a transaction of thunk {thunk} whose result is in none of the given directories; give \
                  the directories of all members, or rebuild with a program that has the thunk as it was"

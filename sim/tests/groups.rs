@@ -108,6 +108,13 @@ fn a_commit_is_reported_although_the_release_of_its_reservation_gets_no_answer()
     assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
 }
 
+/// Two of the group's three members catch up from a fourth, which deletes its replica meanwhile.
+#[test]
+fn members_turn_to_another_log_when_the_group_moves_away_from_their_source() {
+    let report = finished("groups-swarm", "", 160).report;
+    assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.undecided);
+}
+
 #[test]
 fn a_member_asks_no_front_for_a_snapshot_of_a_group_that_the_front_does_not_hold() {
     assert_eq!(

@@ -20,8 +20,11 @@ use crate::time::{Hlc, Monotonic, Now};
 /// the last one took.
 const ASK_AGAIN: Duration = Duration::from_millis(300);
 
-/// A source is given up after so many of these waits without progress; the first after two. Peers
-/// of release 0.2.0 never answer.
+/// After so many of these waits without progress, a source is given up if it is down, no longer
+/// holds the group, or has never answered, like a peer of release 0.2.0.
+const WAITS_MIN: u32 = 2;
+
+/// After so many, any source is given up.
 const WAITS_MAX: u32 = 16;
 
 /// For how long after that the node may turn to a snapshot.
@@ -204,14 +207,19 @@ impl<C: Caller> Driver<C> {
                     );
                 }
             }
+            let (source, stalled) = (attempt.source, at.since(attempt.progress_at));
+            let has_left = || !node.holders().contains(&source) || node.unheard(wait, at).contains(&source);
             if is_done && attempt.took.is_some() {
-                tracing::info!(node = %self.node.id(), %group, from = %attempt.source, "caught up from a peer's log");
+                tracing::info!(node = %self.node.id(), %group, from = %source, "caught up from a peer's log");
                 replay.attempt = None;
-            } else if is_done && replay.donor == Some(attempt.source) && attempt.source != attempt.gone.0 {
+            } else if is_done && replay.donor == Some(source) && source != attempt.gone.0 {
                 // The donor has the rest in memory, and is asked for it in its turn.
                 replay.attempt = None;
-            } else if at.since(attempt.progress_at) >= wait * attempt.took.map_or(2, |_| WAITS_MAX) {
+            } else if stalled >= wait * attempt.took.map_or(WAITS_MIN, |_| WAITS_MAX) {
                 replay.fail(at);
+            } else if stalled >= wait * WAITS_MIN && has_left() {
+                tracing::info!(node = %self.node.id(), %group, from = %source, "the peer that served its log is gone; trying another");
+                *replay = Replay::default();
             }
         }
         self.healing.replays = replays;

@@ -30,7 +30,7 @@ impl Level {
     pub const OLDEST: Self = Self(2);
 
     /// The highest level that this release supports. It rises with releases.
-    pub const CURRENT: Self = Self(4);
+    pub const CURRENT: Self = Self(5);
 
     /// Records in the wrapper: open transactions, typed reasons that name their type, a single NaN,
     /// and described rows.

@@ -35,6 +35,10 @@ use super::tls::{self, Verdict};
 use super::validity::Validity;
 use crate::id::{ClusterId, NodeId};
 
+/// How long closing waits for connections to drain. QUIC waits for three probe timeouts, which take
+/// minutes once a pause of this process has been measured as a round trip.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Why an endpoint was not opened.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -307,10 +311,13 @@ impl Endpoint {
     }
 
     /// Closes every connection. Returns when the other ends have been told, or can no longer be
-    /// told. The address is free soon after.
+    /// told, and after two seconds at the latest. The address is free once they have drained.
     pub async fn close(&self) {
         self.shared.close();
-        self.shared.quinn.wait_idle().await;
+        let quinn = self.shared.quinn.clone();
+        // The caller may have no timer. If the endpoint's runtime has ended, so have its connections.
+        let drained = async move { timeout(DRAIN_TIMEOUT, quinn.wait_idle()).await };
+        let _ = self.shared.runtime.spawn(drained).await;
     }
 }
 
@@ -601,4 +608,30 @@ async fn serve(shared: Arc<Shared>, connection: Connection, caller: Caller, serv
         }
     }
     drop(place);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::certificates::Authority;
+    use super::*;
+
+    #[tokio::test]
+    async fn closing_does_not_wait_for_a_connection_whose_round_trips_seem_endless() {
+        let (authority, node) = (Authority::new(ClusterId::new(7), None).unwrap(), NodeId::new(1));
+        let issued = authority.issue(&Caller::Node(node), None).unwrap();
+        let credentials = Credentials::from_pem(&issued.certificate, &issued.key, authority.certificate()).unwrap();
+        let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
+        let endpoint = Endpoint::open(loopback, &credentials, Bounds::default()).unwrap();
+        let Shared { quinn, tended, .. } = &*endpoint.shared;
+        let mut calling = quinn::ClientConfig::new(Arc::new(tls::calling(tended, node, &Arc::default()).unwrap()));
+        let mut transport = TransportConfig::default();
+        transport.initial_rtt(Duration::from_secs(3_600));
+        calling.transport_config(Arc::new(transport));
+        let silent = std::net::UdpSocket::bind(loopback).unwrap();
+        let _connecting = quinn
+            .connect_with(calling, silent.local_addr().unwrap(), "silent")
+            .unwrap();
+        timeout(Duration::from_secs(120), endpoint.close()).await.unwrap();
+        assert_eq!(quinn.open_connections(), 1, "it is still draining");
+    }
 }

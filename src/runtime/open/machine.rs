@@ -1,13 +1,14 @@
 //! How much of its machine a process uses by default, and what identifies its boot and its build.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Read};
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 use std::thread::available_parallelism;
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::failure::OpenError;
+use super::library;
 use crate::driver::Budget;
 use crate::limits::MEMORY_BYTES_MIN;
 use crate::replica::StateOptions;
@@ -34,28 +35,51 @@ pub(super) fn boot() -> Option<u64> {
     Some(xxh3_64(&id))
 }
 
-/// Identifies this build of the program, by the length and the age of its file.
+/// Identifies this build of the program, by the length and the age of its files.
 pub(super) fn build() -> u64 {
-    let file = std::env::current_exe().and_then(std::fs::metadata).ok();
-    let described = file.map(|file| format!("{} {:?}", file.len(), file.modified().ok()));
-    xxh3_64(described.unwrap_or_default().as_bytes())
-}
-
-/// A hash of the running executable, which is the same for all copies of it.
-pub(crate) fn program() -> u64 {
-    static HASH: OnceLock<u64> = OnceLock::new();
-    *HASH.get_or_init(|| {
-        hash_executable().unwrap_or_else(|error| {
-tracing::warn!(%error, "cannot read the executable, so this node may count as a build of its own; name the build");
-build() })
+    let described = |file: Metadata| format!("{} {:?}", file.len(), file.modified().ok());
+    let executable = std::env::current_exe().and_then(std::fs::metadata);
+    let hash = xxh3_64(executable.map(described).unwrap_or_default().as_bytes());
+    with_library(hash, library::own(), |file, hash| {
+        Ok(builds::hash(described(file.metadata()?).as_bytes(), hash))
     })
 }
 
-fn hash_executable() -> io::Result<u64> {
-    // A deploy may have put another file under its name.
-    let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
-    let (mut hash, mut piece) = (0, Vec::new());
-    while (&file).take(1 << 20).read_to_end(&mut piece)? > 0 {
+/// A hash of the running program, which is the same for all copies of it.
+pub(crate) fn program() -> u64 {
+    static HASH: OnceLock<u64> = OnceLock::new();
+    *HASH.get_or_init(|| {
+        // A deploy may have put another file under its name.
+        let executable = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?));
+        let hash = executable.and_then(|file| hash_file(&file, 0)).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the executable, so this node may count as a build of its own; name the build");
+            build()
+        });
+        with_library(hash, library::own(), hash_file)
+    })
+}
+
+/// Adds the shared library that holds Plimsoll, if any, to a hash of the executable. That still
+/// counts, since it may hold thunks too.
+fn with_library(hash: u64, library: Option<&io::Result<File>>, add: impl Fn(&File, u64) -> io::Result<u64>) -> u64 {
+    /// Code that cannot be read must not pass for that of any other process.
+    static UNREADABLE: LazyLock<u64> = LazyLock::new(|| {
+        tracing::warn!(
+            "cannot read the shared library that holds the program, so this process counts as a build of its own, unless the build is named"
+        );
+        xxh3_64(uuid::Uuid::new_v4().as_bytes())
+    });
+    let Some(library) = library else { return hash };
+    library
+        .as_ref()
+        .ok()
+        .and_then(|file| add(file, hash).ok())
+        .unwrap_or_else(|| *UNREADABLE)
+}
+
+fn hash_file(file: &File, mut hash: u64) -> io::Result<u64> {
+    let mut piece = Vec::new();
+    while file.take(1 << 20).read_to_end(&mut piece)? > 0 {
         hash = builds::hash(&piece, hash);
         piece.clear();
     }
@@ -157,6 +181,18 @@ mod tests {
             Ok(path) => Some(files.iter().find(|(name, _)| path == *name)?.1.to_owned()),
             Err(_) => Some(groups.to_owned()),
         })
+    }
+
+    #[test]
+    fn one_host_with_an_edited_or_unreadable_library_is_another_program() {
+        let (folder, host) = (tempfile::tempdir().unwrap(), 7);
+        for (name, code) in [("old", "100"), ("copy", "100"), ("new", "120")] {
+            std::fs::write(folder.path().join(name), code).unwrap();
+        }
+        let [old, copy, new, deleted] = ["old", "copy", "new", "deleted"]
+            .map(|name| with_library(host, Some(&File::open(folder.path().join(name))), hash_file));
+        assert_eq!((old, host), (copy, with_library(host, None, hash_file)));
+        assert_eq!(std::collections::BTreeSet::from([host, old, new, deleted]).len(), 4);
     }
 
     #[test]

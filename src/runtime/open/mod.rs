@@ -12,6 +12,7 @@ mod folders;
 mod founding;
 mod group_folders;
 mod inspection;
+mod library;
 mod machine;
 mod migration;
 mod neighbours;

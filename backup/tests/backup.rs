@@ -21,7 +21,7 @@ use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::protocol::{Query, ReadMode};
-use plimsoll::runtime::{SubmitError, Watch};
+use plimsoll::runtime::{SubmitError, Watch, WatchError};
 use plimsoll::thunk::{Delete, Increment, Put, Resolution, Restoring};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
@@ -582,4 +582,37 @@ async fn files_of_other_programs_in_an_archive_are_ignored() {
     }
     let listing = archive.verify().await.unwrap();
     assert_eq!((listing.backups.len(), listing.faults), (1, Vec::new()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_of_the_old_database_cannot_resume_on_the_restored_one() {
+    let (shop, (_, archive)) = (database().await, memory());
+    let put = async |database: &Plimsoll, number| {
+        let entries = vec![(key(number), "1".into())];
+        database.submit(&Put { entries }).await.unwrap().timestamp
+    };
+    put(&shop, 1).await;
+    archive.backup(&shop).await.unwrap();
+    for groups in [1, 3] {
+        let (lost, range) = (put(&shop, 2).await, KeyRange::prefix("k/".into()));
+        let rules = [plimsoll::groups::Rule::in_group(range.clone(), groups)];
+        let again = Plimsoll::builder().groups(groups).place(rules).open().await.unwrap();
+        // This one has reconnected before the restore.
+        let mut early = again.watch(range.clone());
+        early.begin().await.unwrap();
+        archive.restore(&again, None).await.unwrap();
+        let restored = again.read(ReadMode::Strict, Query::keys([key(1)])).await.unwrap();
+        let during = restored.answer.keys[0].as_ref().unwrap().timestamp;
+        let (_, mut fresh) = again.follow(range.clone()).await.unwrap();
+        put(&again, 3).await;
+        for mut watch in [
+            early,
+            again.watch(range.clone()).after(lost),
+            again.watch(range).after(during),
+        ] {
+            let next = watch.next().await;
+            assert!(matches!(next, Err(WatchError::Collected { .. })), "{groups}: {next:?}");
+        }
+        assert_eq!(fresh.next().await.unwrap().changes[0].key, key(3));
+    }
 }

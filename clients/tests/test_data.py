@@ -3,7 +3,7 @@
 import random
 
 from calls import add, new_id, raw
-from cluster import READER, WRITER
+from cluster import READER, WRITER, Cluster, run
 from faults import Scripted
 
 TEXTS = [
@@ -131,6 +131,18 @@ def test_a_watch_resumes_at_its_cursor_and_reports_deletions(client, cluster, pr
         cluster.urls, ("delete", prefix), ("watch", prefix, first["cursor"], 1)
     )
     assert (first["value"], second["key"], second["value"]) == ("1", prefix, None)
+
+
+def test_a_watch_cannot_resume_on_a_restored_cluster(client, tmp_path_factory):
+    archive = tmp_path_factory.mktemp("archive")
+    with Cluster(tmp_path_factory.mktemp("old"), 1) as old:
+        client.values(old.urls, ("put", "kept", ""))
+        run(*old.command("backup", archive))
+        [cursor] = client.values(old.urls, ("put", "lost", ""))
+    with Cluster(tmp_path_factory.mktemp("new"), 1) as new:
+        run(*new.command("restore", archive))
+        [result] = client.results(new.urls, ("watch", "", cursor, 1))
+    assert (result.get("error"), result.get("status")) == ("Failed", 410)
 
 
 def test_status_and_resolve_report_each_outcome(client, cluster, prefix):

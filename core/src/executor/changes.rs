@@ -389,6 +389,7 @@ impl<V: Versions> SerialExecutor<V> {
     /// See [`SerialExecutor::changes`].
     pub fn seek(&self, search: Search) -> Result<Sought, SnapshotError> {
         let Search { query, walk, parts } = search;
+        self.check_behind_restore(&query.after)?;
         let evaluated = self.versions.evaluated();
         let mut walk = match walk {
             Some(walk) => walk,
@@ -442,6 +443,19 @@ impl<V: Versions> SerialExecutor<V> {
             return Some(nothing(end));
         }
         recent.answer(query, evaluated)
+    }
+
+    /// Fails for a cursor from before a restore. Its holder may have seen rows that the backup lacks,
+    /// and no change here deletes those. A watch from the very beginning has seen nothing.
+    fn check_behind_restore(&self, after: &Place) -> Result<(), SnapshotError> {
+        let at = after.timestamp.hlc;
+        match self.restored_at {
+            Some(restored) if Hlc::ZERO < at && at < restored => Err(SnapshotError::Collected {
+                at,
+                oldest: restored.max(self.versions.oldest()),
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Fails if a change behind the place may have been collected. At the oldest snapshot only the

@@ -45,6 +45,8 @@ pub struct SerialExecutor<V> {
     pub(crate) active: Option<Arc<Active>>,
     /// Whether a restore keeps everyone else out.
     pub(crate) is_fenced: bool,
+    /// When a restore began, or ended if it has. Earlier cursors may be those of another database.
+    pub(super) restored_at: Option<Hlc>,
 }
 
 /// What a read found.
@@ -153,6 +155,7 @@ impl<V: Versions> SerialExecutor<V> {
             schedule_changes: 0,
             active: None,
             is_fenced: false,
+            restored_at: None,
         };
         executor.read_marks();
         executor

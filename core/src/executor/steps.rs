@@ -363,7 +363,10 @@ impl<V: Versions> SerialExecutor<V> {
     }
 
     pub(super) fn look_for_fence(&mut self) {
-        self.is_fenced = restore::is_fenced(|key| Some(self.versions.get(key, self.applied())?.value));
+        let is_fenced = restore::is_fenced(|key| Some(self.versions.get(key, self.applied())?.value));
+        if std::mem::replace(&mut self.is_fenced, is_fenced) && !is_fenced {
+            self.restored_at = Some(self.last.hlc);
+        }
     }
 
     /// Gives a key that is about to be written its place in the queue of expiries, instead of the
@@ -394,7 +397,10 @@ impl<V: Versions> SerialExecutor<V> {
                 // Watches find the deleted keys in the versions.
                 self.recent_mut().clear();
             }
-            Some(Order::RefuseIdsBefore { unix_millis }) => self.outcomes.on_restored(at.hlc, unix_millis),
+            Some(Order::RefuseIdsBefore { unix_millis }) => {
+                self.outcomes.on_restored(at.hlc, unix_millis);
+                self.restored_at = self.restored_at.max(Some(at.hlc));
+            }
             None if Active::is_under(key) => self.active = Active::of(value).map(Arc::new),
             None => {}
         }

@@ -249,8 +249,8 @@ pub enum DryRunError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WatchError {
-    /// Some of the changes after the watch's place may be gone. Scan the range, and watch after the
-    /// snapshot of that scan.
+    /// Some of the changes after the watch's place may be gone, or the database has been restored
+    /// since. Scan the range, and watch after the snapshot of that scan.
     #[error(
         "the changes after {after} are no longer kept, only those after {oldest}; scan the range, then watch from \
          that scan's snapshot"

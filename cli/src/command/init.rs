@@ -10,7 +10,7 @@ use plimsoll::runtime::OpenError;
 use plimsoll::thunk::Registry;
 use serde_json::json;
 
-use super::{Answer, Failure};
+use super::{Answer, Failure, say};
 use crate::ask::access::node_number;
 
 const ABOUT: &str = "\
@@ -59,15 +59,16 @@ pub(crate) fn run(arguments: &InitArguments, registry: &Registry) -> Result<Answ
     let folder = |node: u32| (node, arguments.out.join(format!("node-{node}")));
     let counted = 1..=arguments.nodes.unwrap_or_default();
     let folders: Vec<(u32, PathBuf)> = counted.chain(arguments.members.iter().copied()).map(folder).collect();
-    let rules = arguments
+    let (rules, mistakes) = arguments
         .place
         .as_deref()
-        .map(rules::read)
+        .map(|path| rules::read(path, registry))
         .transpose()
-        .map_err(Failure::Usage)?;
+        .map_err(Failure::Usage)?
+        .unwrap_or_default();
     let mut cluster = Plimsoll::cluster()
         .groups(arguments.groups)
-        .place(rules.unwrap_or_default())
+        .place(rules)
         .place_tables(registry);
     if let Some(replicas) = arguments.replicas {
         cluster = cluster.replicas(replicas);
@@ -80,6 +81,12 @@ pub(crate) fn run(arguments: &InitArguments, registry: &Registry) -> Result<Answ
             }
             error => Failure::Failed(error.to_string()),
         })?;
+    for mistake in mistakes {
+        say(format!(
+            "warning: {mistake}; rules cannot be changed later, so if this is a mistake, delete the new directories and \
+             run `init` again"
+        ));
+    }
     let copies = if arguments.groups > 1 {
         arguments.replicas
     } else {

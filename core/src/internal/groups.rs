@@ -1,6 +1,6 @@
 //! What shells and models need of partitions and claims.
 
-pub use crate::groups::implied::implied_rules;
+pub use crate::groups::implied::{implied_rules, rule_mistake};
 use crate::groups::{Claims, Given, Layout, Note};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, Value};

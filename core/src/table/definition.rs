@@ -30,7 +30,7 @@ pub(super) type ForRow = Arc<dyn Fn(&mut Evaluation<'_>, &Key, &Value) -> Result
 #[derive(Clone)]
 pub struct Definition {
     pub(super) name: &'static str,
-    pub(super) declared: &'static [Index],
+    pub(crate) declared: &'static [Index],
     pub(super) migrations: Vec<(&'static str, ForRow)>,
     pub(super) rows: Arc<dyn Rows>,
     pub(super) key_type: Vec<u8>,

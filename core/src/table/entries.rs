@@ -21,7 +21,7 @@ const ENDS_EVERY: Duration = Duration::from_secs(8);
 /// An index as its table [declares](Table::declaring) it.
 #[derive(Clone, Copy, Debug)]
 pub struct Index {
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     pub(super) version: u32,
     pub(super) is_retired: bool,
     pub(super) key_type: fn(&mut Vec<u8>),

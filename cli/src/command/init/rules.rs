@@ -5,6 +5,8 @@ use std::path::Path;
 use plimsoll::groups::Rule;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::table::range_of;
+use plimsoll::thunk::Registry;
+use plimsoll_core::internal::groups::rule_mistake;
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -25,35 +27,80 @@ struct Entry {
     shared: bool,
 }
 
-/// Reads the rules. The error says in words what is wrong with the file.
-pub(super) fn read(path: &Path) -> Result<Vec<Rule>, String> {
+/// Reads the rules, and lists those that look mistaken. That is no error, because a table need not
+/// be registered. The error says in words what is wrong with the file.
+pub(super) fn read(path: &Path, registry: &Registry) -> Result<(Vec<Rule>, Vec<String>), String> {
     let shown = path.display();
     let text = plimsoll::text::read(path).map_err(|error| format!("{shown}: cannot be read: {error}"))?;
     let file: File = toml::from_str(&text).map_err(|error| format!("{shown}: {error}"))?;
     let rule = |(entry, number): (&Entry, u32)| entry.rule().map_err(|why| format!("{shown}: rule {number} {why}"));
-    file.place.iter().zip(1..).map(rule).collect()
+    let mistake = |(entry, number): (&Entry, u32)| {
+        let why = rule_mistake(registry, entry.table.as_ref()?, entry.hashed_by.as_deref())?;
+        Some(format!("{shown}: rule {number} {why}"))
+    };
+    let entries = || file.place.iter().zip(1..);
+    Ok((
+        entries().map(rule).collect::<Result<_, _>>()?,
+        entries().filter_map(mistake).collect(),
+    ))
 }
 
 impl Entry {
-    fn rule(&self) -> Result<Rule, &'static str> {
+    fn rule(&self) -> Result<Rule, String> {
         let range = match (&self.table, &self.prefix) {
             (Some(table), None) if table.is_empty() || table.trim() != table => {
-                return Err("has a table name that is empty, or has blanks around it");
+                return Err(format!(
+                    "has a table name that is empty, or has blanks around it: `{table}`"
+                ));
             }
             (Some(table), None) => range_of(table),
             (None, Some(prefix)) => KeyRange::prefix(Key::new(prefix.as_bytes())),
-            _ => return Err("needs either `table` or `prefix`"),
+            _ => return Err("needs either `table` or `prefix`".into()),
         };
         match (self.group, self.buckets, &self.hashed_by) {
             (None, None, None) if self.shared => Ok(Rule::shared(range)),
-            _ if self.shared => Err("is `shared`, and so can have no `group`, `buckets` or `hashed_by`"),
+            _ if self.shared => Err("is `shared`, and so can have no `group`, `buckets` or `hashed_by`".into()),
             (Some(group), None, None) => Ok(Rule::in_group(range, group)),
             (None, Some(buckets), None) => Ok(Rule::hashed(range, buckets)),
             (None, None, Some(component)) => Ok(Rule::hashed_by_name(
                 self.table.as_ref().ok_or("needs `table` for `hashed_by`")?,
                 component,
             )),
-            _ => Err("needs exactly one of `group`, `buckets`, `hashed_by` and `shared`"),
+            _ => Err("needs exactly one of `group`, `buckets`, `hashed_by` and `shared`".into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use plimsoll::table::Table;
+
+    use super::*;
+
+    #[test]
+    fn a_rule_that_fits_no_table_of_the_program_is_named() {
+        let (mut registry, file) = (Registry::with_builtins(), tempfile::NamedTempFile::new().unwrap());
+        registry.table(Table::<(String, u64), u8>::new("posts")).unwrap();
+        let said = |rule: &str| {
+            std::fs::write(&file, format!("place = [{{ {rule} }}]")).unwrap();
+            read(file.path(), &registry).map_or_else(|error| error, |(_, mistakes)| mistakes.concat())
+        };
+        for rule in [
+            "table = 'posts', hashed_by = 'String'",
+            "table = 'posts', group = 1",
+            "prefix = 'p', group = 1",
+        ] {
+            assert_eq!(said(rule), "");
+        }
+        for (rule, named) in [
+            (
+                "table = 'Posts', group = 1",
+                "`Posts`, but this program registers only `posts`",
+            ),
+            ("table = 'posts ', shared = true", "`posts `"),
+            ("table = 'posts', hashed_by = 'u64'", "by `u64`"),
+        ] {
+            assert!(said(rule).contains(named), "{}", said(rule));
         }
     }
 }

@@ -120,7 +120,10 @@ pub fn registry() -> Registry {
 /// Runs the command in the arguments of this process, with these thunks. Returns the exit status.
 ///
 /// Each executable is a build of its own, and a cluster runs the thunks of one build at a time.
+/// A panic whose message has control characters is printed with these escaped, and does not reach
+/// an earlier panic hook.
 pub fn main_with(registry: Registry) -> ExitCode {
+    serve::log::escape_panics();
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) => {

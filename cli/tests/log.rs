@@ -84,3 +84,26 @@ async fn a_submission_has_a_span_within_that_of_its_caller() {
     let expected = ("plimsoll::transaction submit".to_owned(), "order");
     assert!(found.contains(&expected), "{found:?}");
 }
+
+#[test]
+fn a_panic_reaches_the_log_without_its_escape_codes() {
+    const CHILD: &str = "PANICKING_CHILD";
+    if std::env::var_os(CHILD).is_some() {
+        // It refuses the arguments of a test, and leaves its hook behind.
+        plimsoll_cli::main_with(plimsoll_cli::registry());
+        std::panic::catch_unwind(|| panic!("plain text")).unwrap_err();
+        panic!("no user \x1b[2J\u{9b}\r");
+    }
+    let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+    child.args([
+        "--nocapture",
+        "--exact",
+        "log::a_panic_reaches_the_log_without_its_escape_codes",
+    ]);
+    let log = String::from_utf8(child.env(CHILD, "1").output().unwrap().stderr).unwrap();
+    assert!(
+        log.contains(r"no user \u{1b}[2J\u{9b}\r") && log.contains("plain text"),
+        "{log:?}"
+    );
+    assert!(!log.contains("\x1b[2J"), "{log:?}");
+}

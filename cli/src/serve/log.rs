@@ -1,7 +1,8 @@
 //! The log of a node, on standard error.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt;
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::str::FromStr;
 
 use clap::ValueEnum;
@@ -98,6 +99,24 @@ pub(crate) fn begin(filter: &LogFilter, form: LogForm) -> Result<(), Failure> {
         LogForm::Json => log.with(to.json()).try_init(),
     };
     set.map_err(|error| Failure::Failed(format!("cannot set up logging: {error}")))
+}
+
+/// From now on, a panic whose message has control characters is reported with these escaped: a thunk
+/// may quote its caller's text. Every other panic goes to the hook that was set before.
+pub(crate) fn escape_panics() {
+    let before = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if panic.payload_as_str().is_none_or(|message| escaped(message) == message) {
+            return before(panic);
+        }
+        let (thread, trace) = (std::thread::current(), Backtrace::capture());
+        let mut report = format!("thread '{}' {panic}\n", thread.name().unwrap_or("<unnamed>"));
+        if trace.status() == BacktraceStatus::Captured {
+            report += &trace.to_string();
+        }
+        // A panic here would abort the process.
+        let _ = std::io::stderr().write_all(escaped(&report).as_bytes());
+    }));
 }
 
 #[cfg(test)]

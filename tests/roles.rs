@@ -20,9 +20,11 @@ use plimsoll::prelude::thunk;
 use plimsoll::protocol::{Change, Refusal};
 use plimsoll::role::{Client, Role, Scope};
 use plimsoll::runtime::{ChangeMembersError, SubmitError};
-use plimsoll::thunk::{Delete, Evaluation, Put, Reserve, Thunk};
+use plimsoll::thunk::{Delete, Evaluation, Put, Reserve, Restoring, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
+use plimsoll_core::internal::Administer;
+use plimsoll_core::internal::restores::IMPORTING;
 use tokio::time::{sleep, timeout};
 
 const PAGE: &str = include_str!("../docs/operate/security.md");
@@ -354,5 +356,45 @@ async fn an_authority_is_changed_a_client_revoked_and_nodes_renewed_and_an_hones
     assert!(told.contains("cannot connect to"), "{told}");
     for database in nodes.into_iter().map(|(_, _, node)| node).chain([ann, bob]) {
         database.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_writer_marks_a_database_as_being_restored_only_where_it_may_restore() {
+    for groups in [1, 2] {
+        let cluster = Cluster::begun(&format!("marks-{groups}"), 1, 1, Plimsoll::cluster().groups(groups));
+        let node = cluster.open(1).await;
+        let writer = Plimsoll::remote(cluster.credentials_of(&Caller::Writer("ann".parse().unwrap())));
+        let writer = writer
+            .node(1, cluster.address(1))
+            .deadline(PATIENCE)
+            .open()
+            .await
+            .unwrap();
+        let mark = |value: Option<&str>| Administer::Load(vec![(Restoring::UNFINISHED.into(), value.map(Value::from))]);
+        // A restore into the empty database, which is interrupted and run again.
+        for _ in 0..2 {
+            writer.submit(&mark(Some("1.0 2.0"))).await.unwrap();
+            writer.submit(&put("restored")).await.unwrap();
+        }
+        for before in [None, Some(IMPORTING)] {
+            writer.submit(&mark(before)).await.unwrap();
+            for refused in [
+                writer.submit(&mark(Some("1.0 2.0"))).await.unwrap_err(),
+                writer.submit(&mark(Some(&"fenced ".repeat(5_000)))).await.unwrap_err(),
+                writer.submit(&Restoring { since_ms: 1 }).await.unwrap_err(),
+            ] {
+                assert!(
+                    matches!(refused, SubmitError::Refused(Refusal::NotAllowed { .. })),
+                    "{refused}"
+                );
+            }
+            assert_eq!(
+                writer.get(Restoring::UNFINISHED).await.unwrap(),
+                before.map(Value::from)
+            );
+        }
+        cluster.client(&[1]).await.submit(&mark(Some("1.0 2.0"))).await.unwrap();
+        node.shutdown().await;
     }
 }

@@ -18,10 +18,13 @@ use crate::time::Hlc;
 use crate::time::Timestamp;
 use crate::transaction::{ThunkId, Transaction};
 
+pub mod arguments;
 pub mod builds;
 pub mod groups;
+pub mod handle;
 pub mod healing;
 pub mod reads;
+pub mod restores;
 
 pub use crate::codec::value::annex::{annex_at, is_expired_row, plain_at};
 pub use crate::replica::inspection::{Depth, Inspection, missing, open_verified};

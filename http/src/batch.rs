@@ -12,7 +12,8 @@ use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 
 use crate::access::Allowed;
-use crate::call::{Step, call, check_unconditional, run_operations, transaction_of};
+use crate::arguments::{Called, Handling};
+use crate::call::{Step, check_unconditional, requested, run_operations, transaction_of};
 use crate::limits::{BATCH_TRANSACTIONS_MAX, PAGE_BYTES};
 use crate::parameters::{IDEMPOTENCY_KEY, Text, transaction_id};
 use crate::problem::Problem;
@@ -56,14 +57,14 @@ pub(crate) async fn answer(
         );
         return Err(Problem::refused(StatusCode::PAYLOAD_TOO_LARGE, &reason));
     }
-    let room = AtomicUsize::new(PAGE_BYTES);
-    let result = async |item: &RawValue| shown(run(&database, item.get()).await, &room);
+    let (room, handling) = (AtomicUsize::new(PAGE_BYTES), Handling::of(&headers));
+    let result = async |item: &RawValue| shown(run(&database, item.get(), handling).await, &room);
     let results: Vec<_> = transactions.into_iter().map(result).collect();
     let body = format!(r#"{{"results":[{}]}}"#, join_all(results).await.join(","));
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
 }
 
-async fn run(database: &Plimsoll, item: &str) -> Result<Json, Problem> {
+async fn run(database: &Plimsoll, item: &str, handling: Handling) -> Result<Json, Problem> {
     let item: Item<'_> = serde_json::from_str(item).map_err(Problem::bad)?;
     let id = item
         .id
@@ -71,7 +72,8 @@ async fn run(database: &Plimsoll, item: &str) -> Result<Json, Problem> {
         .map_or_else(|| Ok(database.next_id()), transaction_id)?;
     match (item.call, item.arguments, item.operations) {
         (Some(thunk), arguments, None) => {
-            Ok(call(database, id, &thunk, arguments.map_or("null", RawValue::get)).await?)
+            let called = Called::thunk(database, &thunk, arguments.map_or("null", RawValue::get))?;
+            requested(called, id, handling).await
         }
         (None, None, Some(steps)) => run_operations(database, id, &transaction_of(steps)).await,
         _ => Err(Problem::bad(

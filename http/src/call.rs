@@ -4,88 +4,20 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use plimsoll::Plimsoll;
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
-use plimsoll::runtime::{QueryError, SubmitError};
-use plimsoll::thunk::{Entry, Expected, FormatError, Gave, Intent, Operation, Operations, Operator, Registry, Written};
+use plimsoll::runtime::SubmitError;
+use plimsoll::thunk::{Entry, Expected, Gave, Intent, Operation, Operations, Operator, Registry, Written};
 use plimsoll::transaction::{Outcome, ThunkId};
+use plimsoll_core::internal::restores::marking;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use crate::access::Allowed;
+use crate::arguments::{CallError, Called, Handling};
 use crate::conditions::Conditions;
 use crate::exact::Exact;
 use crate::parameters::{Segment, Text, identity, transaction_id};
 use crate::problem::Problem;
 use crate::shown;
-
-/// Why a thunk that was called by its name has no output.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum CallError {
-    /// What stands behind the `@` is no version. Nothing happened.
-    #[error("`{version}` is not a valid thunk version; use a number, as in `{name}@1`")]
-    Version {
-        /// The thunk's name.
-        name: String,
-        /// What stands there.
-        version: String,
-    },
-    /// There is no such thunk, or these are not its arguments. Nothing happened.
-    #[error(transparent)]
-    Format(#[from] FormatError),
-    /// Something follows the arguments. Nothing happened.
-    #[error("unexpected data after the arguments: {0}")]
-    Trailing(String),
-    /// The transaction has no output.
-    #[error(transparent)]
-    Submit(#[from] SubmitError),
-    /// The query has no output.
-    #[error(transparent)]
-    Query(#[from] QueryError),
-}
-
-impl From<CallError> for Problem {
-    fn from(error: CallError) -> Self {
-        match error {
-            CallError::Format(error) => error.into(),
-            CallError::Submit(error) => error.into(),
-            CallError::Query(error) => error.into(),
-            CallError::Version { .. } | CallError::Trailing(_) => Self::bad(error),
-        }
-    }
-}
-
-/// The thunk that is meant: `bank.transfer@2`, or without a version the newest that is registered.
-fn named(database: &Plimsoll, text: &str) -> Result<ThunkId, CallError> {
-    let (name, version) = match text.rsplit_once('@') {
-        None => (text, None),
-        Some((name, version)) => {
-            let number = version.parse().map_err(|_| CallError::Version {
-                name: name.to_owned(),
-                version: version.to_owned(),
-            })?;
-            (name, Some(number))
-        }
-    };
-
-    let version = version.or_else(|| database.latest_version(name)).unwrap_or(1);
-    Ok(ThunkId {
-        name: name.into(),
-        version,
-    })
-}
-
-/// The thunk of this name, and its encoding of arguments in JSON.
-pub(crate) fn encode(database: &Plimsoll, thunk: &str, arguments: &str) -> Result<(ThunkId, Value), CallError> {
-    let thunk = named(database, thunk)?;
-    arguments_of(&database.registry(), &thunk, arguments).map(|arguments| (thunk, arguments))
-}
-
-pub(crate) fn arguments_of(registry: &Registry, thunk: &ThunkId, arguments: &str) -> Result<Value, CallError> {
-    let mut json = serde_json::Deserializer::from_str(arguments);
-    let arguments = registry.arguments_from(thunk, &mut <dyn erased_serde::Deserializer>::erase(&mut json))?;
-    json.end().map_err(|error| CallError::Trailing(error.to_string()))?;
-    Ok(arguments)
-}
 
 /// Runs a transaction by the name of its thunk. *Given* its arguments in JSON, as `serde_json`
 /// writes the thunk's type.
@@ -97,8 +29,29 @@ pub(crate) fn arguments_of(registry: &Registry, thunk: &ThunkId, arguments: &str
 ///
 /// There is no output; the error says whether anything may have happened.
 pub async fn call(database: &Plimsoll, id: TransactionId, thunk: &str, arguments: &str) -> Result<Json, CallError> {
+    submit(Called::thunk(database, thunk, arguments)?, id).await
+}
+
+/// The same for a request.
+pub(crate) async fn requested(called: Called<'_>, id: TransactionId, handling: Handling) -> Result<Json, Problem> {
+    if marking(&called.thunk, &called.arguments).is_some() {
+        let reason = "no client may restore over HTTP, or change the marks of a restore; use `plimsoll restore`";
+        return Err(Problem::refused(StatusCode::FORBIDDEN, reason));
+    }
+    called.check(handling).await?;
+    Ok(submit(called, id).await?)
+}
+
+async fn submit(
+    Called {
+        database,
+        thunk,
+        arguments,
+        ..
+    }: Called<'_>,
+    id: TransactionId,
+) -> Result<Json, CallError> {
     let registry = database.registry();
-    let (thunk, arguments) = encode(database, thunk, arguments)?;
     let settled = database.submit_encoded(id, thunk.clone(), arguments).await?;
     match settled.outcome {
         Outcome::Committed(output) => {
@@ -137,7 +90,8 @@ pub(crate) async fn answer(
 ) -> Result<axum::Json<Json>, Problem> {
     check_unconditional(&uri, &headers)?;
     let id = identity(&headers, &database)?;
-    Ok(axum::Json(call(&database, id, &thunk, &body).await?))
+    let called = Called::thunk(&database, &thunk, &body)?;
+    Ok(axum::Json(requested(called, id, Handling::of(&headers)).await?))
 }
 
 pub(crate) fn output_of(registry: &Registry, thunk: &ThunkId, output: &Value) -> Result<Json, String> {

@@ -15,7 +15,8 @@ use serde_json::{Value as Json, json};
 
 use crate::Door;
 use crate::access::Allowed;
-use crate::call::{encode, operations_of, output_of, results};
+use crate::arguments::{Called, Handling};
+use crate::call::{operations_of, output_of, results};
 use crate::limits::PAGE_BYTES;
 use crate::parameters::{Form, Parameters, Segment, Text, read_mode};
 use crate::problem::Problem;
@@ -32,12 +33,17 @@ pub(crate) async fn call(
     Allowed(database): Allowed,
     Segment(thunk): Segment,
     Parameters(DryRunParameters { mode }): Parameters<DryRunParameters>,
+    handling: Handling,
     Text(body): Text,
 ) -> Result<Response, Problem> {
     let (registry, mode) = (database.registry(), read_mode(mode.as_deref())?);
-    let (thunk, arguments) = encode(&database, &thunk, &body)?;
-    let run = database.dry_run_encoded(mode, &thunk, &arguments).await?;
-    respond(&door, run, |output| output_of(&registry, &thunk, output))
+    let called = Called::thunk(&database, &thunk, &body)?;
+    called.check(handling).await?;
+    let run = called
+        .database
+        .dry_run_encoded(mode, &called.thunk, &called.arguments)
+        .await?;
+    respond(&door, run, |output| output_of(&registry, &called.thunk, output))
 }
 
 /// `POST /v1/dry-run/txn`.

@@ -12,6 +12,7 @@ use plimsoll::protocol::node::Standing;
 use plimsoll::protocol::{Query, ReadMode};
 use plimsoll::runtime::ReplicaStatus;
 use plimsoll::thunk::Restoring;
+use plimsoll_core::internal::restores::is_of_restore;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
@@ -78,7 +79,15 @@ pub(crate) fn is_ready(status: &ReplicaStatus) -> bool {
 pub(crate) async fn is_half_restored(database: &Plimsoll) -> bool {
     let mark = database.read(ReadMode::Snapshot, Query::keys([Restoring::UNFINISHED.into()]));
     let found = timeout(PATIENCE / 2, mark).await;
-    found.is_ok_and(|rows| rows.is_ok_and(|rows| rows.answer.keys.iter().any(Option::is_some)))
+    found.is_ok_and(|rows| {
+        rows.is_ok_and(|rows| {
+            rows.answer
+                .keys
+                .iter()
+                .flatten()
+                .any(|marker| is_of_restore(&marker.value))
+        })
+    })
 }
 
 /// `GET /status`: what `plimsoll status --json` says.

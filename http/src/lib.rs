@@ -20,6 +20,7 @@
 //! ```
 
 mod access;
+mod arguments;
 mod batch;
 mod bodies;
 mod call;
@@ -33,6 +34,7 @@ mod health;
 mod jobs;
 mod limits;
 mod metrics;
+mod noting;
 mod openapi;
 mod origin;
 #[cfg(test)]
@@ -65,7 +67,8 @@ use tokio::net::TcpListener;
 use tokio_rustls::rustls::ServerConfig;
 
 pub use access::{Access, InvalidTokens, Tokens};
-pub use call::{CallError, call};
+pub use arguments::CallError;
+pub use call::call;
 use connections::Connections;
 use flight::Flight;
 use limits::{BODY_BYTES_MAX, Timeouts, connections_max};

@@ -32,6 +32,7 @@ pub(crate) async fn openapi(Allowed(database): Allowed) -> axum::Json<Json> {
 fn description(registry: &Registry) -> Json {
     let mut description: Json = serde_json::from_str(FIXED).expect("the tests read it");
     description["info"]["version"] = json!(env!("CARGO_PKG_VERSION"));
+    let prefer = json!({ "$ref": "#/components/parameters/prefer" });
     for thunk in registry.ids().filter(|thunk| !INNER.contains(&&*thunk.name)) {
         let name = format!("{}@{}", thunk.name, thunk.version);
         let [arguments, output] = types_of(registry, thunk, &mut description);
@@ -46,7 +47,7 @@ fn description(registry: &Registry) -> Json {
             "post": {
                 "operationId": format!("dry-run.{name}"),
                 "summary": format!("Show what {name} would do"),
-                "parameters": [{ "$ref": "#/components/parameters/mode" }],
+                "parameters": [{ "$ref": "#/components/parameters/mode" }, prefer],
                 "requestBody": body,
                 "responses": {
                     "200": { "$ref": "#/components/responses/dryRun" },
@@ -58,7 +59,7 @@ fn description(registry: &Registry) -> Json {
             "post": {
                 "operationId": name,
                 "summary": format!("Run {name}"),
-                "parameters": [{ "$ref": "#/components/parameters/id" }],
+                "parameters": [{ "$ref": "#/components/parameters/id" }, prefer],
                 "requestBody": body,
                 "responses": {
                     "200": {
@@ -78,8 +79,8 @@ fn description(registry: &Registry) -> Json {
             json!({ "schema": { "type": "object", "properties": properties, "required": ["at", "output"] } });
         let mode = json!({ "$ref": "#/components/parameters/mode" });
         for (path, parameters, media, summary) in [
-            ("query", json!([args, mode]), "application/json", "The result"),
-            ("live", json!([args]), "text/event-stream", "Each new result"),
+            ("query", json!([args, mode, prefer]), "application/json", "The result"),
+            ("live", json!([args, prefer]), "text/event-stream", "Each new result"),
         ] {
             description["paths"][format!("/v1/{path}/{name}")] = json!({
                 "get": {

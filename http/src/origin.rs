@@ -11,6 +11,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use tower_http::cors::{AllowOrigin, CorsLayer};
 
+use crate::arguments::PREFER;
 use crate::parameters::{AT, IDEMPOTENCY_KEY, LAST_EVENT_ID, TIMESTAMP};
 use crate::problem::Problem;
 
@@ -80,6 +81,7 @@ impl Origins {
                 IF_NONE_MATCH,
                 name(IDEMPOTENCY_KEY),
                 name(LAST_EVENT_ID),
+                PREFER.clone(),
             ])
             .expose_headers([ETAG, RETRY_AFTER, name(AT), name(TIMESTAMP)])
             .vary([ORIGIN])

@@ -119,7 +119,7 @@ fn member(report: &NodeReport, answered: &[ReplicaStatus], distant: &[Distant]) 
         "syncs": counts(&status.syncs),
     });
     if let Some(build) = &report.build {
-        json["build"] = json!({ "id": build.own, "active": build.active, "warning": build.warning });
+        json["build"] = json!({ "id": build.own, "active": build.active, "warning": build.warning, "evaluators": build.evaluators });
     }
     if let Some(healing) = &report.healing {
         json["healing"] = json!(healing.remarks());

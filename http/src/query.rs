@@ -14,13 +14,14 @@ use plimsoll::protocol::ReadMode;
 use plimsoll::runtime::{Answered, Live, QueryError};
 use plimsoll::thunk::FormatError;
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::reads::{is_query, query_id};
+use plimsoll_core::internal::reads::query_id;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
 use crate::access::Allowed;
-use crate::call::{CallError, arguments_of, output_of};
+use crate::arguments::{CallError, Called, Handling};
+use crate::call::output_of;
 use crate::parameters::{Parameters, Segment, read_mode};
 use crate::problem::Problem;
 use crate::watch::{PLACE_EVERY, end};
@@ -39,14 +40,6 @@ pub(crate) struct LiveParameters {
     args: Option<String>,
 }
 
-fn encode(database: &Plimsoll, name: &str, arguments: &str) -> Result<Value, CallError> {
-    let (registry, id) = (database.registry(), query_id(name));
-    match is_query(&registry, &id) {
-        true => arguments_of(&registry, &id, arguments),
-        false => Err(QueryError::NotRegistered(name.to_owned()).into()),
-    }
-}
-
 fn show(database: &Plimsoll, name: &str, answered: &Answered<Value>) -> Result<Json, FormatError> {
     let (thunk, mut json) = (query_id(name), json!({ "at": answered.at.to_string() }));
     json["output"] = output_of(&database.registry(), &thunk, &answered.output)
@@ -61,9 +54,12 @@ fn show(database: &Plimsoll, name: &str, answered: &Answered<Value>) -> Result<J
 ///
 /// There is no output, or JSON has no form for it.
 pub async fn query(database: &Plimsoll, mode: ReadMode, name: &str, arguments: &str) -> Result<Json, CallError> {
-    let answered = database
-        .query_encoded(mode, name, encode(database, name, arguments)?)
-        .await?;
+    run(Called::query(database, name, arguments)?, mode).await
+}
+
+async fn run(called: Called<'_>, mode: ReadMode) -> Result<Json, CallError> {
+    let (database, name) = (&called.database, &called.thunk.name);
+    let answered = database.query_encoded(mode, name, called.arguments).await?;
     Ok(show(database, name, &answered)?)
 }
 
@@ -73,15 +69,12 @@ pub(crate) async fn answer(
     Allowed(database): Allowed,
     Segment(name): Segment,
     Parameters(QueryParameters { args, mode }): Parameters<QueryParameters>,
+    handling: Handling,
 ) -> Result<Response, Problem> {
-    let body = query(
-        &database,
-        read_mode(mode.as_deref())?,
-        &name,
-        args.as_deref().unwrap_or("{}"),
-    )
-    .await?
-    .to_string();
+    let mode = read_mode(mode.as_deref())?;
+    let called = Called::query(&database, &name, args.as_deref().unwrap_or("{}"))?;
+    called.check(handling).await?;
+    let body = run(called, mode).await?.to_string();
     door.flight.check(body.len())?;
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
 }
@@ -92,10 +85,11 @@ pub(crate) async fn live(
     Allowed(database): Allowed,
     Segment(name): Segment,
     Parameters(LiveParameters { args }): Parameters<LiveParameters>,
+    handling: Handling,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
-    let live = database
-        .live_encoded(&name, encode(&database, &name, args.as_deref().unwrap_or("{}"))?)
-        .await?;
+    let called = Called::query(&database, &name, args.as_deref().unwrap_or("{}"))?;
+    called.check(handling).await?;
+    let live = called.database.live_encoded(&name, called.arguments).await?;
     let events = Events {
         live,
         name,

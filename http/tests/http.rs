@@ -2,8 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
+mod arguments;
 mod batch;
 mod grouped;
+#[allow(dead_code, reason = "each test binary uses a part of it")]
+#[path = "../../tests/loopback/mod.rs"]
+mod loopback;
 mod overview;
 mod reads;
 mod semantics;

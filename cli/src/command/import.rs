@@ -11,6 +11,7 @@ use plimsoll::key::{Key, Value};
 use plimsoll::runtime::SubmitError;
 use plimsoll::text::{Lines, content};
 use plimsoll::thunk::{Put, Restoring};
+use plimsoll_core::internal::restores::IMPORTING;
 use plimsoll_core::internal::{Administer, is_protected, lacks_administer};
 use serde_json::json;
 use tokio::sync::mpsc::{Receiver, channel};
@@ -106,7 +107,7 @@ impl Ask for ImportArguments {
 /// Writes the catalog and the schedule, which must not see a part of the rows. No job runs before all
 /// are there, because one may cancel another.
 async fn load(database: &Plimsoll, batches: Vec<Batch>, written: &mut usize) -> Result<(), String> {
-    let (marker, own) = (Key::from(Restoring::UNFINISHED), Value::from("import"));
+    let (marker, own) = (Key::from(Restoring::UNFINISHED), Value::from(IMPORTING));
     if database
         .get(marker.clone())
         .await

@@ -22,6 +22,7 @@ pub(super) mod label;
 pub(super) mod named;
 mod order;
 mod parsed;
+pub(crate) mod probe;
 mod read;
 pub(super) mod row;
 pub(super) mod sample;

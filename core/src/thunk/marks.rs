@@ -124,7 +124,7 @@ pub(crate) fn original_of(copy: &Key) -> Option<Key> {
     }
 }
 
-pub(super) fn unprotected(range: &KeyRange) -> Vec<KeyRange> {
+pub(crate) fn unprotected(range: &KeyRange) -> Vec<KeyRange> {
     let end = range.end().expect("the keys of users end");
     let (mut start, mut parts) = (range.start().clone(), Vec::new());
     for protected in protected() {

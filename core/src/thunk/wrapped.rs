@@ -172,7 +172,7 @@ impl Wrapped {
     }
 
     /// The thunk in a wrapper of the short encoding, without a copy of its arguments.
-    pub(super) fn plain_thunk(thunk: &ThunkId, arguments: &Value) -> Option<ThunkId> {
+    pub(crate) fn plain_thunk(thunk: &ThunkId, arguments: &Value) -> Option<ThunkId> {
         Self::is(thunk).then(|| Plain::parse(arguments))??.thunk()
     }
 

@@ -16,7 +16,7 @@
  *   round_trip_ms: Record<number, number>, clock_ahead_ms: number | null,
  *   watermark_behind_ms: number, evaluated_behind_ms: number,
  *   version?: { release: string, commit: string, level: number },
- *   build?: { id: string, active: string | null, warning: string | null },
+ *   build?: { id: string, active: string | null, warning: string | null, evaluators: number },
  *   healing?: string[],
  *   disk?: { free_bytes: number | null, low: boolean },
  *   memory_bytes: number | null, memory_budget_bytes?: number,
@@ -195,8 +195,9 @@ function* problems(cluster) {
   for (const node of live) {
     for (const remark of node.healing ?? []) yield ["warn", `n${node.node}: ${remark}.`];
   }
+  const isEvaluated = live.some((node) => node.build?.active && node.build.evaluators);
   for (const warning of new Set(live.flatMap((node) => node.build?.warning ?? []))) {
-    yield ["warn", `Builds: ${warning}.`];
+    yield [isEvaluated ? "warn" : "bad", `Builds: ${warning}.`];
   }
   for (const thunk of new Set(live.flatMap((node) => node.edited ?? []))) {
     yield ["warn", `The code of ${thunk} differs between nodes. Deploy one build to all of them.`];

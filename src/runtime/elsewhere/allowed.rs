@@ -7,14 +7,16 @@
 
 use super::wire::Request;
 use crate::codec::decode_value;
-use crate::driver::Tried;
+use crate::driver::{Answer, Call, Tried};
 use crate::key::{Key, KeyRange, Value};
 use crate::net::Caller;
-use crate::protocol::{Query, Refusal};
+use crate::protocol::{Query, ReadMode, Refusal, Reply};
 use crate::role::{Role, Scope};
-use crate::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Wrapped};
+use crate::runtime::mail::calls::Calls;
+use crate::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Wrapped};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_core::internal::reads::lists_indexes_in;
+use plimsoll_core::internal::restores::{any_data, is_of_restore};
 
 /// The log target of administrative requests, both answered and refused.
 pub(crate) const ADMINISTRATION: &str = "plimsoll::administration";
@@ -27,12 +29,12 @@ fn needed(request: &Request) -> Role {
     match request {
         Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
         Request::Read { .. } | Request::DryRun { .. } | Request::Changes(_) | Request::Status(_) => Role::Reader,
-        Request::Trace(_) | Request::Code | Request::Health => Role::Reader,
+        Request::Trace(_) | Request::Code | Request::Health | Request::Uptime => Role::Reader,
         Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups => Role::Reader,
         Request::Results(..) => Role::Node,
         Request::Builds | Request::Healing | Request::Testimony | Request::Written(_) => Role::Reader,
-        Request::Typed(call) if call.dry_run.is_some() => Role::Reader,
-        Request::Submit { .. } | Request::Typed(_) => Role::Writer,
+        Request::Typed(call) | Request::Ignoring(call, _) if call.dry_run.is_some() => Role::Reader,
+        Request::Submit { .. } | Request::Typed(_) | Request::Ignoring(..) => Role::Writer,
         Request::Change(_) | Request::Resume(_) | Request::Scrub => Role::Admin,
     }
 }
@@ -66,7 +68,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
             Request::Trace(_) | Request::Code | Request::Health | Request::Process | Request::Results(..) => Ok(()),
             Request::Layout | Request::Groups | Request::Resume(_) | Request::Typed(_) | Request::Builds => Ok(()),
-            Request::Healing | Request::Scrub | Request::Testimony => Ok(()),
+            Request::Healing | Request::Scrub | Request::Testimony | Request::Ignoring(..) | Request::Uptime => Ok(()),
             // The answer has only keys that the caller may read.
             Request::Written(_) => Ok(()),
         };
@@ -84,6 +86,33 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
         held: caller.role(),
         needed,
     })
+}
+
+/// Checks whether a writer may mark the database as being restored, which takes every node out of
+/// service. It may restore only into an empty database, or go on where a restore has begun.
+pub(crate) async fn check_restore(caller: &Caller, replica: &Calls) -> Result<(), Refusal> {
+    check_range(caller, &KeyRange::from(Key::default()))?;
+    let again = || Refusal::Behind { node: replica.node };
+    let read = async |query| {
+        let sent = replica.send(Call::Read {
+            mode: ReadMode::Strict,
+            query,
+        });
+        match sent.map_err(|why| why.refusal().unwrap_or_else(again))?.await {
+            Ok(Answer::Rows(Ok(page), _)) => Ok(page.found),
+            Ok(Answer::Reply(Reply::Refused(refusal))) => Err(refusal),
+            _ => Err(again()),
+        }
+    };
+    let marker = read(Query::keys([Restoring::UNFINISHED.into()])).await?;
+    if marker.keys.iter().flatten().any(|marker| is_of_restore(&marker.value))
+        || read(any_data()).await?.ranges.iter().all(Vec::is_empty)
+    {
+        return Ok(());
+    }
+    let (name, held, needed) = (caller.name(), caller.role(), Role::Admin);
+    tracing::warn!(target: ADMINISTRATION, role = %held, name, %needed, "refused to mark a database with data as being restored");
+    Err(Refusal::NotAllowed { name, held, needed })
 }
 
 /// Checks whether a caller may read this.

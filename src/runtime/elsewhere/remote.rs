@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::common::Common;
 use super::directory::Directory;
-use super::typing::Typing;
+use super::typing::{Sent, Typing};
 use super::wire::{Request, Response, decode, encode};
 use crate::driver::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
 use crate::id::NodeId;
@@ -25,7 +25,6 @@ use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError
 use crate::protocol::{Refusal, Reply};
 
 use crate::runtime::mail::calls::Caller;
-use crate::runtime::mail::calls::Origin;
 use crate::thunk::Registry;
 use plimsoll_core::internal::reads::Testimony;
 
@@ -389,9 +388,11 @@ impl Remote {
             let (mut request, ticket) = Request::of(call)?;
             let mut call = UnderWay::begin(self, &request, (caller, ticket));
             if let Some(registry) = &registry {
-                request = self.typing.typed(request, registry, None);
+                request = self
+                    .typing
+                    .typed(request, registry, None, call.caller.ignored.as_deref());
             }
-            call.is_typed = matches!(request, Request::Typed(_));
+            call.sent = Sent::of(&request);
             Some((request, call))
         });
         if let Some(connection) = connection {
@@ -424,19 +425,25 @@ impl Remote {
         self: &Arc<Self>,
         request: Request,
         registry: &Registry,
-        origin: &Origin,
+        caller: &Caller,
     ) -> Option<Answer> {
-        let (_counted, request) = (Counted::begin(self), self.typing.typed(request, registry, Some(origin)));
+        if self.checked().is_none() {
+            self.typing.reset();
+        }
+        let request = self
+            .typing
+            .typed(request, registry, Some(&caller.origin), caller.ignored.as_deref());
+        let _counted = Counted::begin(self);
         tokio::select! {
-            response = self.request(&request) => self.answer_of_typed(response, request.is_read(), true),
+            response = self.request(&request) => self.answer_of_typed(response, request.is_read(), Sent::of(&request)),
             () = self.falls_silent() => None,
         }
     }
 
-    fn answer_of_typed(&self, response: Result<Response, NoResponse>, is_read: bool, is_typed: bool) -> Option<Answer> {
+    fn answer_of_typed(&self, response: Result<Response, NoResponse>, is_read: bool, sent: Sent) -> Option<Answer> {
         match response {
             // With this refusal a handle asks again at once, and holds nothing against the node.
-            Ok(response) if is_typed && self.typing.learns_from(&response) => {
+            Ok(response) if self.typing.learns_from(sent, &response) => {
                 Some(Answer::Reply(Reply::Refused(Refusal::ClockExhausted)))
             }
             response => self.answer_of(response, is_read),
@@ -466,7 +473,7 @@ impl Remote {
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
             | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_) | Response::Layout(_))
             | Ok(Response::OtherSignature | Response::Builds(_) | Response::Healing(_))
-            | Ok(Response::Testimony(_) | Response::Written(_))
+            | Ok(Response::Testimony(_) | Response::Written(_) | Response::Uptime(_))
             | Err(NoResponse::Unknown) => None,
         }
     }
@@ -587,7 +594,7 @@ struct UnderWay {
     ticket: Option<Ticket>,
     caller: Caller,
     is_snapshot_read: bool,
-    is_typed: bool,
+    sent: Sent,
 }
 
 /// Counts a call as under way while this value exists.
@@ -597,7 +604,7 @@ impl UnderWay {
     fn begin(remote: &Arc<Remote>, request: &Request, (caller, ticket): (Caller, Option<Ticket>)) -> Self {
         Self {
             counted: Counted::begin(remote),
-            is_typed: false,
+            sent: Sent::Plain,
             ticket,
             caller,
             is_snapshot_read: matches!(request, Request::Read { .. } | Request::DryRun { .. }),
@@ -609,7 +616,7 @@ impl UnderWay {
         let answer = self
             .counted
             .0
-            .answer_of_typed(response, self.is_snapshot_read, self.is_typed);
+            .answer_of_typed(response, self.is_snapshot_read, self.sent);
         // Before the caller wakes up: it may have another transaction at once.
         drop((self.counted, self.ticket));
         if let Some(answer) = answer {

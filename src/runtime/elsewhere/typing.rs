@@ -3,8 +3,9 @@
 //! Names cost time and bytes, so arguments go by position with the signature of their type, until
 //! the node says that it has another one.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
+use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::builds::Called;
 
 use super::wire::{Request, Response, Typed};
@@ -18,15 +19,44 @@ const PLAIN: u8 = 2;
 
 /// What one connection has shown of its node.
 #[derive(Default)]
-pub(super) struct Typing(AtomicU8);
+pub(super) struct Typing {
+    form: AtomicU8,
+    /// Whether its release cannot be told of ignored fields, as before 0.4.0.
+    lacks_ignoring: AtomicBool,
+}
+
+/// Which kind of request has carried a call.
+#[derive(Clone, Copy)]
+pub(super) enum Sent {
+    Plain,
+    Typed,
+    Ignoring,
+}
+
+impl Sent {
+    pub(super) fn of(request: &Request) -> Self {
+        match request {
+            Request::Typed(_) => Self::Typed,
+            Request::Ignoring(..) => Self::Ignoring,
+            _ => Self::Plain,
+        }
+    }
+}
 
 impl Typing {
     pub(super) fn reset(&self) {
-        self.0.store(SIGNED, Ordering::Relaxed);
+        self.form.store(SIGNED, Ordering::Relaxed);
+        self.lacks_ignoring.store(false, Ordering::Relaxed);
     }
 
     /// The request in the form that the node needs. A member `relays` every call in this way.
-    pub(super) fn typed(&self, request: Request, registry: &Registry, relays: Option<&Origin>) -> Request {
+    pub(super) fn typed(
+        &self,
+        request: Request,
+        registry: &Registry,
+        relays: Option<&Origin>,
+        ignored: Option<&Ignored>,
+    ) -> Request {
         let (dry_run, id, thunk, arguments) = match &request {
             Request::Submit { id, thunk, arguments } => (None, *id, thunk, arguments),
             Request::DryRun {
@@ -37,7 +67,7 @@ impl Typing {
             } => (Some(*mode), *id, thunk, arguments),
             _ => return request,
         };
-        let (called, form) = (Called(registry, thunk, arguments), self.0.load(Ordering::Relaxed));
+        let (called, form) = (Called(registry, thunk, arguments), self.form.load(Ordering::Relaxed));
         let signature = called.signature().filter(|_| form != PLAIN);
         if signature.is_none() && relays.is_none() {
             return request;
@@ -48,7 +78,7 @@ impl Typing {
             Some(Origin::Limited(caller)) => caller.client(),
             _ => None,
         };
-        Request::Typed(Box::new(Typed {
+        let call = Box::new(Typed {
             dry_run,
             id,
             thunk: thunk.clone(),
@@ -61,16 +91,48 @@ impl Typing {
                     client.scope.thunks.clone(),
                 )
             }),
-        }))
+        });
+        match ignored.filter(|_| !self.lacks_ignoring.load(Ordering::Relaxed)) {
+            Some(ignored) => Request::Ignoring(call, Box::new(ignored.clone())),
+            None => Request::Typed(call),
+        }
     }
 
-    /// Takes the response to a typed request. Returns whether that must be sent in another form.
-    pub(super) fn learns_from(&self, response: &Response) -> bool {
-        match response {
-            Response::OtherSignature => self.0.store(NAMED, Ordering::Relaxed),
-            Response::Malformed(_) => self.0.store(PLAIN, Ordering::Relaxed),
+    /// Takes the response to a request. Returns whether that must be sent in another form.
+    pub(super) fn learns_from(&self, sent: Sent, response: &Response) -> bool {
+        match (sent, response) {
+            (Sent::Typed | Sent::Ignoring, Response::OtherSignature) => self.form.store(NAMED, Ordering::Relaxed),
+            (Sent::Ignoring, Response::Malformed(_)) => self.lacks_ignoring.store(true, Ordering::Relaxed),
+            (Sent::Typed, Response::Malformed(_)) => self.form.store(PLAIN, Ordering::Relaxed),
             _ => return false,
         }
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::TransactionId;
+    use crate::thunk::Put;
+    use crate::transaction::ThunkId;
+
+    #[test]
+    fn a_node_that_cannot_be_told_of_ignored_fields_still_gets_typed_calls() {
+        let (typing, registry, thunk) = (Typing::default(), Registry::with_builtins(), ThunkId::of::<Put>());
+        let ignored = Ignored::new(thunk.clone(), false);
+        let request = Request::Submit {
+            id: TransactionId::from_u128(1),
+            thunk,
+            arguments: "".into(),
+        };
+        let sent = || Sent::of(&typing.typed(request.clone(), &registry, Some(&Origin::Unlimited), Some(&ignored)));
+        assert!(typing.learns_from(sent(), &Response::Malformed(String::new())));
+        assert!(matches!(
+            (sent(), typing.form.load(Ordering::Relaxed)),
+            (Sent::Typed, SIGNED)
+        ));
+        typing.reset();
+        assert!(matches!(sent(), Sent::Ignoring));
     }
 }

@@ -3,6 +3,8 @@
 //! A transaction travels as its id, its thunk and its arguments. The node computes the footprint
 //! itself, and trusts no footprint from outside.
 
+use std::time::Duration;
+
 use crate::encoding::{Decode, Encode};
 use crate::groups::Layout;
 
@@ -19,6 +21,7 @@ use crate::runtime::process::ProcessStatus;
 use crate::thunk::{Registry, Resolve};
 use crate::time::Hlc;
 use crate::transaction::{ThunkId, Transaction};
+use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::builds::{Build, Rollout};
 use plimsoll_core::internal::healing::HealingStatus;
 use plimsoll_core::internal::reads::{Poll, Testimony, remove_detail};
@@ -80,6 +83,10 @@ pub(crate) enum Request {
     Testimony,
     /// Asks which keys of the client's live queries are written.
     Written(Poll),
+    /// A call whose arguments have lost fields that its receiver lacks.
+    Ignoring(Box<Typed>, Box<Ignored>),
+    /// Asks for how long the node has run.
+    Uptime,
 }
 
 /// Those keys, and the active build.
@@ -117,6 +124,7 @@ impl Request {
                 | Self::Builds
                 | Self::Healing
                 | Self::Testimony
+                | Self::Uptime
         )
     }
 
@@ -158,7 +166,7 @@ impl Request {
     /// Whether the request changes nothing, and every node would answer it with as much data.
     pub(crate) fn is_read(&self) -> bool {
         matches!(self, Self::Read { .. } | Self::DryRun { .. } | Self::Changes(_))
-            || matches!(self, Self::Typed(call) if call.dry_run.is_some())
+            || matches!(self, Self::Typed(call) | Self::Ignoring(call, _) if call.dry_run.is_some())
     }
 }
 
@@ -200,6 +208,7 @@ pub(crate) enum Response {
     Testimony(Option<Testimony>),
     /// `None` if the node cannot say.
     Written(Option<Written>),
+    Uptime(Duration),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.

@@ -28,6 +28,7 @@ use crate::runtime::time::wall;
 use crate::thunk::{Registry, Resolution, Resolve, Thunk};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::groups::destination;
 
 /// A handle on a database. A clone is another handle on the same database. When the last handle is
@@ -41,6 +42,8 @@ pub struct Plimsoll {
     pub(super) client: Option<Arc<net::Caller>>,
     /// See [`Plimsoll::impatient`].
     pub(super) is_impatient: bool,
+    /// The fields that the arguments of its one call have lost, if they came in JSON.
+    pub(super) ignored: Option<Arc<Ignored>>,
 }
 
 /// A transaction that took effect.
@@ -85,6 +88,7 @@ impl Plimsoll {
             shared,
             client: None,
             is_impatient: false,
+            ignored: None,
         }
     }
 

@@ -71,9 +71,11 @@ impl Plimsoll {
     }
 
     pub(super) fn scoped<'a>(&self, replica: &'a Calls) -> Cow<'a, Calls> {
-        self.client.clone().map_or(Cow::Borrowed(replica), |client| {
-            Cow::Owned(replica.of_origin(Origin::Limited(client)))
-        })
+        if self.client.is_none() && self.ignored.is_none() {
+            return Cow::Borrowed(replica);
+        }
+        let origin = self.client.clone().map_or(Origin::Unlimited, Origin::Limited);
+        Cow::Owned(replica.of_origin(origin).ignoring(self.ignored.clone()))
     }
 
     fn check(&self, check: impl FnOnce(&Caller) -> Result<(), Refusal>) -> Result<(), Refusal> {

@@ -75,7 +75,7 @@ impl Plimsoll {
         Box::pin(async move {
             check_runtime().map_err(ReadError::from)?;
             let client = self.client.as_ref().and_then(|caller| caller.client().cloned());
-            let subscriber = Subscriber::join(self, (query_id(name), arguments, client))?;
+            let subscriber = Subscriber::join(self, (query_id(name), arguments, client, self.ignored.clone()))?;
             subscriber.run_in(ReadMode::Strict).await?;
             Ok(Live { subscriber, decode: Ok })
         })

@@ -150,7 +150,7 @@ impl Plimsoll {
     }
 
     /// What `take` finds in the responses of the nodes that answer in time.
-    async fn poll<T, All: FromIterator<(NodeId, T)>>(
+    pub(super) async fn poll<T, All: FromIterator<(NodeId, T)>>(
         &self,
         nodes: impl IntoIterator<Item = NodeId>,
         request: fn() -> Request,
@@ -279,6 +279,7 @@ impl Plimsoll {
                 Arc::clone(process).on_backup(upto, self.shared.now_ms()).await;
                 return Ok(Response::Process(process.status()));
             }
+            Request::Uptime => return Ok(Response::Uptime(Duration::from_micros(self.shared.now().0))),
             Request::Process => return Ok(Response::Process(process.status())),
             other => unreachable!("{other:?} is not part of a report"),
         };

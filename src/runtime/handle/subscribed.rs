@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::{BoxFuture, WeakShared};
+use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::reads::Subscriptions;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -15,7 +16,7 @@ use crate::time::Hlc;
 use crate::transaction::{Abort, ThunkId};
 
 /// Subscribers share a query if all of this is equal.
-pub(super) type Topic = (ThunkId, Value, Option<Client>);
+pub(super) type Topic = (ThunkId, Value, Option<Client>, Option<Arc<Ignored>>);
 
 /// A run of a query, which goes on while any of its subscribers waits for it.
 pub(super) type Run = BoxFuture<'static, Result<(), QueryError>>;

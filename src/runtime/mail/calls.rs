@@ -18,6 +18,7 @@ use crate::protocol::{Query, ReadMode, Refusal, Reply};
 use crate::time::Hlc;
 use crate::time::Now;
 use crate::transaction::Transaction;
+use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::healing::{self, HealingStatus};
 use plimsoll_core::internal::reads::Sieve;
 
@@ -52,6 +53,7 @@ enum Waiter {
 pub(crate) struct Caller {
     waiter: Waiter,
     pub(crate) origin: Origin,
+    pub(crate) ignored: Option<Arc<Ignored>>,
     sieve: Option<Sieve>,
     /// The share of the client elsewhere for which the call is made.
     share: Option<Arc<ClientShare>>,
@@ -126,6 +128,7 @@ pub(crate) struct Calls {
     /// The share of the client for which calls are made, see [`Calls::of_client`].
     share: Option<Arc<ClientShare>>,
     reader: ReaderHere,
+    ignored: Option<Arc<Ignored>>,
     origin: Origin,
     sieve: Option<Sieve>,
 }
@@ -145,6 +148,7 @@ impl Calls {
             share: None,
             reader: Arc::default(),
             origin: Origin::default(),
+            ignored: None,
             sieve: None,
         };
         (way, calls)
@@ -159,6 +163,11 @@ impl Calls {
 
     pub(crate) fn of_origin(&self, origin: Origin) -> Self {
         Self { origin, ..self.clone() }
+    }
+
+    /// The same channel for a call whose arguments have lost these fields.
+    pub(crate) fn ignoring(self, ignored: Option<Arc<Ignored>>) -> Self {
+        Self { ignored, ..self }
     }
 
     /// The same channel for the feed of live queries.
@@ -267,6 +276,7 @@ impl Calls {
         Caller {
             waiter,
             origin: self.origin.clone(),
+            ignored: self.ignored.clone(),
             sieve: self.sieve.clone(),
             share,
             gate,

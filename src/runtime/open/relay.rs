@@ -31,7 +31,7 @@ pub(super) fn of(served: &Served) -> Relay {
         };
         let (registry, calls) = (code.current(), calls.clone());
         tokio::spawn(async move {
-            let answer = match remote.relay(request, &registry, &caller.origin).await {
+            let answer = match remote.relay(request, &registry, &caller).await {
                 Some(Answer::Reply(Reply::Refused(Refusal::Resigned { .. } | Refusal::NoConnection { .. }))) => again(),
                 Some(answer) => answer,
                 None => Answer::Reply(Reply::Unknown(Doubt::Behind { node })),

@@ -25,7 +25,7 @@ use crate::protocol::{Refusal, Reply};
 use crate::replica::Genesis;
 use crate::role::{self, Scope};
 use crate::runtime::elsewhere::allowed::{
-    ADMINISTRATION, check, check_confined, check_found, check_transaction, confined, may_read,
+    ADMINISTRATION, check, check_confined, check_found, check_restore, check_transaction, confined, may_read,
 };
 use crate::runtime::elsewhere::wire::Typed;
 use crate::runtime::elsewhere::wire::{Answered, Request, Response, admit, decode, encode, unknown_query};
@@ -35,8 +35,10 @@ use crate::runtime::mail::inbox::Event;
 use crate::thunk::Registry;
 use crate::time::Now;
 use crate::transaction::{ThunkId, Transaction};
+use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::builds::{Active, Called};
 use plimsoll_core::internal::reads::{Interest, Poll, is_query, query_call, query_id};
+use plimsoll_core::internal::restores::{Marking, marking, may_restore};
 
 /// How long a client waits here for changes of a range, or for other silent nodes, before the
 /// answer is that there are none. The client itself waits longer before it gives up on the node.
@@ -185,21 +187,58 @@ impl Session {
 
     /// Answers a request or passes it on. Returns the rest of the work if that has to wait.
     fn take(self: &Arc<Self>, arrival: &Arrival, bytes: Bytes, duty: Duty) -> Option<Later> {
-        let request = match (decode(&bytes), &self.caller) {
-            (Ok(Request::Typed(mut call)), Caller::Node(peer))
-                if self.served.code.rollout().members.contains_key(peer) =>
-            {
-                let Some(session) = self.relayed(call.client.take()) else {
-                    return self.dispatch(arrival, Err(Response::Stopped.into()), duty);
-                };
-                return session.dispatch(arrival, session.translated(arrival, Request::Typed(call)), duty);
-            }
-            (Ok(request), _) => self
-                .rejection(&request)
-                .map_or_else(|| self.translated(arrival, request), |response| Err(response.into())),
-            (Err(error), _) => Err(Response::Malformed(error).into()),
+        let (mut request, ignored) = match decode(&bytes) {
+            Ok(Request::Ignoring(call, ignored)) => (Request::Typed(call), Some(ignored)),
+            Ok(request) => (request, None),
+            Err(error) => return self.dispatch(arrival, Err(Response::Malformed(error).into()), duty),
         };
-        self.dispatch(arrival, request, duty)
+        let relayed = match (&mut request, &self.caller) {
+            (Request::Typed(call), Caller::Node(peer)) if self.served.code.rollout().members.contains_key(peer) => self
+                .relayed(call.client.take())
+                .map(Some)
+                .ok_or_else(|| Response::Stopped.into()),
+            _ => self
+                .rejection(&request)
+                .map_or(Ok(None), |response| Err(response.into())),
+        };
+        let session = match relayed {
+            Ok(ref relayed) => relayed.as_ref().unwrap_or(self),
+            Err(response) => return self.dispatch(arrival, Err(response), duty),
+        };
+        match ignored {
+            None => session.dispatch(arrival, session.translated(arrival, request), duty),
+            Some(ignored) => session.take_ignoring(arrival, (request, ignored.into()), duty),
+        }
+    }
+
+    /// Refuses a call that has lost a field which this build has. Otherwise the call keeps the list,
+    /// since this node may relay it.
+    fn take_ignoring(
+        &self,
+        arrival: &Arrival,
+        (request, ignored): (Request, Arc<Ignored>),
+        duty: Duty,
+    ) -> Option<Later> {
+        // Translation lets no other signature pass.
+        let has_same_type = matches!(&request, Request::Typed(call) if call.signature.is_some());
+        let request = self.translated(arrival, request).and_then(|request| {
+            let node = self.calls.node;
+            match ignored.check(&arrival.registry, has_same_type) {
+                Ok(()) => Ok(request),
+                Err(reason) => Err(self.refused(Refusal::NotAdmitted { node, reason }).into()),
+            }
+        });
+        let session = Arc::new(Self {
+            served: Arc::clone(&self.served),
+            caller: self.caller.clone(),
+            client: Arc::clone(&self.client),
+            calls: self.calls.clone().ignoring(Some(ignored)),
+            speaks: self.speaks,
+            interest: Mutex::default(),
+            respond: Arc::clone(&self.respond),
+            respond_confined: Arc::clone(&self.respond_confined),
+        });
+        session.dispatch(arrival, request, duty)
     }
 
     /// The session for a call that the member of this one relays. Its clients share its allowance.
@@ -321,8 +360,8 @@ impl Session {
     /// Asks for the admission of a transaction, and submits it.
     fn enter(self: &Arc<Self>, arrival: &Arrival, sent: Sent, duty: Duty) -> Option<Later> {
         let (_, thunk, arguments) = &sent;
-        let is_small = arguments.as_bytes().len() <= LOOP_BYTES_MAX;
-        match is_small.then(|| self.calls.enter(&Intent::of(thunk, arguments), arrival.now)) {
+        let is_quick = arguments.as_bytes().len() <= LOOP_BYTES_MAX && !may_restore(thunk, arguments);
+        match is_quick.then(|| self.calls.enter(&Intent::of(thunk, arguments), arrival.now)) {
             Some(Ok(ticket)) => self.submit(&arrival.registry, (sent, ticket), duty),
             Some(Err(NotLetIn::Refused(refusal))) => self.respond(duty, self.refused(refusal)),
             Some(Err(NotLetIn::Until(_))) | None => return Some(Box::pin(Arc::clone(self).enter_later(sent, duty))),
@@ -330,7 +369,21 @@ impl Session {
         None
     }
 
+    /// Checks whether the caller may set the marks of a restore that this transaction would.
+    async fn check_marks(&self, (_, thunk, arguments): Sent) -> Result<(), Refusal> {
+        if !matches!(self.caller, Caller::Writer(_)) || !may_restore(&thunk, &arguments) {
+            return Ok(());
+        }
+        match by_size(arguments.as_bytes().len(), move || marking(&thunk, &arguments)).await {
+            Some(None | Some(Marking::Guarded)) => Ok(()),
+            _ => Box::pin(check_restore(&self.caller, &self.calls)).await,
+        }
+    }
+
     async fn enter_later(self: Arc<Self>, sent: Sent, duty: Duty) {
+        if let Err(refusal) = self.check_marks(sent.clone()).await {
+            return self.respond(duty, self.refused(refusal));
+        }
         let (id, thunk, arguments) = &sent;
         match self
             .client
@@ -453,6 +506,7 @@ impl Session {
         let neighbours = &served.neighbours;
         match request {
             Request::Typed(_)
+            | Request::Ignoring(..)
             | Request::Submit { .. }
             | Request::Read { .. }
             | Request::Status(_)
@@ -523,6 +577,7 @@ impl Session {
                 Response::Healing(calls.scrub()).into()
             }
             Request::Builds => Response::Builds(served.code.rollout().clone()).into(),
+            Request::Uptime => Response::Uptime(Duration::from_micros(served.clocks.now().monotonic.0)).into(),
             Request::Process => Response::Process(served.process.status()).into(),
             Request::BackedUp(upto) => {
                 if let Some(now_ms) = served.replica.clock.unix_millis() {

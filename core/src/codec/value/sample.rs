@@ -67,6 +67,17 @@ pub(crate) fn sample<T: DeserializeOwned>() -> (Vec<T>, Outline) {
     (samples, sampler.outline)
 }
 
+/// How many different values [`plausible`] offers.
+pub(super) const PLAUSIBLE_ATTEMPTS: usize = TEXTS.len();
+
+/// One small value, which a type that checks what it reads may accept.
+pub(super) fn plausible<'de, S: DeserializeSeed<'de>>(seed: S, attempt: usize) -> Result<S::Value, Error> {
+    seed.deserialize(&mut Sampler {
+        failures: attempt + 1,
+        ..Sampler::default()
+    })
+}
+
 #[derive(Default)]
 struct Sampler {
     /// How often each enum was read.

@@ -1,0 +1,18 @@
+//! What Plimsoll's other crates need of a handle. As methods of its own, they would be promised.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::arguments::Ignored;
+use crate::id::NodeId;
+
+/// Only `Plimsoll` implements this.
+pub trait Handle {
+    /// A handle for one call, which a build that has one of these fields refuses.
+    #[must_use]
+    fn ignoring(&self, ignored: Ignored) -> Self;
+
+    /// For how long these nodes have run. Those that do not answer are left out, and so are those
+    /// of releases before 0.4.0.
+    fn uptimes_of(&self, nodes: Vec<NodeId>) -> impl Future<Output = BTreeMap<NodeId, Duration>> + Send;
+}

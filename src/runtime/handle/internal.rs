@@ -1,0 +1,30 @@
+//! The methods of a handle that only Plimsoll's other crates use.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use plimsoll_core::internal::arguments::Ignored;
+use plimsoll_core::internal::handle::Handle;
+
+use super::database::Plimsoll;
+use crate::id::NodeId;
+use crate::runtime::elsewhere::wire::{Request, Response};
+
+#[doc(hidden)]
+impl Handle for Plimsoll {
+    fn ignoring(&self, ignored: Ignored) -> Self {
+        Self {
+            ignored: Some(Arc::new(ignored)),
+            ..self.clone()
+        }
+    }
+
+    async fn uptimes_of(&self, nodes: Vec<NodeId>) -> BTreeMap<NodeId, Duration> {
+        let uptime = |response| match response {
+            Response::Uptime(uptime) => Some(uptime),
+            _ => None,
+        };
+        self.poll(nodes, || Request::Uptime, uptime).await
+    }
+}

@@ -24,6 +24,10 @@ groups:
         expr: min by (group) (plimsoll_group_available) == 0
         for: 1m
         annotations: { summary: "Group {{ $labels.group }} takes no transactions: `plimsoll status` names its members" }
+      - alert: PlimsollNoEvaluator
+        expr: max(plimsoll_build_evaluators and on (node) plimsoll_build_active{active!=""}) == 0
+        for: 1m
+        annotations: { summary: "Calls are refused, because no member of some group runs the active build: `plimsoll status` names it" }
       - alert: PlimsollClockWrong
         expr: abs(plimsoll_clock_ahead_seconds) > 0.25
         for: 1m

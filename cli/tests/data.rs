@@ -597,7 +597,7 @@ async fn a_thunk_is_called_by_its_name_with_arguments_in_json(cluster: Cluster) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_nobody_hears_cannot_join_and_that_is_told_at_once() {
+async fn a_node_that_nobody_hears_cannot_join_and_that_is_told_by_the_deadline() {
     let cluster = one_node().await;
     let (told, why) = failed(&cluster, &["member", "add", "9"]).await;
     assert_eq!(told["outcome"], "refused");

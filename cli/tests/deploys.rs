@@ -1,11 +1,12 @@
-//! Versions and levels in the output, clusters that begin with `--members`, and `rebuild`.
+//! Versions and levels in the output, clusters that begin with `--members`, `rebuild`, and what
+//! `status` says during a deploy.
 
 use plimsoll::Plimsoll;
 use plimsoll::thunk::Put;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Cluster, plimsoll, refused, succeeded};
+use crate::support::{Cluster, PATIENCE, plimsoll, refused, succeeded};
 
 #[test]
 fn the_version_names_release_commit_and_level() {
@@ -81,4 +82,49 @@ async fn an_embedded_database_is_rebuilt_into_a_cluster() {
     cluster.signal(1, Signal::TERM);
     assert!(cluster.ended(1).await.success());
     assert_eq!(cluster.asked(&[3], &["get", "k"]).await.trim(), "v");
+}
+
+/// Restarts a node with the build of this name.
+async fn deploy(cluster: &mut Cluster, node: u32, members: &[u32], build: &str) {
+    cluster.signal(node, Signal::TERM);
+    cluster.ended(node).await;
+    cluster.environment = vec![("PLIMSOLL_BUILD_NAME", build.into())];
+    cluster.start(node, members).await;
+}
+
+/// Waits until `status` exits with this code and says this, and returns all that it says.
+async fn status_says(cluster: &Cluster, code: i32, part: &str) -> String {
+    let began = tokio::time::Instant::now();
+    loop {
+        let output = cluster.ask(&[1, 2, 3], &["status"]).await;
+        let said = String::from_utf8(output.stderr).unwrap();
+        if output.status.code() == Some(code) && said.contains(part) {
+            return said;
+        }
+        assert!(began.elapsed() < 2 * PATIENCE, "{said}");
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_fails_once_one_group_is_two_restarts_ahead_and_while_it_has_no_evaluator() {
+    let (mut cluster, all) = (Cluster::of_groups(2, 3).await, [1, 2, 3, 4, 5, 6]);
+    status_says(&cluster, 0, "on n1 n2 n3 n4 n5 n6 is active").await;
+    deploy(&mut cluster, 6, &all, "new").await;
+    status_says(&cluster, 0, "on n6 follows").await;
+    let plan = cluster.asked(&all, &["deploy", "plan"]).await;
+    assert!(
+        plan.ends_with("restart   zone 3: n3 n6\nrestart   zone 1: n1 n4\nrestart   zone 2: n2 n5\n"),
+        "{plan}"
+    );
+
+    deploy(&mut cluster, 5, &all, "new").await;
+    let said = status_says(&cluster, 1, "error: the deploy is out of order: n5 and n6 of group 2").await;
+    assert!(said.contains("give n2 the new build next"), "{said}");
+    deploy(&mut cluster, 4, &all, "new").await;
+    status_says(&cluster, 1, "error: no running member").await;
+
+    // The advice ends both faults, and the two members that the switch leaves behind are none.
+    deploy(&mut cluster, 2, &all, "new").await;
+    status_says(&cluster, 0, "on n1 n3 follows").await;
 }

@@ -1,10 +1,10 @@
-//! `member add` of a node that does not catch up: what it says meanwhile, and when it ends.
+//! `member add` of a node that starts late or does not catch up: what it says meanwhile, and when it ends.
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::time::Duration;
 
-use crate::support::{Cluster, PATIENCE, refused};
+use crate::support::{Cluster, PATIENCE, refused, succeeded};
 use plimsoll::Plimsoll;
 use plimsoll::net::{Credentials, CredentialsFiles};
 use plimsoll::runtime::NodeBuilder;
@@ -114,4 +114,30 @@ async fn a_change_that_waits_for_a_learner_says_how_far_that_is_and_keeps_to_its
         "{told}"
     );
     member.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_waits_for_a_learner_that_has_yet_to_start() {
+    let mut cluster = Cluster::new(2);
+    Plimsoll::begin([(1, cluster.folder().join("data-1"))]).unwrap();
+    cluster.has_begun = true;
+    cluster.start(1, &[1]).await;
+    let late = async {
+        while !cluster.log(1).contains("NotHeard") {
+            sleep(Duration::from_millis(20)).await;
+        }
+        let learner = node(&cluster, 2).peer(1, cluster.address(1).parse().unwrap());
+        learner
+            .registry(plimsoll_cli::registry())
+            .build_name("late")
+            .open()
+            .await
+            .unwrap()
+    };
+    let (added, learner) = tokio::join!(
+        cluster.ask(&[1], &["member", "add", "2", "--deadline", "55"]),
+        timeout(PATIENCE * 2, late)
+    );
+    succeeded(&added);
+    learner.unwrap().shutdown().await;
 }

@@ -27,6 +27,26 @@ tests:
       - expr: count(ALERTS{alertname="PlimsollDiskDamaged",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ value: 2 }]
+  - name: NoEvaluator fires
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_build_evaluators{node="n1"}', values: 0x30 }
+      - { series: 'plimsoll_build_active{node="n1",build="b",active="a"}', values: 0x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollNoEvaluator",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: NoEvaluator ignores a follower that is cut off, and a restart
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_build_evaluators{node="n1"}', values: 0x30 }
+      - { series: 'plimsoll_build_evaluators{node="n2"}', values: 1 0 1x28 }
+      - { series: 'plimsoll_build_active{node="n1",build="b",active="a"}', values: 0x30 }
+      - { series: 'plimsoll_build_active{node="n2",build="b",active="a"}', values: 0x30 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollNoEvaluator",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
   - name: NodeSilent fires
     interval: 1m
     input_series:

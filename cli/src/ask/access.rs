@@ -38,7 +38,7 @@ pub(crate) struct Access {
 }
 
 /// How long to wait for an answer unless it is said.
-const DEADLINE: Duration = Duration::from_secs(10);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(10);
 
 /// A node and its address.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,12 +4,14 @@ use clap::{Args, ValueEnum};
 use plimsoll::Plimsoll;
 use serde_json::json;
 
-use super::{Answer, Failure};
+use super::members::{latest, listed, numbers};
+use super::{Answer, Failure, rollout};
 use crate::ask::Ask;
 use crate::ask::access::Access;
 
 const ABOUT: &str = "\
-Run it from the new executable. It changes nothing; the deploy itself is a rolling restart.
+Run it from the new executable. It changes nothing; the deploy itself is a rolling restart. With
+groups it also prints the order of the restarts.
 
 Exit status:
   0  the cluster would switch to this program
@@ -53,10 +55,22 @@ impl Ask for DeployArguments {
         let lines = kinds
             .iter()
             .flat_map(|(kind, lines)| lines.iter().map(move |line| format!("{kind:8}  {line}\n")));
-        let text = lines
+        let mut text = lines
             .reduce(|text, line| text + &line)
             .unwrap_or("no thunk or table differs\n".to_owned());
-        let json = json!({ "changes": plan.changes, "stranded": plan.stranded, "one_way": plan.one_way, "refusals": plan.refusals });
+        let mut json = json!({ "changes": plan.changes, "stranded": plan.stranded, "one_way": plan.one_way, "refusals": plan.refusals });
+        let order = rollout::order(database, &latest(database).await?).await;
+        text.extend(
+            order
+                .iter()
+                .map(|(zone, nodes)| format!("restart   zone {zone}: {}\n", listed(nodes))),
+        );
+        if !order.is_empty() {
+            json["restarts"] = order
+                .iter()
+                .map(|(zone, nodes)| json!({ "zone": zone, "nodes": numbers(nodes) }))
+                .collect();
+        }
         Ok(match plan.refusals.is_empty() {
             true => Answer::new(text, json),
             false => Answer::new(text, json).failed("this program cannot be deployed"),

@@ -1,7 +1,8 @@
 //! `status` and `member`: the nodes of a cluster, and which of them are its members.
 
+mod change;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::pending;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -10,15 +11,16 @@ use plimsoll::id::NodeId;
 
 use plimsoll::protocol::{Change, Placement};
 use plimsoll::runtime::BuildStatus;
-use plimsoll::runtime::{ChangeMembersError, CodeStatus, Distant, Health, ReplicaStatus};
+use plimsoll::runtime::{CodeStatus, Distant, Health, ReplicaStatus};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_http::shown::{self, Standing, rest, silent, word};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Answer, Failure, code, say};
+use super::{Answer, Failure, code, rollout, say};
 use crate::ask::Ask;
 use crate::ask::access::{Access, node_number};
+pub(super) use change::Asked;
 
 const STATUS: &str = "\
 Columns:
@@ -37,14 +39,15 @@ removed, damaged files, and the progress of snapshots.
 
 Exit status:
   0  every listed node and every member answers and is healthy
-  1  a node does not answer, or is unhealthy
+  1  a node does not answer or is unhealthy, no member runs the active build, or a deploy has left
+     the order of the zones
   2  invalid arguments; nothing was sent";
 
 const MEMBER: &str = "\
 To join, a node must run as a learner (`plimsoll serve` with an empty data directory and an unused
-id); the command waits until it has caught up. A node may be removed while it is down. Once removed,
-it can be shut down, and its id can never be used again. Changes need administrator credentials,
-such as `admin` from `plimsoll certs all`.
+id); the command waits until it has started and caught up. A node may be removed while it is down.
+Once removed, it can be shut down, and its id can never be used again. Changes need administrator
+credentials, such as `admin` from `plimsoll certs all`.
 
 With groups, a new node holds no data until `plimsoll group move` gives it some, a replacement takes
 over the zone and the groups of the old node, and only a node without groups can be removed.
@@ -151,17 +154,6 @@ fn place(text: &str) -> Result<Timestamp, String> {
     })
 }
 
-/// The node that carries out a change.
-#[derive(Args)]
-pub(super) struct Asked {
-    /// The node that carries out the change. Default: the first member that answers and is not
-    /// being removed.
-    #[arg(long, value_name = "N", value_parser = node_number)]
-    pub(super) at: Option<u32>,
-    #[command(flatten)]
-    pub(super) access: Access,
-}
-
 pub(super) fn numbers(nodes: &[NodeId]) -> Vec<u32> {
     nodes.iter().map(|node| node.number()).collect()
 }
@@ -198,7 +190,14 @@ impl Ask for StatusArguments {
                 .iter()
                 .for_each(|remark| say(format!("{node}: {remark}")));
         }
-        Ok(with_code(report(&asked, &found), &found.answered, &code, &builds))
+        let answer = with_code(report(&asked, &found), &found.answered, &code, &builds);
+        let Some(newest) = newest(&found.answered) else {
+            return Ok(answer);
+        };
+        Ok(rollout::faults(database, newest, &builds)
+            .await
+            .into_iter()
+            .fold(answer, Answer::failed_too))
     }
 }
 
@@ -374,115 +373,6 @@ pub(super) fn columns<const N: usize>(lines: &[[String; N]]) -> String {
         cells.trim_end().to_owned() + "\n"
     };
     lines.iter().map(line).collect()
-}
-
-/// How often standard error says how far a learner is.
-const TELL_EVERY: Duration = Duration::from_secs(2);
-
-/// Says how far a learner is that is to join, again and again. A quick change is made before the
-/// first time.
-async fn tell_progress(database: &Plimsoll, learner: Option<NodeId>) {
-    let Some(learner) = learner else {
-        return pending().await;
-    };
-    loop {
-        sleep(TELL_EVERY).await;
-        let found = Found::ask(database).await;
-        let status = found.answered.iter().find(|status| status.node == learner);
-        say(progress(learner, status));
-        for healing in database.healing_of(status.map(|status| status.node)).await.values() {
-            healing
-                .remarks()
-                .iter()
-                .for_each(|remark| say(format!("{learner}: {remark}")));
-        }
-    }
-}
-
-/// How far a learner is, in words.
-fn progress(learner: NodeId, status: Option<&ReplicaStatus>) -> String {
-    let far = match status {
-        None => "which is not reachable from here".to_owned(),
-        Some(status) if status.evaluated == Hlc::ZERO => "which has no data yet".to_owned(),
-        Some(status) => {
-            let behind_ms = status.now.unix_millis().saturating_sub(status.evaluated.unix_millis());
-            format!("which is {:.1} s behind", behind_ms as f64 / 1e3)
-        }
-    };
-    format!("waiting until {learner} has caught up, {far}")
-}
-
-impl Asked {
-    /// Ends when the deadline has passed that was given, and returns it. Without one the node that
-    /// makes the change says when it gives up.
-    async fn passed(&self) -> Duration {
-        match self.access.deadline {
-            None => pending().await,
-            Some(limit) => {
-                sleep(limit).await;
-                limit
-            }
-        }
-    }
-
-    /// Chooses the node that sees to a change. A member that leaves cannot do it, because it is
-    /// gone at the end. If only that member answers, it is asked nevertheless: it knows why the
-    /// others need it.
-    async fn node(&self, database: &Plimsoll, leaves: Option<u32>) -> Result<u32, Failure> {
-        if let Some(at) = self.at {
-            return Ok(at);
-        }
-        let found = all(database).await;
-        let members = found
-            .answered
-            .iter()
-            .filter(|status| status.members.contains(&status.node));
-        let numbers: Vec<u32> = members.map(|status| status.node.number()).collect();
-        let stays = numbers.iter().find(|number| Some(**number) != leaves);
-        stays.or(numbers.first()).copied().ok_or_else(|| {
-            found.nobody("no member that could carry out the change answers; give a running one with --node")
-        })
-    }
-
-    pub(super) async fn change(
-        &self,
-        database: &Plimsoll,
-        leaves: Option<u32>,
-        change: Change,
-    ) -> Result<Answer, Failure> {
-        let at = self.node(database, leaves).await?;
-        let learner = match &change {
-            Change::Join(joins) | Change::JoinZone { joins, .. } | Change::Replace { joins, .. } => Some(*joins),
-            _ => None,
-        };
-        let changed = tokio::select! {
-            changed = database.change_members(at, change.clone()) => changed,
-            () = tell_progress(database, learner) => unreachable!("it goes on until the change is made"),
-            limit = self.passed() => {
-                let why = format!(
-                    "the {change} did not complete within {} s, but n{at} may still complete it; check `plimsoll \
-                     member list`",
-                    limit.as_secs_f64()
-                );
-                let json = json!({ "outcome": "unknown", "change": change.to_string(), "reason": why });
-                return Ok(Answer::new("", json).failed(why));
-            }
-        };
-        match changed {
-            Ok(epoch) => Ok(Answer::new(
-                format!("{change}: done, the epoch is {epoch}\n"),
-                json!({ "outcome": "changed", "change": change.to_string(), "epoch": epoch.number() }),
-            )),
-            Err(error) => {
-                let outcome = match error {
-                    ChangeMembersError::Unknown(_) => "unknown",
-                    _ => "refused",
-                };
-                let json = json!({ "outcome": outcome, "change": change.to_string(), "reason": error.to_string() });
-                Ok(Answer::new("", json).failed(error.to_string()))
-            }
-        }
-    }
 }
 
 impl Ask for SkipArguments {

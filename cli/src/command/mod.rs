@@ -22,6 +22,7 @@ pub(crate) mod rebalance;
 pub(crate) mod rebuild;
 pub(crate) mod recover;
 pub(crate) mod repair;
+mod rollout;
 pub(crate) mod scrub;
 pub(crate) mod serve;
 pub(crate) mod tables;
@@ -126,6 +127,14 @@ impl Answer {
         Self {
             failure: Some(Failure::Failed(why.into())),
             ..self
+        }
+    }
+
+    /// The same, for one that may have failed for other reasons already.
+    pub(crate) fn failed_too(mut self, why: String) -> Self {
+        match self.failure.take() {
+            Some(Failure::Failed(first)) => self.failed(format!("{first}; {why}")),
+            _ => self.failed(why),
         }
     }
 

@@ -3,6 +3,7 @@
 import itertools
 import json
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -54,6 +55,21 @@ def test_a_group_without_a_majority(cluster, prometheus):
     for process in cluster.processes[4:]:
         process.kill()
     prometheus.fires("GroupUnavailable")
+
+
+def test_the_last_member_of_the_active_build_dies(cluster, prometheus):
+    def builds():
+        return subprocess.run(cluster.command("status"), capture_output=True, check=False).stderr
+
+    eventually(lambda: b"n1 n2 n3 is active" in builds(), "the first switch")
+    for node in (1, 2):
+        cluster.processes[node].terminate()
+        cluster.processes[node].wait()
+        command = [*cluster.processes[node].args, f"--build-name={node}"]
+        cluster.processes[node] = subprocess.Popen(command, cwd=cluster.directory)
+        cluster.wait_until_ready()
+    cluster.processes[0].kill()
+    prometheus.fires("NoEvaluator")
 
 
 def test_a_member_that_was_removed_is_not_missed(cluster, prometheus):

@@ -38,6 +38,9 @@ async fn a_damaged_folder_is_repaired_or_the_command_is_told_that_replaces_its_n
     let path = folder.to_str().unwrap();
     let sound = succeeded(&plimsoll(&["repair", path]));
     assert!(sound.contains("nothing is damaged"), "{sound}");
+    let trusting = plimsoll(&["repair", "--trust-code", path]);
+    assert_eq!(succeeded(&trusting), sound);
+    assert!(String::from_utf8_lossy(&trusting.stderr).contains("acknowledged results change"));
     let compacted = succeeded(&plimsoll(&["compact", path, "--json"]));
     let compacted: serde_json::Value = serde_json::from_str(&compacted).unwrap();
     assert!(

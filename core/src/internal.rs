@@ -28,7 +28,8 @@ pub mod restores;
 
 pub use crate::codec::value::annex::{annex_at, is_expired_row, plain_at};
 pub use crate::replica::inspection::{Depth, Inspection, missing, open_verified};
-pub use crate::replica::repair::{lost, repair_versions};
+pub use crate::replica::repair::{OTHER_CODE, lost, repair_versions};
+pub use crate::replica::salvage::{LogDamage, salvage};
 pub use crate::store::disk::stray::{is_empty_directory, is_stray_file};
 pub use crate::thunk::administer::Administer;
 pub use crate::thunk::marks::is_protected;

@@ -58,6 +58,7 @@ fn sweep(name: &str, seeds: Range<u64>) {
     println!("{name}: {faults:?}");
     assert!(failed.is_empty(), "{name}: {failed:#?}");
     assert!(faults["disk-rot"] >= 4 * (seeds.end - seeds.start));
+    assert!(seeds.end - seeds.start < 8 || faults["disk-flushed-log-passed"] > 0);
     assert!(!faults.contains_key("disk-beyond-repair") && !faults.contains_key("disk-stopped-node"));
 }
 

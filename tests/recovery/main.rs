@@ -5,6 +5,7 @@
 mod damage;
 mod healing;
 mod health;
+mod log;
 mod majority;
 mod memory;
 mod ranges;

@@ -79,24 +79,21 @@ pub(crate) fn run(arguments: &RebuildArguments, thunks: Registry) -> Result<Answ
     let missing: Vec<u32> = rebuilt.missing.iter().map(|node| node.number()).collect();
     let mut json =
         json!({ "folders": folders, "at": rebuilt.at.to_string(), "replayed": rebuilt.replayed, "missing": missing });
-    if !rebuilt.groups_without_majority.is_empty() {
+    if !rebuilt.groups_without_majority.is_empty() || !rebuilt.torn.is_empty() {
         json["groups_without_majority"] = json!(rebuilt.groups_without_majority);
         json["torn"] = rebuilt.torn.iter().map(ToString::to_string).collect();
     }
-    Ok(Answer::new(folders.join("\n") + "\n", json))
+    Ok(Answer::new(folders.join("\n") + "\n", with_left_out(json, &rebuilt)))
 }
 
 /// Warns unless the directories of a majority were read. Those hold every acknowledged transaction.
 pub(crate) fn warn_of_missing(rebuilt: &Rebuilt) {
-    warn_of_hole(rebuilt);
+    warn_of_replay(rebuilt);
     for group in &rebuilt.groups_without_majority {
         eprintln!(
             "warning: no majority of group {group} was given; unless it was idle, its last transactions may be \
              missing, even where other groups have their part of them"
         );
-    }
-    for id in &rebuilt.torn {
-        eprintln!("warning: transaction {id} may be torn between groups; check the rows that it touches");
     }
     if 2 * rebuilt.missing.len() >= rebuilt.members.len() && !rebuilt.missing.is_empty() {
         eprintln!(
@@ -107,11 +104,24 @@ pub(crate) fn warn_of_missing(rebuilt: &Rebuilt) {
     }
 }
 
-pub(crate) fn warn_of_hole(Rebuilt { at, left_out, .. }: &Rebuilt) {
-    if *left_out > 0 {
+/// Says what the replay of the logs has left out or torn.
+pub(crate) fn warn_of_replay(rebuilt: &Rebuilt) {
+    if let Some(why) = &rebuilt.cut_short {
         eprintln!(
-            "warning: the log has a hole after {at}, so {left_out} later transactions are left out; they stay in the \
-             original files"
+            "warning: {why}, so {} later transactions are left out, even if they were acknowledged; they stay in the \
+             original files",
+            rebuilt.left_out
         );
     }
+    for id in &rebuilt.torn {
+        eprintln!("warning: transaction {id} may be torn between groups; check the rows that it touches");
+    }
+}
+
+/// Adds that to a command's JSON, if there is any.
+pub(crate) fn with_left_out(mut json: serde_json::Value, rebuilt: &Rebuilt) -> serde_json::Value {
+    if let Some(why) = &rebuilt.cut_short {
+        (json["left_out"], json["cut_short"]) = (json!(rebuilt.left_out), json!(why));
+    }
+    json
 }

@@ -10,12 +10,17 @@ use plimsoll::thunk::Registry;
 use serde_json::json;
 
 use super::backup::shown;
+use super::rebuild::{warn_of_replay, with_left_out};
 use super::{Answer, Failure};
 
 const ABOUT: &str = "\
-Use it only when a majority of the members is lost for good, and stop the node first. It becomes
-the only member of a new cluster, with its data and all transactions in its log. The old members
-can never join that cluster. Start the node as before, and add new nodes with `plimsoll member add`.
+Use it only when a majority of the members is lost for good, or the log of a sole node is damaged.
+Stop the node first. It becomes the only member of a new cluster, with its data and the transactions
+in its log. The old members can never join that cluster. Start the node as before, and add new nodes
+with `plimsoll member add`.
+
+Run it from the executable of the cluster's active build. The replay stops at a transaction that
+needs another build, and at damage; before it asks, the command says what it would leave out.
 
 The original files are kept in DIR/before-recovery. The disk needs room for two copies of the data.
 If several directories are left, `plimsoll rebuild` combines them.
@@ -43,7 +48,7 @@ pub(crate) struct RecoverArguments {
 pub(crate) fn run(arguments: &RecoverArguments, thunks: Registry) -> Result<Answer, Failure> {
     let confirm = |rebuilt: &Rebuilt| {
         eprintln!("{}", consequences(rebuilt));
-        super::rebuild::warn_of_hole(rebuilt);
+        warn_of_replay(rebuilt);
         arguments.yes || is_confirmed()
     };
     let recovered =
@@ -54,7 +59,10 @@ pub(crate) fn run(arguments: &RecoverArguments, thunks: Registry) -> Result<Answ
     let missing: Vec<u32> = rebuilt.missing.iter().map(|node| node.number()).collect();
     Ok(Answer::new(
         format!("{folder} is the only member of a new cluster; start it, then add members and take a backup\n"),
-        json!({ "folder": folder, "at": rebuilt.at.to_string(), "replayed": rebuilt.replayed, "missing": missing }),
+        with_left_out(
+            json!({ "folder": folder, "at": rebuilt.at.to_string(), "replayed": rebuilt.replayed, "missing": missing }),
+            &rebuilt,
+        ),
     ))
 }
 

@@ -153,6 +153,19 @@ pub struct Driver<C> {
     jobs: jobs::Jobs,
     claiming: claiming::Claiming,
     meters: Meters,
+    start: Start,
+}
+
+/// How this process has begun.
+#[derive(Debug)]
+struct Start {
+    at: Monotonic,
+    /// The highest record that it found in its log.
+    highest_record: Hlc,
+    /// Whether it was the only member.
+    is_alone: bool,
+    /// Whether the process before it may have lost its last results.
+    has_doubt: bool,
 }
 
 /// What keeps a process within its memory and disk, and its callers from waiting in vain.
@@ -187,6 +200,9 @@ impl<C: Caller> Driver<C> {
         let code = CodeWatch::default();
         let first_level = Level::at_genesis(config.genesis);
         code.findings.raise_to(first_level);
+        let (started_at, highest_record) = restart.as_ref().map_or((Monotonic(0), Hlc::ZERO), |found| {
+            (found.now, found.recovered.highest_record())
+        });
         let (host, node) = match shape {
             Shape::Whole(first) => Host::undivided(config, first, restart),
             Shape::Groups(layout) => {
@@ -195,6 +211,12 @@ impl<C: Caller> Driver<C> {
             }
         };
         Self {
+            start: Start {
+                at: started_at,
+                highest_record,
+                is_alone: node.all_members() == [node.id()],
+                has_doubt: false,
+            },
             host,
             node,
             inputs: Vec::new(),
@@ -242,6 +264,8 @@ impl<C: Caller> Driver<C> {
         self.limits.room = room::Room::new(worker.gauge());
         self.bound_records();
         self.on_applied();
+        self.note_log_damage();
+        self.start.has_doubt = self.claim().doubtful_upto > self.start.highest_record;
     }
 
     /// Stops the replica: from now on no [`LocalReader`](super::LocalReader) can read it.

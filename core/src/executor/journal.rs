@@ -132,9 +132,19 @@ impl Journal {
         self.inherited(at).is_some()
     }
 
-    /// Whether results were lost to damage when it was opened.
-    pub(crate) fn is_damaged(&self) -> bool {
-        self.0.as_ref().is_some_and(|shared| lock(&shared.files).is_damaged)
+    /// How many bytes of results it had when it was opened; `None` if some were damaged.
+    pub(crate) fn sound_bytes(&self) -> Option<u64> {
+        lock(&self.0.as_ref()?.files).sound_bytes
+    }
+
+    /// The same for the journal on `disk`, which is not changed.
+    pub(crate) fn sound_bytes_on(disk: &dyn Disk) -> Option<u64> {
+        files::scan(disk, Hlc::ZERO, &mut |_, _| {}).ok()?.1
+    }
+
+    /// How many bytes of results it has now.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.as_ref().map_or(0, |shared| lock(&shared.files).bytes())
     }
 
     /// All records with a result from an earlier process or another replica.
@@ -251,8 +261,8 @@ impl Journal {
     }
 
     /// Drops what is not needed now that the versions are durable up to `flushed`.
-    /// `forgets` gets the highest time in each file before it goes.
-    pub(crate) fn tidy(&self, flushed: Hlc, forgets: &mut dyn FnMut(Hlc)) {
+    /// `forgets` gets the highest time and the bytes of each file before it goes.
+    pub(crate) fn tidy(&self, flushed: Hlc, forgets: &mut dyn FnMut(Hlc, u64)) {
         let Some(shared) = &self.0 else { return };
         let floor = Hlc::from_bits(shared.floor.load(Ordering::Relaxed));
         lock(&shared.files).remove_old(floor.min(flushed), flushed, forgets);

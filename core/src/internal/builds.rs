@@ -8,12 +8,13 @@ use crate::id::NodeId;
 use crate::key::Value;
 use crate::protocol::Recovered;
 use crate::protocol::node::{Standing, Stop};
-use crate::replica::{Deployed, ReplicaState};
+use crate::replica::ReplicaState;
 use crate::thunk::{self, Effects, Registry, View};
-use crate::time::{Monotonic, Now, Timestamp};
+use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::{Content, ThunkId, Transaction};
 
 pub use crate::driver::replica::Rollout;
+pub use crate::replica::provenance::{Program, Provenance};
 pub use crate::thunk::build::{Active, Build, Described};
 
 /// Adds bytes to the hash of a program. Tests optimise this crate, and their executables are large.
@@ -119,7 +120,17 @@ pub fn has_switched(state: &impl ReplicaState) -> bool {
     state.executor().active.is_some()
 }
 
-/// Whether a replica with this code has taken a record's result from others.
-pub fn is_foreign(code: &Deployed, transaction: &Transaction) -> bool {
-    Build::of(transaction).is_some_and(|build| build.bits() != code.build)
+/// Records up to this bound may have been run by a node that is no member any more.
+pub fn last_leave(log: &Recovered, first_members: &[NodeId]) -> Hlc {
+    let before = std::iter::once(first_members).chain(log.decrees().map(|decree| &decree.members[..]));
+    let leaves = log
+        .decrees()
+        .zip(before)
+        .filter(|(decree, before)| before.iter().any(|node| !decree.members.contains(node)));
+    leaves.last().map_or(Hlc::ZERO, |(decree, _)| decree.start)
+}
+
+/// The highest record in a log, of any group.
+pub fn highest_record(log: &Recovered) -> Hlc {
+    log.highest_record()
 }

@@ -5,13 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 
 use crate::driver::{Gate, Worker};
-use crate::id::GroupId;
+use crate::id::{GroupId, StorageId};
+use crate::names::tracing;
 use crate::protocol::{LogEntry, Recovered};
 use crate::replica::inspection::{Depth, Inspection};
+use crate::replica::log::Replay;
+use crate::replica::restatement::{Restatement, Restater};
 use crate::replica::{DiskState, ReplicaLog, StateOptions};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
-use crate::store::segments::SegmentLog;
+use crate::store::segments::{SegmentLog, SegmentOptions};
 use crate::thunk::Registry;
 use crate::time::Hlc;
 
@@ -28,6 +31,7 @@ pub struct Opening {
     covered: BTreeMap<GroupId, Hlc>,
     /// The versions that only a snapshot can bring back, and what is wrong with them.
     pub lost: BTreeMap<GroupId, StoreError>,
+    restatement: Option<Restatement>,
     alarm: Arc<AtomicBool>,
 }
 
@@ -46,21 +50,41 @@ impl Opening {
             flushed => flushed?,
         };
         self.covered.insert(group, log.recovered.of(group).covered(flushed));
+        self.restatement.clone_from(&log.restatement);
         Ok(())
     }
 
-    /// Opens the log.
+    /// Whether the log is opened after damage in its flushed part.
+    pub fn passes_damage(&self) -> bool {
+        self.restatement.is_some()
+    }
+
+    /// Opens the log. `on_progress` gets how many entries of how many were replayed.
     ///
     /// # Errors
     ///
-    /// See [`ReplicaLog::open`].
+    /// See [`SegmentLog::open`] and [`ReplicaLog::open`].
     pub fn log(
         &self,
-        segments: SegmentLog<LogEntry>,
-        run_bytes: usize,
-        on_progress: &mut dyn FnMut(u64),
+        (disk, storage): (&Arc<dyn Disk>, StorageId),
+        (options, run_bytes): (SegmentOptions, usize),
+        on_progress: &mut dyn FnMut(u64, u64),
     ) -> Result<(NodeLog, Recovered), StoreError> {
-        ReplicaLog::open_above(segments, run_bytes, &self.covered, on_progress)
+        let restatement = self.restatement.as_ref();
+        let needed = restatement.map(|found| &found.needed);
+        let (segments, opened) =
+            SegmentLog::open_needing(Arc::clone(disk), (storage, needed), options, &mut |_, _| {})?;
+        if opened.is_torn {
+            tracing::info!(folder = %disk.path(), "discarded a torn write that a crash left at the end of the log");
+        }
+        let replay = Replay {
+            covered: self.covered.clone(),
+            restatement,
+            restater: Some(Arc::new(Restater::new(Arc::clone(disk), storage))),
+        };
+        ReplicaLog::replay(segments, run_bytes, replay, &mut |entries| {
+            on_progress(entries, opened.entries)
+        })
     }
 
     /// Opens the versions of a group.

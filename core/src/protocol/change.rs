@@ -171,8 +171,8 @@ pub enum ChangeError {
     /// Not every member has confirmed in time that it has not evaluated the record.
     #[error(
         "the transaction at {record} was not skipped: not every member confirmed within {seconds} s that it never \
-         evaluated it; start all members, remove those that are permanently lost, and retry; if a member has \
-         evaluated it, deploy that member's code to the others"
+         evaluated it; start all members, remove those that are permanently lost, and retry, which revokes any \
+         answer that those have given; if a member has evaluated it, deploy that member's code to the others"
     )]
     NotSkipped {
         /// The record.

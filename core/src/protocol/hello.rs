@@ -137,7 +137,7 @@ pub enum Unwelcome {
     /// The two nodes belong to one cluster, whose parts have decided different decrees.
     #[error(
         "its history diverged at {epoch} (split brain: two parts of the cluster decided separately); stop the part \
-         that you do not want to keep, and replace its nodes with new ones"
+         that you do not want to keep, and replace its nodes with new ones, which loses what that part has committed"
     )]
     History {
         /// The first epoch that is known to differ.

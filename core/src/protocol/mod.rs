@@ -331,6 +331,14 @@ pub enum LogEntry {
 }
 
 impl LogEntry {
+    /// The entry's group, and what it says there.
+    pub(crate) fn unwrapped(&self) -> (GroupId, &Self) {
+        match self {
+            Self::Of(group, entry) => (*group, entry),
+            entry => (GroupId::ROOT, entry),
+        }
+    }
+
     /// The records in the entry, of whichever group.
     pub fn records(&self) -> &[Arc<Record>] {
         match self {

@@ -97,6 +97,82 @@ impl Recovered {
         }
     }
 
+    /// Notes that a group's versions hold its records up to `bound`, in place of any lower bound.
+    pub(crate) fn cover(&mut self, group: GroupId, bound: Hlc) {
+        let found = match group {
+            GroupId::ROOT => self,
+            _ => self.groups.entry(group).or_default(),
+        };
+        if found.holds != Some(false) {
+            found.covered.retain(|other| *other > bound);
+            found.covered.insert(bound);
+        }
+    }
+
+    /// Entries that give the same state again, without its records.
+    pub(crate) fn restate(&self) -> Vec<LogEntry> {
+        let Self {
+            ceiling,
+            decrees,
+            votes,
+            held,
+            covered,
+            run,
+            written,
+            met,
+            outdated,
+            mismatches,
+            holds,
+            groups,
+            streams: _,
+            reached: _,
+            deadly: _,
+            journalled: _,
+        } = self.clone();
+        let mut entries = Vec::from_iter(holds.map(LogEntry::Holds));
+        entries.extend([
+            LogEntry::Ceiling(ceiling),
+            LogEntry::Run(run),
+            LogEntry::Written(written),
+        ]);
+        entries.extend(decrees.into_values().map(LogEntry::Decree));
+        entries.extend(
+            votes
+                .into_iter()
+                .map(|(epoch, acceptor)| LogEntry::Vote { epoch, acceptor }),
+        );
+        entries.extend(held.into_iter().map(|((epoch, node), position)| LogEntry::Held {
+            epoch,
+            positions: vec![(node, position)],
+        }));
+        entries.extend(covered.into_iter().map(|bound| LogEntry::Covered { bound }));
+        entries.extend(met.into_values().map(LogEntry::Met));
+        entries.extend(outdated.map(|(by, why)| LogEntry::Outdated { by, why }));
+        entries.extend(mismatches.into_iter().map(LogEntry::Mismatch));
+        for (group, found) in groups {
+            entries.extend(
+                found
+                    .restate()
+                    .into_iter()
+                    .map(|entry| LogEntry::Of(group, Box::new(entry))),
+            );
+        }
+        entries
+    }
+
+    /// The groups that have entries, the root group too.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> {
+        self.groups.keys().copied().chain([GroupId::ROOT])
+    }
+
+    /// The highest record of any group, or [`Hlc::ZERO`].
+    pub(crate) fn highest_record(&self) -> Hlc {
+        let own = self.streams.values().filter_map(|records| Some(records.last()?.hlc));
+        own.chain(self.groups.values().map(Self::highest_record))
+            .max()
+            .unwrap_or_default()
+    }
+
     /// What the node of one group finds.
     pub fn of(&self, group: GroupId) -> Cow<'_, Self> {
         match group {

@@ -209,7 +209,7 @@ pub enum Refusal {
     /// The states of replicas differ, and no majority shows which of them is right.
     #[error(
         "the states of {node} and {} differ, and there is no majority to decide which is right; start the missing \
-         members or, if all are running, keep one replica with `plimsoll rebuild`",
+         members or, if all are running, keep one replica with `plimsoll rebuild`, which discards the others' results",
         listed(with)
     )]
     Disputed {
@@ -274,7 +274,8 @@ pub enum Refusal {
     /// Handles report this in place of [`Refusal::Disputed`]; nodes never send it.
     #[error(
         "the replicas have diverged and no majority agrees, so the database has stopped; {}. Fix the code, shut the \
-         database down, and keep one replica with `plimsoll rebuild` or `Plimsoll::rebuild`",
+         database down, and keep one replica with `plimsoll rebuild` or `Plimsoll::rebuild`, which discards the \
+         others' results",
         suspected(suspects)
     )]
     Diverged {

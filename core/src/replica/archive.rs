@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
+use super::restatement::Restater;
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::protocol::LogEntry;
 use crate::protocol::message::{Append, Fetch};
@@ -19,6 +20,7 @@ pub(crate) struct Archive {
     index: Mutex<Index>,
     /// The files close with the log.
     pub(crate) shelf: OnceLock<Weak<Shelf>>,
+    pub(crate) restater: Weak<Restater>,
 }
 
 #[derive(Debug, Default)]
@@ -37,14 +39,14 @@ struct Span {
     bytes: usize,
 }
 
-pub(super) fn unwrapped(entry: &LogEntry) -> (GroupId, &LogEntry) {
-    match entry {
-        LogEntry::Of(group, entry) => (*group, entry),
-        entry => (GroupId::ROOT, entry),
-    }
-}
-
 impl Archive {
+    pub(super) fn new(restater: Weak<Restater>) -> Self {
+        Self {
+            restater,
+            ..Self::default()
+        }
+    }
+
     fn index(&self) -> MutexGuard<'_, Index> {
         // Each change is one step.
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
@@ -52,7 +54,7 @@ impl Archive {
 
     /// Notes the entry with this number, in the run that begins with the number `run`.
     pub(super) fn note(&self, (number, run): (u64, u64), entry: &LogEntry) {
-        match unwrapped(entry) {
+        match entry.unwrapped() {
             (
                 group,
                 LogEntry::Records {
@@ -135,7 +137,7 @@ impl Archive {
         let mut is_cut = spans.len() > SPANS_AT_ONCE;
         for entries in spans.into_iter().take(SPANS_AT_ONCE) {
             shelf.read(entries, |entry: LogEntry| {
-                let is_of_stream = matches!(unwrapped(&entry), (of, LogEntry::Records { epoch: during, coordinator: by, .. }) if (of, *during, *by) == (group, epoch, coordinator));
+                let is_of_stream = matches!(entry.unwrapped(), (of, LogEntry::Records { epoch: during, coordinator: by, .. }) if (of, *during, *by) == (group, epoch, coordinator));
                 for record in entry.records().iter().filter(|record| is_of_stream && after < record.hlc && record.hlc <= upto) {
                     bytes += record.weight();
                     found.extend((bytes <= bytes_max || found.is_empty()).then(|| record.clone()));

@@ -25,7 +25,7 @@ const FILE: (&str, [u8; 8]) = ("code", *b"thunks01");
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Deployed {
     /// Tells builds of the program apart. A hash of a thunk does not cover the functions it calls.
-    pub(crate) build: u64,
+    build: u64,
     thunks: BTreeMap<ThunkId, Option<u64>>,
 }
 

@@ -7,13 +7,14 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::identity::Identity;
+use super::restatement::Restatement;
 use super::seed::Seed;
 use super::state::{self, DiskState};
 use crate::id::GroupId;
 use crate::protocol::{LogEntry, Recovered};
 use crate::store::disk::Disk;
 use crate::store::disk::untouched::Untouched;
-use crate::store::segments::SegmentLog;
+use crate::store::segments::stopped::StoppedLog;
 use crate::store::versions::DiskVersions;
 use crate::store::{History, StoreError, Versions};
 use crate::time::Hlc;
@@ -30,13 +31,17 @@ pub enum Depth {
     Blocks,
 }
 
-/// A replica whose identity and log are sound: all that it cannot derive again.
+/// A replica that has all that it cannot derive again: its identity, and what it needs of its log.
 #[derive(Debug)]
 pub struct Inspection {
     /// Whose it is.
     pub identity: Identity,
     /// What its log says, without the records.
     pub recovered: Recovered,
+    /// Damage in the flushed part of its log, which a running node replaces.
+    pub log_damage: Option<StoreError>,
+    /// What stands for that part.
+    pub(crate) restatement: Option<Restatement>,
     is_pruned: bool,
 }
 
@@ -67,6 +72,11 @@ impl Inspection {
     ///
     /// Either is damaged, missing or of a later format, or the medium fails.
     pub fn of(disk: &Arc<dyn Disk>) -> Result<Option<Self>, StoreError> {
+        Self::keeping(disk, |entry| entry.records().is_empty())
+    }
+
+    /// The same, with those entries in `recovered` that `is_kept` chooses.
+    pub(super) fn keeping(disk: &Arc<dyn Disk>, is_kept: fn(&LogEntry) -> bool) -> Result<Option<Self>, StoreError> {
         let names = names(&**disk)?;
         // Versions are flushed behind the log, unless a rebuild has put them there.
         let has_run = has_runs(&names) && names.iter().all(|name| name != Seed::NAME);
@@ -76,13 +86,19 @@ impl Inspection {
                 false => Ok(None),
             };
         };
-        let mut recovered = Recovered::default();
-        let numbers = SegmentLog::<LogEntry>::read_numbered(&**disk, identity.storage, &mut |entry| {
-            if entry.records().is_empty() {
-                recovered.add(entry);
-            }
+        let log = StoppedLog::of(&**disk, identity.storage)?;
+        let (log_damage, numbers) = (log.check(None).err(), log.numbers());
+        let restatement = match log_damage {
+            Some(_) => Restatement::load(&**disk, identity.storage)?,
+            None => None,
+        };
+        log.check(restatement.as_ref().map(|found| &found.needed))?;
+        let mut recovered = Recovered::from_entries(Restatement::before(restatement.as_ref(), numbers.start));
+        log.read(log.last_stretch(), &mut |number, entry| {
+            let entries = Restatement::in_place_of(restatement.as_ref(), number, entry);
+            entries.filter(is_kept).for_each(|entry| recovered.add(entry));
         })?;
-        if numbers.is_empty() && has_run {
+        if numbers.is_empty() && restatement.is_none() && has_run {
             return Err(missing(&**disk, "log-*", "the directory has data"));
         }
         let is_pruned = numbers.start > 0;
@@ -92,6 +108,8 @@ impl Inspection {
         Ok(Some(Self {
             identity,
             recovered,
+            log_damage,
+            restatement,
             is_pruned,
         }))
     }

@@ -12,7 +12,8 @@ mod archive_tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::archive::{Archive, unwrapped};
+use super::archive::Archive;
+use super::restatement::{Abridged, Restatement, Restater};
 use crate::id::GroupId;
 use crate::protocol::{LogEntry, Recovered};
 use crate::store::Log;
@@ -34,6 +35,20 @@ pub struct ReplicaLog<L> {
     /// How far the versions beside the log must reach, see [`ReplicaLog::needs_versions`].
     needed: BTreeMap<GroupId, Hlc>,
     pub(crate) archive: Arc<Archive>,
+    restater: Option<Arc<Restater>>,
+    /// What the restater gets once it is durable.
+    unsynced: Vec<Abridged>,
+}
+
+/// How the log of a replica on disk is replayed.
+#[derive(Default)]
+pub(crate) struct Replay<'a> {
+    /// The records of each group up to this bound are left out. Those that the log has kept only
+    /// for a peer need not fit into memory.
+    pub(crate) covered: BTreeMap<GroupId, Hlc>,
+    /// What stands for the front of a damaged log.
+    pub(crate) restatement: Option<&'a Restatement>,
+    pub(crate) restater: Option<Arc<Restater>>,
 }
 
 /// Entries that are dropped together.
@@ -60,44 +75,54 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     ///
     /// The log cannot be read. The node must not use any part of it.
     pub fn open(log: L, run_bytes: usize, on_progress: &mut dyn FnMut(u64)) -> Result<(Self, Recovered), L::Error> {
-        Self::open_above(log, run_bytes, &BTreeMap::new(), on_progress)
+        Self::replay(log, run_bytes, Replay::default(), on_progress)
     }
 
-    /// The same, without the records of each group up to a bound. Those that the log has kept only
-    /// for a peer need not fit into memory.
-    pub(crate) fn open_above(
+    pub(crate) fn replay(
         log: L,
         run_bytes: usize,
-        covered: &BTreeMap<GroupId, Hlc>,
+        Replay {
+            covered,
+            restatement,
+            restater,
+        }: Replay<'_>,
         on_progress: &mut dyn FnMut(u64),
     ) -> Result<(Self, Recovered), L::Error> {
         let mut recovered = Recovered::default();
         let first = log.first();
         let mut replica_log = Self {
             needed: BTreeMap::new(),
-            archive: Arc::default(),
+            archive: Arc::new(Archive::new(restater.as_ref().map(Arc::downgrade).unwrap_or_default())),
+            restater,
+            unsynced: Vec::new(),
             log,
             runs: VecDeque::new(),
             run_bytes,
             bytes: 0,
             has_records: false,
         };
+        let mut take = |log: &mut Self, number, entry: LogEntry| {
+            log.index(number, &entry);
+            log.abridge(number, &entry);
+            let last = entry.records().last();
+            if last.is_none_or(|last| covered.get(&entry.unwrapped().0) < Some(&last.hlc)) {
+                recovered.add(entry);
+            }
+        };
+        Restatement::before(restatement, first).for_each(|entry| take(&mut replica_log, first, entry));
         let mut next = first;
         loop {
+            replica_log.on_durable(next);
             let entries = replica_log.log.read(next, READ_AT_ONCE)?;
             if entries.is_empty() {
                 break;
             }
             for entry in entries {
+                let (highest, bytes) = weigh(&entry);
+                Restatement::in_place_of(restatement, next, entry)
+                    .for_each(|entry| take(&mut replica_log, next, entry));
                 next += 1;
-                replica_log.note(next, &entry);
-                if entry
-                    .records()
-                    .last()
-                    .is_none_or(|last| covered.get(&unwrapped(&entry).0) < Some(&last.hlc))
-                {
-                    recovered.add(entry);
-                }
+                replica_log.extend(next, highest, bytes);
             }
             on_progress(next - first);
         }
@@ -116,7 +141,7 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     /// The medium fails, and nothing more will be durable: stop the node.
     pub fn append(&mut self, entries: impl IntoIterator<Item = LogEntry>) -> Result<(), L::Error> {
         for entry in entries {
-            self.index(self.runs.back().map_or(self.log.durable(), |last| last.end), &entry);
+            self.index(self.end(), &entry);
             self.write(entry)?;
         }
         Ok(())
@@ -125,9 +150,27 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     fn write(&mut self, entry: LogEntry) -> Result<(), L::Error> {
         let (highest, bytes) = weigh(&entry);
         self.has_records |= !entry.records().is_empty();
+        self.abridge(self.end(), &entry);
         let end = self.log.append(entry)?;
         self.extend(end, highest, bytes);
         Ok(())
+    }
+
+    /// The number of the next entry.
+    fn end(&self) -> u64 {
+        self.runs.back().map_or(self.log.durable(), |last| last.end)
+    }
+
+    fn abridge(&mut self, number: u64, entry: &LogEntry) {
+        if self.restater.is_some() {
+            self.unsynced.push(Abridged::of(number, entry));
+        }
+    }
+
+    fn on_durable(&mut self, end: u64) {
+        if let Some(restater) = &self.restater {
+            restater.on_durable(self.unsynced.drain(..), end);
+        }
     }
 
     fn index(&self, number: u64, entry: &LogEntry) {
@@ -143,11 +186,12 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     ///
     /// Stop the node. What was written since the last success may or may not be durable.
     pub fn sync(&mut self) -> Result<(), L::Error> {
-        match self.has_records {
+        let end = match self.has_records {
             true => self.log.sync_sparing()?,
             false => self.log.sync()?,
         };
         self.has_records = false;
+        self.on_durable(end);
         Ok(())
     }
 
@@ -195,7 +239,7 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
         // The restated entries get their own run. Otherwise some of them could be dropped with the
         // others.
         let behind = self.runs.len();
-        let end = self.runs.back().map_or(self.log.durable(), |last| last.end);
+        let end = self.end();
         self.runs.push_back(Run { end, ..Run::default() });
         // The archive is not told, because their bounds say what is kept in memory.
         restated.into_iter().try_for_each(|entry| self.write(entry))?;
@@ -217,12 +261,6 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     /// Returns the log itself.
     pub fn into_inner(self) -> L {
         self.log
-    }
-
-    fn note(&mut self, end: u64, entry: &LogEntry) {
-        self.index(end - 1, entry);
-        let (highest, bytes) = weigh(entry);
-        self.extend(end, highest, bytes);
     }
 
     fn extend(&mut self, end: u64, highest: Hlc, bytes: usize) {

@@ -10,10 +10,13 @@ mod divergence;
 mod genesis;
 mod identity;
 pub(crate) mod inspection;
-mod log;
+pub(crate) mod log;
 mod notes;
 pub(crate) mod partition;
+pub(crate) mod provenance;
 pub(crate) mod repair;
+pub(crate) mod restatement;
+pub(crate) mod salvage;
 mod seed;
 mod state;
 

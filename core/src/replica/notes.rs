@@ -8,15 +8,16 @@
 //! One note for each batch is enough as long as all goes well. After the process has ended in the
 //! middle of a batch, each record of that batch gets its own note. A record in which the process
 //! has ended twice is not evaluated again. Evaluation stops before it, until a decree
-//! [skips](crate::protocol::Change::Skip) it. After the thunk was corrected, an operator removes
-//! the file. While records are noted one by one, no helper evaluates any.
+//! [skips](crate::protocol::Change::Skip) it, or an operator vouches for corrected code. While
+//! records are noted one by one, no helper evaluates any.
 //!
 //! Groups share the file. They evaluate in no common order, so each has its own reach in it.
 //!
 //! The notes also carry the replica's [`Journal`], and write it before they say that results may be
 //! reported.
 //!
-//! If the machine loses power, the last notes are lost as well. Tests: in this file, and
+//! If the machine loses power, the last notes are lost as well. So only a note can show that the
+//! journal is complete, and a missing one shows nothing. Tests: in this file, and
 //! `cli/tests/poison.rs`.
 
 mod file;
@@ -71,6 +72,7 @@ impl Notes {
     pub fn open(disk: &dyn Disk) -> Self {
         let opened = disk.open(NAME).and_then(|file| {
             let found = Note::read(&*file)?;
+            Note::reserve(&*file)?;
             Ok((file, found))
         });
         match opened {
@@ -98,12 +100,14 @@ impl Notes {
     ) -> Result<Self, StoreError> {
         let mut notes = Self::open(&*disk);
         notes.journal = Journal::open(Arc::clone(&disk), flushed)?;
-        let before = std::mem::replace(&mut notes.note.life, Life::Running(boot));
-        if before != Life::Closed && before != notes.note.life || notes.journal.is_damaged() {
+        if !notes.note.vouches_for(notes.journal.sound_bytes(), boot) {
+            // The ceiling of a new log is zero.
             notes.note.unjournalled_upto = notes.note.unjournalled_upto.max(ceiling);
         }
+        let before = std::mem::replace(&mut notes.note.life, Life::Running(boot));
+        notes.note.journal_bytes = notes.journal.bytes();
         notes.write(UnderWay::Nothing);
-        if before == Life::Closed {
+        if !matches!(before, Life::Running(_)) {
             // After a power cut the file must not claim that this process has closed it.
             let _ = notes.file.as_ref().map(|file| file.sync().and_then(|()| disk.sync()));
         }
@@ -115,9 +119,10 @@ impl Notes {
     /// [`Notes::unjournalled_upto`] of the replica on `disk`, which is not changed.
     pub fn unjournalled_on(disk: &dyn Disk, boot: Option<u64>) -> Hlc {
         let is_there = disk.names().is_ok_and(|names| names.iter().any(|name| name == NAME));
-        let note = is_there.then(|| Note::read(&*disk.open(NAME).ok()?).ok()).flatten();
-        let is_whole = |note: &Note| [Life::Closed, Life::Running(boot)].contains(&note.life);
-        note.filter(is_whole).map_or(Hlc::MAX, |note| note.unjournalled_upto)
+        let file = is_there.then(|| disk.open(NAME).ok()).flatten();
+        let note = file.and_then(|file| Note::read(&*file).ok());
+        let whole = note.filter(|note| note.vouches_for(Journal::sound_bytes_on(disk), boot));
+        whole.map_or(Hlc::MAX, |note| note.unjournalled_upto)
     }
 
     /// The journal. It keeps nothing unless the notes were opened [with it](Notes::with_journal).
@@ -126,7 +131,8 @@ impl Notes {
     }
 
     /// Records up to this bound may have been evaluated although the journal has no result of them:
-    /// the machine has restarted, its disk was full or damaged, or an earlier release has run.
+    /// the machine has restarted, its disk was full or damaged, an earlier release has run, or the
+    /// results were dropped after a flush.
     pub fn unjournalled_upto(&self) -> Hlc {
         self.note.unjournalled_upto
     }
@@ -134,21 +140,31 @@ impl Notes {
     /// Writes the results that were noted in the journal.
     pub(crate) fn write_journal(&mut self) {
         let lost = self.journal.write();
+        self.note.journal_bytes = self.journal.bytes();
         if lost > self.note.unjournalled_upto {
             self.note.unjournalled_upto = lost;
             self.write(self.note.under_way);
         }
     }
 
-    /// Lets the journal drop what is flushed. With builds, the notes first say how far results are
-    /// gone, or this replica would later deny having run those records.
-    pub(crate) fn tidy_journal(&mut self, flushed: Hlc, has_builds: bool) {
-        self.journal.clone().tidy(flushed, &mut |highest| {
-            if has_builds && highest > self.note.unjournalled_upto {
-                self.note.unjournalled_upto = highest;
-                self.write(self.note.under_way);
-            }
+    /// Lets the journal drop what is flushed. The notes first say how far results are gone, or this
+    /// replica would later deny having run those records.
+    pub(crate) fn tidy_journal(&mut self, flushed: Hlc) {
+        self.note.journal_bytes = self.journal.bytes();
+        self.journal.clone().tidy(flushed, &mut |highest, bytes| {
+            self.note.unjournalled_upto = self.note.unjournalled_upto.max(highest);
+            self.note.journal_bytes = self.note.journal_bytes.saturating_sub(bytes);
+            self.write(self.note.under_way);
         });
+    }
+
+    /// Gives the records that have crashed earlier processes another attempt.
+    pub(super) fn retry_poison(&mut self) {
+        for (at, _) in self.note.ends.keys() {
+            self.note.careful_upto = self.note.careful_upto.max(at.hlc);
+        }
+        self.note.ends.values_mut().for_each(|ends| *ends = ENDS_MAX - 1);
+        self.write(self.note.under_way);
     }
 
     /// Above this bound, the journal has the result of every record that this replica has run.
@@ -490,6 +506,37 @@ mod tests {
         assert_eq!(report(3, vec![1]), [at(5)]);
         assert_eq!(report(9, vec![2, 5, 8]), [at(5), at(8)]);
         assert_eq!(report(900, (10..800).collect()).len(), EXCEPTIONS_MAX);
+    }
+
+    #[test]
+    fn only_a_note_of_this_boot_or_of_a_shutdown_shows_that_the_journal_is_complete() {
+        let ceiling = at(9).hlc;
+        for (boots, end, has_doubt) in [
+            ([Some(1), Some(1)], "kill", false),
+            ([Some(1), Some(2)], "kill", true),
+            ([None, None], "kill", true),
+            ([None, None], "shutdown", false),
+            ([Some(1), Some(1)], "deletion", true),
+        ] {
+            let disk = Arc::new(SimulatedDisk::new(1));
+            let mut notes = Notes::with_journal(disk.clone(), Hlc::ZERO, boots[0], Hlc::ZERO).unwrap();
+            match end {
+                "shutdown" => notes.close(),
+                "deletion" => disk.remove(NAME).unwrap(),
+                _ => {}
+            }
+            assert_eq!(Notes::unjournalled_on(&*disk, boots[1]) >= ceiling, has_doubt);
+            let notes = Notes::with_journal(disk, Hlc::ZERO, boots[1], ceiling).unwrap();
+            assert_eq!(notes.unjournalled_upto() == ceiling, has_doubt, "{boots:?} {end}");
+        }
+    }
+
+    #[test]
+    fn a_poison_record_gets_one_more_attempt_on_request() {
+        let disk = SimulatedDisk::new(1);
+        Notes::open(&disk).condemn(at(3), at(2).hlc);
+        Notes::open(&disk).retry_poison();
+        assert_eq!([(); 2].map(|()| evaluate(&mut Notes::open(&disk), 3)), [3, 2]);
     }
 
     #[test]

@@ -2,13 +2,16 @@
 //!
 //! A node may only continue as the same member if it still has everything that it has acknowledged,
 //! promised and voted, because other nodes rely on it. Only versions can be restored, from a log
-//! that is whole. If anything else is damaged, the node has lost something that a majority may have
-//! been counted with. Such a node comes back as a new one, which its peers fill, and never speaks
+//! that is whole and by the code that has run it. If anything else is damaged and not flushed, the
+//! node has lost something that a majority may have been counted with.
+//! Such a node comes back as a new one, which its peers fill, and never speaks
 //! for the old one. See `docs/internals/storage.md#corruption`. Tests: `tests/store/repair.rs`.
 
 use std::sync::Arc;
 
+use super::deployed::Deployed;
 use super::inspection::{Depth, Inspection, check_versions, names};
+use super::provenance::Provenance;
 use super::state::PREFIX;
 use crate::id::GroupId;
 use crate::store::StoreError;
@@ -16,15 +19,20 @@ use crate::store::disk::Disk;
 use crate::store::segments::SegmentOptions;
 use crate::time::Hlc;
 
+/// How the reason of a [`Repair::Replace`] ends if only the code keeps the log from being replayed.
+pub const OTHER_CODE: &str = "replaying the log could change acknowledged results, because an earlier or unknown \
+                              version of the program has run some of it";
+
 /// The result of a check of a replica's stores.
 #[derive(Clone, Debug)]
 pub enum Repair {
     /// Nothing is damaged.
     Sound,
-    /// The versions were damaged and are set aside. The log is whole: the node continues as the
-    /// same member, and evaluates everything in the log again.
+    /// The versions were damaged and are set aside. The log is whole, and the program that ran
+    /// last has run all of it: the node continues as the same member, and evaluates it again.
     Dropped(StoreError),
-    /// The node has lost something that it has acknowledged or voted with. Nothing was deleted.
+    /// The damage cannot be repaired here, and nothing was changed. A node that starts all the same
+    /// heals. Otherwise it has lost something that it has acknowledged or voted with.
     /// Start a node with a new number in an empty folder, and change the members so that it
     /// replaces this one: see [`Change::Replace`](crate::protocol::Change::Replace).
     Replace(StoreError),
@@ -34,7 +42,8 @@ pub enum Repair {
 /// them open.
 ///
 /// `groups` are the disks with the versions of its groups, if it has any. If any versions are set
-/// aside, all are: a group needs the contributions of the others once more.
+/// aside, all are: a group needs the contributions of the others once more. If nothing on `disk`
+/// says which program has run there, the caller must replay the log with unchanged thunks.
 ///
 /// *Cost*: reads every byte that is in use.
 ///
@@ -58,7 +67,8 @@ pub fn repair(
         .iter()
         .try_for_each(|disk| check_versions(disk, Hlc::ZERO, Depth::Blocks).map(drop));
     let checked = checked.and_then(|()| inspection.check(GroupId::ROOT, disk, Depth::Blocks).map(drop));
-    repair_versions(&inspection, groups.iter().chain([disk]), checked)
+    let is_vouched = Provenance::load(&**disk)?.program().is_none() && !Deployed::load(&**disk)?.has_thunks();
+    repair_versions((&inspection, disk), groups.iter().chain([disk]), checked, is_vouched)
 }
 
 /// What follows from damage that cannot be repaired.
@@ -73,25 +83,44 @@ pub fn lost(error: StoreError) -> Result<Repair, StoreError> {
     }
 }
 
-/// Acts on the check of all versions of a replica, which are on `disks`.
+/// Acts on the check of all versions of a replica, which are on `disks`. Unless someone
+/// vouches for the code, they are dropped only if the last program would compute them again alike.
 ///
 /// # Errors
 ///
 /// The same as for [`repair`].
 pub fn repair_versions<'a>(
-    inspection: &Inspection,
+    (inspection, log): (&Inspection, &Arc<dyn Disk>),
     disks: impl Iterator<Item = &'a Arc<dyn Disk>>,
     checked: Result<(), StoreError>,
+    is_vouched: bool,
 ) -> Result<Repair, StoreError> {
-    let Err(error) = checked else { return Ok(Repair::Sound) };
-    let (StoreError::Damaged { file, .. }, true) = (&error, inspection.recovered.is_whole()) else {
+    let Err(error) = checked else {
+        return Ok(inspection.log_damage.clone().map_or(Repair::Sound, Repair::Replace));
+    };
+    let (StoreError::Damaged { file, place, reason }, true) = (&error, inspection.recovered.is_whole()) else {
         return lost(error);
     };
+    if !is_vouched && !is_reproducible(log)? {
+        let (file, place, reason) = (file.clone(), place.clone(), format!("{reason}; {OTHER_CODE}"));
+        return Ok(Repair::Replace(StoreError::Damaged { file, place, reason }));
+    }
     // The damaged ones go last, so that a repair that was interrupted is done again.
     let mut disks = Vec::from_iter(disks);
     disks.sort_by_key(|disk| file.rsplit_once('/').is_some_and(|(folder, _)| folder == disk.path()));
     disks.into_iter().try_for_each(|disk| set_versions_aside(&**disk))?;
     Ok(Repair::Dropped(error))
+}
+
+/// Whether the program that ran last on `disk` gives every record of the log its earlier result.
+fn is_reproducible(disk: &Arc<dyn Disk>) -> Result<bool, StoreError> {
+    let (provenance, log) = (Provenance::load(&**disk)?, Inspection::keeping(disk, |_| true)?);
+    let (build, log) = (
+        provenance.program().map(|last| last.build),
+        log.map(|log| log.recovered).unwrap_or_default(),
+    );
+    let mut records = log.groups().flat_map(|group| log.records(group));
+    Ok(records.all(|(at, record)| provenance.reproduces(build, (at, &record.transaction))))
 }
 
 /// The names ascend, so a manifest goes before its runs.

@@ -53,6 +53,9 @@ impl Level {
     /// Pieces of a snapshot that are sent before they are asked for.
     pub(crate) const PIPELINED_SNAPSHOTS: Self = Self(4);
 
+    /// Data directories that say which program has run their records.
+    pub(crate) const PROVENANCE: Self = Self(5);
+
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

@@ -1,8 +1,9 @@
 //! The entries that a log has reported durable, and the check that a restart finds them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use plimsoll::protocol::LogEntry;
+use plimsoll::id::GroupId;
+use plimsoll::protocol::{LogEntry, Recovered};
 use plimsoll::store::Log;
 use plimsoll::store::segments::SegmentLog;
 use plimsoll::time::Hlc;
@@ -64,6 +65,36 @@ impl Logged {
             self.unmarked -= lacking;
         }
         seems_torn
+    }
+
+    /// Forgets the entries before a log that was opened after damage. Checks that their records are
+    /// `flushed`, and that their ceilings and incarnations were `recovered`.
+    pub(super) fn pass_damage(
+        &mut self,
+        log: &SegmentLog<LogEntry>,
+        flushed: &BTreeMap<GroupId, Hlc>,
+        recovered: &Recovered,
+    ) -> Result<(), String> {
+        let passed = (log.first().saturating_sub(self.first) as usize).min(self.entries.len());
+        self.first = self.first.max(log.first());
+        let is_lost = |entry: &LogEntry| {
+            let group = match entry {
+                LogEntry::Ceiling(ceiling) => return *ceiling > recovered.ceiling(),
+                LogEntry::Run(run) => return *run > recovered.run(),
+                LogEntry::Of(group, _) => *group,
+                _ => GroupId::ROOT,
+            };
+            let bound = flushed.get(&group).filter(|_| !recovered.is_new(group));
+            entry
+                .records()
+                .last()
+                .zip(bound)
+                .is_some_and(|(last, bound)| last.hlc > *bound)
+        };
+        let lost = self.entries.drain(..passed).find(is_lost);
+        lost.map_or(Ok(()), |entry| {
+            Err(format!("the log was opened after damage, without {entry:?}"))
+        })
     }
 
     /// Returns the entries of the log after those that were reported durable. Checks that all of

@@ -26,7 +26,8 @@ const FRAMES_AT: u64 = 1_024;
 pub enum Spread {
     /// Logs, manifests, indexes and blocks of all replicas. Each range keeps one good copy.
     Everywhere,
-    /// For worlds with crashes: no log, and one replica of each group stays whole.
+    /// For worlds with crashes: of logs only what is flushed, just before a crash, and one replica of
+    /// each group stays whole.
     AllButOne,
 }
 
@@ -165,6 +166,15 @@ impl<C: Clients> World<C> {
                 && let Some((file, _)) = rot.draw(&segments)
             {
                 host.storage().flip(file, FRAMES_AT + rot.random.below(12));
+                rot.damaged.insert(machine);
+            } else if rot.spread == Spread::AllButOne
+                && rot.random.chance(0.3)
+                && let Some((file, _)) = rot.draw(&segments)
+                && host
+                    .storage()
+                    .flip_if_flushed(file, FRAMES_AT + rot.random.below(4 << 10))
+            {
+                host.end_and_restart(time_us, &mut self.outside);
                 rot.damaged.insert(machine);
             }
         }

@@ -12,12 +12,12 @@ use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
 
 use super::Opening;
-use super::deploy;
 use super::failure::OpenError;
 use super::machine;
 use super::migration;
 use super::storage::{self, Opened, RUN_BYTES};
 use super::tables;
+use super::takeover::{self, Former};
 use super::thunks::Thunks;
 use crate::runtime::mail::inbox::{ReplicaHandle, inbox};
 use crate::runtime::mail::transport::Channels;
@@ -35,7 +35,7 @@ use crate::protocol::{LogEntry, Query, ReadMode};
 use crate::replica::{MemoryState, ReplicaLog, ReplicaState};
 use crate::store::{MemoryLog, StoreError};
 use crate::table::Definition;
-use crate::thunk::{QueryFn, Registry, Thunk, ThunkList};
+use crate::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
 use crate::time::Hlc;
 use plimsoll_core::internal::groups::implied_rules;
 use plimsoll_core::internal::healing;
@@ -276,8 +276,11 @@ impl Builder {
 
             let opening = tokio::task::spawn_blocking(move || {
                 migration::migrate_embedded(&folder, nodes.len(), &registry)?;
-                let (genesis, stores) = storage::open_all(&folder, &nodes, (&map, &implied), &registry, options)?;
-                deploy::to_all(&stores, &registry).map(|()| (genesis, stores))
+                let (genesis, mut stores) = storage::open_all(&folder, &nodes, (&map, &implied), &registry, options)?;
+                takeover::of_all(&mut stores, &registry, Former::default())?;
+                // Only now, because a refusal asks for the earlier program, which may have an earlier release.
+                stores.iter().try_for_each(|store| store.raise_level(Level::CURRENT))?;
+                Ok::<_, OpenError>((genesis, stores))
             });
             // The task is never cancelled, so it can only have panicked.
             (genesis, stores) = opening

@@ -1,9 +1,9 @@
-//! Starts replicas whose program is another one than in their last run.
+//! Starts a node whose program is another one than in its last run.
 //!
 //! One replica may have acknowledged what the others have not evaluated yet. So before a replica
 //! runs new code, it takes over the results in the journals of all others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,19 +14,19 @@ use super::failure::OpenError;
 use super::machine;
 use super::neighbours::Neighbours;
 use super::storage::{Opened, unless_full};
+use super::takeover::{self, Former};
 use crate::driver::{Answer, Call};
 use crate::executor::{Journal, JournalCursor, WeakJournal};
-use crate::id::{GroupId, NodeId};
-use crate::limits::PAGE_BYTES_MAX;
+use crate::id::NodeId;
 use crate::quorum::majority;
-use crate::replica::{Deployed, skipping, unjournalled};
+use crate::replica::{Deployed, unjournalled};
 use crate::runtime::elsewhere::wire::{Request, Response};
 use crate::runtime::mail::inbox::{Event, ReplicaHandle};
 use crate::store::disk::Disk;
 use crate::thunk::Registry;
 use crate::time::Hlc;
 use crate::transaction::ThunkId;
-use plimsoll_core::internal::builds::has_switched;
+use plimsoll_core::internal::builds::{Build, Program, Provenance, has_switched, last_leave};
 
 /// How long a node waits for the results of the last members, once a majority has given theirs.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -36,75 +36,6 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// The longest pause between two looks at whether a former table definition has stopped evaluation.
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(2);
-
-/// Prepares all replicas of a database for the code of this program.
-///
-/// A transaction that none of them has evaluated is skipped if its thunk is gone.
-pub(super) fn to_all(stores: &[Opened], registry: &Registry) -> Result<(), OpenError> {
-    let code = Deployed::of(registry, machine::build());
-    let before = stores
-        .iter()
-        .map(|store| Deployed::load(&*store.disk))
-        .collect::<Result<Vec<_>, _>>()?;
-    if before.iter().all(|before| *before == code) {
-        return Ok(());
-    }
-    let mut flushed = stores[0].flushed();
-    for store in stores {
-        let own = store.flushed();
-        let lowest = own.values().copied().min().unwrap_or_default();
-        for other in stores.iter().filter(|other| other.identity != store.identity) {
-            let mut from = Some(JournalCursor::default());
-            while let Some(cursor) = from {
-                let page = other.notes.journal().page(lowest, cursor, PAGE_BYTES_MAX)?;
-                store.notes.journal().adopt(page.results);
-                from = page.next;
-            }
-        }
-        flushed
-            .iter_mut()
-            .for_each(|(group, bound)| *bound = own[group].max(*bound));
-    }
-    let doubtful = stores
-        .iter()
-        .map(|store| store.notes.unjournalled_upto())
-        .max()
-        .unwrap_or_default();
-    let mut skipped = Vec::new();
-    for (store, before) in stores.iter().zip(&before) {
-        if let Some(thunk) = at_risk(store, &code.edited_since(before), (&flushed, doubtful)) {
-            return Err(OpenError::Edited {
-                folder: store.disk.path().into(),
-                thunk,
-            });
-        }
-        let open = unjournalled(&store.recovered, &flushed, store.notes.journal());
-        skipped.extend(skipping(open.filter(|(at, _)| at.hlc > doubtful), registry));
-    }
-    if !skipped.is_empty() {
-        tracing::warn!(
-            "skipping transactions that were never evaluated or acknowledged, because their thunk is no longer registered"
-        );
-    }
-    for store in stores {
-        store.notes.journal().adopt(skipped.iter().cloned());
-        unless_full(code.save(&*store.disk))?;
-    }
-    Ok(())
-}
-
-/// An edited thunk with a record that may have been evaluated, and whose result is lost.
-fn at_risk(
-    store: &Opened,
-    edited: &BTreeSet<ThunkId>,
-    (flushed, doubtful): (&BTreeMap<GroupId, Hlc>, Hlc),
-) -> Option<ThunkId> {
-    let open = unjournalled(&store.recovered, flushed, store.notes.journal());
-    let mut thunks = open
-        .filter(|(at, _)| at.hlc <= doubtful)
-        .map(|(_, transaction)| transaction.submitted_thunk());
-    thunks.find(|thunk| edited.contains(thunk))
-}
 
 /// A node with new code that has yet to get the results of the other members.
 pub(super) struct Heir {
@@ -117,12 +48,26 @@ pub(super) struct Heir {
     replaced: BTreeSet<ThunkId>,
 }
 
-/// Prepares one of these members for the code of this program. If there is an heir, the replica
+/// Prepares a node for the code of this program. If there is an heir, the replica
 /// must evaluate nothing before it is done.
-pub(super) fn to_one(store: &Opened, members: &[NodeId], registry: &Registry) -> Result<Option<Heir>, OpenError> {
+pub(super) fn to_one(
+    store: &mut Opened,
+    first_members: &[NodeId],
+    registry: &Registry,
+    stand_in: Option<Build>,
+) -> Result<Option<Heir>, OpenError> {
+    let members = store.recovered.members().unwrap_or(first_members).to_vec();
     if members == [store.identity.node] {
-        return to_all(std::slice::from_ref(store), registry).map(|()| None);
+        let members_upto = last_leave(&store.recovered, first_members);
+        return takeover::of_all(std::slice::from_mut(store), registry, Former { members_upto, stand_in })
+            .map(|()| None);
     }
+    let next = Provenance::new(
+        Program::of(registry, machine::program()),
+        store.recovered.ceiling(),
+        BTreeSet::new(),
+    );
+    Provenance::load(&*store.disk)?.hand_over(next, &*store.disk, &mut store.notes)?;
     let (code, before) = (Deployed::of(registry, machine::build()), Deployed::load(&*store.disk)?);
     if code == before {
         return Ok(None);
@@ -134,11 +79,12 @@ pub(super) fn to_one(store: &Opened, members: &[NodeId], registry: &Registry) ->
         unless_full(code.save(&*store.disk))?;
         return Ok(None);
     }
-    if let Some(thunk) = at_risk(
-        store,
-        &code.edited_since(&before),
-        (&store.flushed(), store.notes.unjournalled_upto()),
-    ) {
+    let (edited, flushed) = (code.edited_since(&before), store.flushed());
+    let at_risk = unjournalled(&store.recovered, &flushed, store.notes.journal())
+        .filter(|(at, _)| at.hlc <= store.notes.unjournalled_upto())
+        .map(|(_, transaction)| transaction.submitted_thunk())
+        .find(|thunk| edited.contains(thunk));
+    if let Some(thunk) = at_risk {
         tracing::warn!(%thunk, "this thunk was edited, and the machine went down before all its results were on disk; results that no other member has are computed by the new code");
     }
     Ok(Some(Heir {
@@ -146,8 +92,8 @@ pub(super) fn to_one(store: &Opened, members: &[NodeId], registry: &Registry) ->
         code,
         journal: store.notes.journal().clone(),
         disk: Arc::clone(&store.disk),
-        flushed: store.flushed().into_values().min().unwrap_or_default(),
-        members: members.to_vec(),
+        flushed: flushed.into_values().min().unwrap_or_default(),
+        members,
     }))
 }
 

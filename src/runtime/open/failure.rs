@@ -67,7 +67,8 @@ pub enum OpenError {
     /// The folder of a replica is gone. It may have held the only copy of acknowledged data.
     #[error(
         "{}: this replica's data directory is missing, with the writes that it acknowledged; move it back, or \
-         restore it from a copy that was taken while the database was closed",
+         rebuild the database from its other replicas, or restore it from a copy that was taken while the database \
+         was closed, which loses all that was written since",
         folder.display()
     )]
     ReplicaLost {
@@ -108,11 +109,11 @@ pub enum OpenError {
         /// The folder.
         folder: PathBuf,
     },
-    /// A thunk was edited, and the results of some of its transactions may be lost.
+    /// The program has changed, and the results of some transactions of a thunk may be lost.
     #[error(
-        "{}: thunk {thunk} was edited, and the machine went down before all its results were on disk, so the new code \
-         could change acknowledged transactions; open and shut down the database once with the earlier code. To \
-         accept the risk instead, delete the file `code` from each replica's directory",
+        "{0}: thunk {thunk} was edited or may have been, and some of its results are not on disk, as after a power \
+         cut, so the new code could change acknowledged transactions; open and shut down the database once with the \
+         earlier executable. To accept that those results may change instead, run `plimsoll repair --trust-code {0}`",
         folder.display()
     )]
     Edited {

@@ -27,6 +27,7 @@ mod shares;
 mod storage;
 mod swap;
 mod tables;
+mod takeover;
 mod thunks;
 
 /// A database that is being opened.

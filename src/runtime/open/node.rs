@@ -160,6 +160,8 @@ impl NodeBuilder {
     /// Lets this node run the transactions of the build with this id, if their results are lost and
     /// that build cannot be started any more. Where the code differs, an outcome may differ from
     /// what its caller was told.
+    ///
+    /// It covers only transactions from before this start, and none while a member runs that build.
     pub fn stand_in(mut self, build: impl Into<String>) -> Self {
         self.stand_in = Some(build.into());
         self
@@ -434,16 +436,17 @@ impl Starting {
             served,
             cluster,
             options,
+            stand_in,
             ..
         } = self;
         let own = served.neighbours.own();
         let (mut opened, heir) = blocking({
             let (folder, registry, genesis) = (self.folder.clone(), served.code.current(), genesis.clone());
             move || {
-                let opened = storage::open_one(&folder, (own, &genesis, layout.as_ref()), cluster, &registry, options)?;
+                let mut opened =
+                    storage::open_one(&folder, (own, &genesis, layout.as_ref()), cluster, &registry, options)?;
                 opened.raise_level(Level::at_genesis(genesis.id))?;
-                let members = opened.recovered.members().unwrap_or(&genesis.first.members);
-                deploy::to_one(&opened, members, &registry).map(|heir| (opened, heir))
+                deploy::to_one(&mut opened, &genesis.first.members, &registry, stand_in).map(|heir| (opened, heir))
             }
         })
         .await?;
@@ -468,7 +471,7 @@ impl Starting {
         let gate = Arc::clone(&inbox.gate);
         let mut driver = Driver::new(config, shape.clone(), Some(restart), Policy::default(), gate);
         driver.set_commit(self.commit);
-        builds::show(&mut driver, Arc::clone(&served.code.rollout), self.stand_in);
+        builds::show(&mut driver, Arc::clone(&served.code.rollout), stand_in);
         served.on_started(genesis, opened.notes.journal());
         let moving = Moving {
             folder: self.folder.clone(),

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use plimsoll_core::internal::builds::Provenance;
 use plimsoll_core::internal::{Depth, lost, repair_versions};
 
 use super::failure::OpenError;
@@ -49,18 +50,19 @@ impl Plimsoll {
     /// There is no replica in the folder, a process has it open, the disk fails, or the files have
     /// a later format. Nothing was changed.
     pub fn repair(folder: impl AsRef<Path>) -> Result<Repaired, OpenError> {
-        let disk = open(folder.as_ref())?;
-        let node = match Identity::load(&*disk) {
-            Ok(identity) => identity.map(|identity| identity.node),
-            Err(StoreError::Damaged { .. }) => None,
-            Err(error) => return Err(error.into()),
-        };
-        let repair = match Inspected::of(folder.as_ref(), &disk) {
-            Ok(Some(found)) => repair_versions(&found.log, found.disks.values(), found.check_versions(Depth::Blocks))?,
-            Ok(None) => Repair::Sound,
-            Err(error) => lost(error)?,
-        };
-        Ok(Repaired { node, repair })
+        repair(folder.as_ref(), false)
+    }
+
+    /// [`Plimsoll::repair`], where you vouch for the next program that opens the folder. It then
+    /// runs every logged transaction whose result is missing, even if other code has run it before
+    /// or has crashed in it. **Where the code differs, acknowledged results change.** Prefer a
+    /// start with the earlier program, the other replicas, or a backup.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Plimsoll::repair`].
+    pub fn repair_trusting_code(folder: impl AsRef<Path>) -> Result<Repaired, OpenError> {
+        repair(folder.as_ref(), true)
     }
 
     /// Gives back all space that deleted data and unused parts of the log take in the folder of a
@@ -80,7 +82,10 @@ impl Plimsoll {
             bytes: 0,
         };
         let disks = match Inspected::of(folder.as_ref(), &disk)? {
-            Some(found) => found.check_versions(Depth::Blocks).map(|()| found.disks)?,
+            Some(found) => {
+                found.check_versions(Depth::Blocks)?;
+                found.log.log_damage.map_or(Ok(found.disks), Err)?
+            }
             None => [(GroupId::ROOT, disk)].into(),
         };
         for disk in disks.values() {
@@ -93,6 +98,29 @@ impl Plimsoll {
         }
         Ok(compacted)
     }
+}
+
+fn repair(folder: &Path, is_vouched: bool) -> Result<Repaired, OpenError> {
+    let disk = open(folder)?;
+    let node = match Identity::load(&*disk) {
+        Ok(identity) => identity.map(|identity| identity.node),
+        Err(StoreError::Damaged { .. }) => None,
+        Err(error) => return Err(error.into()),
+    };
+    let repair = match Inspected::of(folder, &disk) {
+        Ok(Some(found)) => {
+            let checked = found.check_versions(Depth::Blocks);
+            let has_versions = checked.is_ok();
+            let repair = repair_versions((&found.log, &disk), found.disks.values(), checked, is_vouched)?;
+            if is_vouched && (has_versions || matches!(repair, Repair::Dropped(_))) {
+                Provenance::vouch(&*disk)?;
+            }
+            repair
+        }
+        Ok(None) => Repair::Sound,
+        Err(error) => lost(error)?,
+    };
+    Ok(Repaired { node, repair })
 }
 
 /// Opens the folder of a replica that no process has open.

@@ -56,6 +56,8 @@ pub(crate) struct Opened {
     pub(crate) notes: Notes,
     /// The versions of the groups that own keys. With these, `state` is the root group's.
     pub(crate) groups: BTreeMap<GroupId, DiskState>,
+    /// The groups whose versions a snapshot has to bring back.
+    pub(crate) lost: Vec<GroupId>,
     pub(crate) disk: Arc<dyn Disk>,
 }
 
@@ -145,8 +147,6 @@ pub(crate) fn open_all(
         }
         .into());
     }
-    // All replicas are in this process, so all have this release.
-    stores.iter().try_for_each(|store| store.raise_level(Level::CURRENT))?;
     let genesis = match genesis {
         Some(genesis) => genesis,
         None => {
@@ -344,15 +344,15 @@ fn open_groups(
 
 fn open_log(disk: &Arc<dyn Disk>, opening: &Opening, identity: &Identity) -> Result<(NodeLog, Recovered), StoreError> {
     let node = identity.node;
-    let (segments, opened) = SegmentLog::open(Arc::clone(disk), identity.storage, LOG_OPTIONS, &mut |_, _| {})?;
-    if opened.is_torn {
-        tracing::info!(%node, "discarded a torn write that a crash left at the end of the log");
-    }
-    opening.log(segments, RUN_BYTES, &mut |entries| {
-        if entries.is_multiple_of(PROGRESS_ENTRIES) {
-            tracing::info!(%node, entries, of = opened.entries, "replaying the log");
-        }
-    })
+    opening.log(
+        (disk, identity.storage),
+        (LOG_OPTIONS, RUN_BYTES),
+        &mut |entries, of| {
+            if entries.is_multiple_of(PROGRESS_ENTRIES) {
+                tracing::info!(%node, entries, of, "replaying the log");
+            }
+        },
+    )
 }
 
 /// Opens the store of `node` on `disk`, with the versions of its groups; a new store gets this
@@ -405,6 +405,7 @@ fn open(
         state,
         notes,
         groups,
+        lost: opening.lost.into_keys().collect(),
         disk,
     })
 }

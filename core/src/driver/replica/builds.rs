@@ -25,7 +25,7 @@ use crate::thunk::build::{self, Active, Build, Marked};
 use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::thunk::stamp::stamp;
 use crate::thunk::{Level, is_of_program};
-use crate::time::{Monotonic, Now};
+use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, Transaction};
 
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -319,6 +319,21 @@ impl<C: Caller> Driver<C> {
                 .all(|(_, node)| self.running(own, &node.membership().members, now).next().is_some())
     }
 
+    /// Whether a switch would be evaluated at once, or could else be voided. Any other switch would
+    /// leave a rollback waiting for this build.
+    fn may_switch(&self, now: Monotonic) -> bool {
+        // Members that lost power together each doubt all records below their own last ceiling.
+        let is_in_doubt = self.start.has_doubt && now.since(self.start.at) < self.node.profile().ceiling_ahead;
+        // A record from before the restart may wait for the active build.
+        let backlog = self.start.highest_record.max(self.node.epoch_start());
+        let has_passed = |(_, node): (_, &Node)| {
+            node.others_evaluated().max(node.is_member().then(|| node.evaluated())) >= Some(backlog)
+        };
+        self.node.is_settled_in(now)
+            && (self.builds.active.is_none() && self.start.highest_record == Hlc::ZERO
+                || !is_in_doubt && self.owners().all(has_passed))
+    }
+
     fn tend_switch(&mut self, own: Build, now: Now) {
         if !self.is_due(own, now.monotonic) {
             self.builds.switch_at = None;
@@ -332,7 +347,7 @@ impl<C: Caller> Driver<C> {
             .builds
             .switch_at
             .get_or_insert(now.monotonic.plus(STAGGER * before as u32));
-        if self.builds.is_switching || now.monotonic < due_at || !self.node.is_settled_in(now.monotonic) {
+        if self.builds.is_switching || now.monotonic < due_at || !self.may_switch(now.monotonic) {
             return;
         }
         self.builds.is_switching = true;

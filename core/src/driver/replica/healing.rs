@@ -308,8 +308,12 @@ impl<C: Caller> Driver<C> {
         peers.iter().for_each(|peer| self.say(*peer, &flush, now, effects));
     }
 
-    fn show_healing(&mut self, now: Monotonic) {
+    pub(super) fn note_log_damage(&mut self) {
         self.healing.is_log_damaged = self.upkeep().archive().is_some_and(|log| log.is_damaged());
+    }
+
+    fn show_healing(&mut self, now: Monotonic) {
+        self.note_log_damage();
         let (gate, healing) = (&self.callers.gate, &mut self.healing);
         let mut shown = gate.healing.lock().unwrap_or_else(PoisonError::into_inner);
         if gate.wants_scrub.swap(false, Ordering::AcqRel) {

@@ -24,6 +24,8 @@ const STAGGER: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// From this wait on a result counts as missing, and not as late.
 const MISSING_AFTER: Duration = Duration::from_millis(1_500);
+/// How long a stand-in waits for a member that does not answer, and that may have the result.
+const ABSENT_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Voids {
@@ -127,7 +129,7 @@ impl<C: Caller> Driver<C> {
     }
 
     pub(super) fn tend_voids(&mut self, now: Now, effects: &mut Vec<Effect<C>>) {
-        let (now, members) = (now.monotonic, self.node.all_members());
+        let (clocks, now, members) = (now, now.monotonic, self.node.all_members());
         if !members.iter().all(|member| self.node.hears_at(*member, now)) {
             // The epoch must be able to end without that member.
             self.node.propose_voiding(None);
@@ -153,15 +155,38 @@ impl<C: Caller> Driver<C> {
             if due_at <= now && !self.voids.is_proposing && self.node.may_skip().is_none() {
                 self.propose(voiding);
             }
-        // A sole member has checked at its start what an embedded database checks.
-        } else if (is_missing && self.voids.stand_in == Some(wanted.build) || members == [self.node.id()])
-            && self.node.may_skip().is_none()
-        {
+        } else if let Some(upto) = self.stands_in_upto(group, wanted, clocks) {
             tracing::warn!(build = %wanted.build, "running transactions of another build, whose results are lost");
-            self.voids.stood_in_upto = self.node.watermark();
-            self.journal().stand_in(wanted.build, self.voids.stood_in_upto);
+            self.voids.stood_in_upto = upto.max(self.voids.stood_in_upto);
+            self.journal().stand_in(wanted.build, upto);
             effects.push(Effect::Work(Work::credit()));
         }
+    }
+
+    /// How far this process runs the records of the wanted build itself, if it does.
+    ///
+    /// An operator decides about an incident that has happened, and the flag may stay in the node's
+    /// settings. So it covers no record that was issued after this start.
+    fn stands_in_upto(&self, group: GroupId, Wanted { at, build, since, .. }: Wanted, now: Now) -> Option<Hlc> {
+        let uptime_ms = now.monotonic.since(self.start.at).as_millis() as u64;
+        let started = Hlc::from_unix_millis(self.node.time(now).unix_millis().saturating_sub(uptime_ms));
+        let upto = started.max(self.start.highest_record).min(self.node.watermark());
+        let (now, waited) = (now.monotonic, now.monotonic.since(since));
+        let has_answered =
+            |member: &NodeId| *member == self.node.id() || self.following.claim_of(*member, since).is_some();
+        let timeout = match self.node.all_members().iter().all(has_answered) && !self.node.awaits_builds(now) {
+            true => MISSING_AFTER,
+            false => ABSENT_AFTER,
+        };
+        let is_lost = waited >= timeout
+            && self
+                .running(build, &self.node_of(group).membership().members, now)
+                .next()
+                .is_none();
+        // A sole member has checked at its start what an embedded database checks.
+        let is_allowed = self.start.is_alone && at.hlc <= self.start.highest_record
+            || self.voids.stand_in == Some(build) && self.node.is_member() && is_lost;
+        (is_allowed && at.hlc <= upto && self.node.may_skip().is_none()).then_some(upto)
     }
 
     /// What to void so that evaluation goes on, if every member is likely to consent.

@@ -1,6 +1,7 @@
 //! When the replicas of a worker are flushed. They share a disk, so one is written at a time.
 
 use std::collections::BTreeMap;
+use std::sync::Weak;
 
 use super::super::policy::Policy;
 use super::super::work::Report;
@@ -11,8 +12,10 @@ use crate::names::tracing;
 use crate::protocol::host::News;
 use crate::protocol::{Input, SyncMark};
 use crate::replica::ReplicaState;
+use crate::replica::restatement::Restater;
 use crate::store::StoreError;
-use crate::store::versions::Flushed;
+use crate::store::versions::{AfterFlush, Flushed};
+use crate::time::Hlc;
 
 #[derive(Debug, Default)]
 pub(super) struct Flushes {
@@ -37,6 +40,21 @@ impl Flushes {
 
     pub(super) fn close<S>(&mut self, replicas: &BTreeMap<GroupId, Replica<S>>) {
         (self.urged, self.is_closing) = (replicas.keys().copied().collect(), true);
+    }
+}
+
+/// Restates the log beside versions with these bounds, unless it is closed or only in memory.
+#[derive(Debug)]
+struct Restating {
+    restater: Weak<Restater>,
+    flushed: BTreeMap<GroupId, Hlc>,
+}
+
+impl AfterFlush for Restating {
+    fn write(&self) {
+        if let Some(restater) = self.restater.upgrade() {
+            restater.write(&self.flushed);
+        }
     }
 }
 
@@ -100,12 +118,27 @@ impl<S: ReplicaState> Worker<S> {
             _ => least,
         };
         let is_possible = state.executor().is_between_batches();
-        let (flush, behind) = (is_possible.then(|| state.begin_flush(bytes))??, flushes.behind);
+        let (mut flush, behind) = (is_possible.then(|| state.begin_flush(bytes))??, flushes.behind);
         (replica.flush_begun, replica.has_records, flushes.under_way) = ((upto, effort), false, Some(group));
         drop(state);
         replica.healing.wants_flush = false;
         self.shared.pipeline().journal().seal();
+        let mut restating = self.restating();
+        restating.flushed.insert(group, flush.bound());
+        flush.afterwards = Some(Box::new(restating));
         Some(Report::Flush { flush, behind })
+    }
+
+    fn restating(&self) -> Restating {
+        let log = self.shared.pipeline().upkeep.archive();
+        Restating {
+            restater: log.map(|log| Weak::clone(&log.restater)).unwrap_or_default(),
+            flushed: self
+                .replicas
+                .iter()
+                .map(|(group, one)| (*group, one.flushed()))
+                .collect(),
+        }
     }
 
     pub(super) fn end_flush(&mut self, flushed: Flushed) -> Result<(), StoreError> {
@@ -132,11 +165,7 @@ impl<S: ReplicaState> Worker<S> {
 
     fn tidy_journal(&self) {
         let flushed = self.replicas.values().map(Replica::flushed).min();
-        let has_builds = self.state().executor().registry().build().is_some();
-        self.shared
-            .pipeline()
-            .notes()
-            .tidy_journal(flushed.unwrap_or_default(), has_builds);
+        self.shared.pipeline().notes().tidy_journal(flushed.unwrap_or_default());
     }
 
     /// Begins the next of the last flushes, or reports that there is none left.
@@ -146,6 +175,8 @@ impl<S: ReplicaState> Worker<S> {
             return flush;
         }
         self.flushes.is_closing = false;
+        // A process with nothing to flush has still logged its votes.
+        self.restating().write();
         self.tidy_journal();
         self.shared.pipeline().notes().close();
         Some(Report::Closed)

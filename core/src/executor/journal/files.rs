@@ -153,9 +153,11 @@ impl Name {
 
 /// A file with its length and the highest time in it.
 #[derive(Debug)]
-struct Kept {
+pub(super) struct Kept {
     name: Name,
     bytes: u64,
+    /// How many of these lie after the last frame that can be read.
+    torn_bytes: u64,
     highest: Hlc,
 }
 
@@ -175,33 +177,16 @@ pub(super) struct Files {
     /// Whether the last write has failed, which the log has said then.
     is_failing: bool,
     is_abandoned: bool,
-    /// Whether a whole frame failed its checksum when the files were opened.
-    pub(super) is_damaged: bool,
+    /// The bytes of frames when the files were opened; `None` if a whole one failed its checksum.
+    pub(super) sound_bytes: Option<u64>,
 }
 
 impl Files {
     /// Opens the files, and returns their results above `flushed`.
     pub(super) fn open(disk: Arc<dyn Disk>, flushed: Hlc) -> Result<(Self, Vec<(Timestamp, Stored)>), StoreError> {
-        let (mut sealed, mut results, mut is_damaged) = (Vec::new(), Vec::new(), false);
-        for name in Name::all(&*disk)? {
-            let failed = |error| StoreError::of_medium(&*disk, &name.text(), "read", error);
-            let file = disk.open(&name.text()).map_err(failed)?;
-            let (bytes, mut highest, mut offset) = (file.len().map_err(failed)?, name.highest.unwrap_or_default(), 0);
-            while name.highest.is_none_or(|highest| highest > flushed) {
-                let start = offset;
-                let Some(frame) = frame_at(&*file, &mut offset, bytes).map_err(failed)? else {
-                    is_damaged |= offset > start;
-                    break;
-                };
-                let mut end = start + HEAD_BYTES as u64;
-                for (at, result) in results_in(&frame) {
-                    end += (RESULT_HEAD_BYTES + result.len()) as u64;
-                    highest = highest.max(at.hlc);
-                    results.extend((at.hlc > flushed).then(|| (at, Stored::new(result, name.number, end))));
-                }
-            }
-            sealed.push(Kept { name, bytes, highest }.sealed(&*disk));
-        }
+        let mut results = Vec::new();
+        let (found, sound_bytes) = scan(&*disk, flushed, &mut |at, result| results.push((at, result)))?;
+        let sealed = Vec::from_iter(found.into_iter().map(|kept| kept.sealed(&*disk)));
         let files = Self {
             next_number: sealed.last().map_or(1, |last| last.name.number + 1),
             disk,
@@ -212,7 +197,7 @@ impl Files {
             lost: Hlc::ZERO,
             is_failing: false,
             is_abandoned: false,
-            is_damaged,
+            sound_bytes,
         };
         Ok((files, results))
     }
@@ -272,6 +257,10 @@ impl Files {
         self.sealed.iter().chain(self.current.iter().map(|(kept, _)| kept))
     }
 
+    pub(super) fn bytes(&self) -> u64 {
+        self.all().map(Kept::sound_bytes).sum()
+    }
+
     pub(super) fn highest(&self) -> Hlc {
         self.all()
             .map(|kept| kept.highest)
@@ -328,6 +317,7 @@ impl Files {
                     Kept {
                         name,
                         bytes: 0,
+                        torn_bytes: 0,
                         highest: Hlc::ZERO,
                     },
                     file,
@@ -364,14 +354,14 @@ impl Files {
 
     /// Removes the files at or below `floor`, and the oldest at or below `flushed` if these take
     /// too much space.
-    pub(super) fn remove_old(&mut self, floor: Hlc, flushed: Hlc, forgets: &mut dyn FnMut(Hlc)) {
+    pub(super) fn remove_old(&mut self, floor: Hlc, flushed: Hlc, forgets: &mut dyn FnMut(Hlc, u64)) {
         let flushed_files = self.sealed.iter().filter(|kept| kept.highest <= flushed);
         let mut bytes: u64 = flushed_files.map(|kept| kept.bytes).sum();
         self.sealed.retain(|kept| {
             let is_old = kept.highest <= floor || kept.highest <= flushed && bytes > FLUSHED_BYTES_MAX;
             if is_old {
                 bytes -= kept.bytes;
-                forgets(kept.highest);
+                forgets(kept.highest, kept.sound_bytes());
             }
             !is_old || self.is_abandoned || self.disk.remove(&kept.name.text()).is_err()
         });
@@ -383,6 +373,10 @@ impl Files {
 }
 
 impl Kept {
+    fn sound_bytes(&self) -> u64 {
+        self.bytes - self.torn_bytes
+    }
+
     /// Gives the file the name of a complete one. If that fails, it is only read more often.
     fn sealed(self, disk: &dyn Disk) -> Self {
         let name = Name {
@@ -394,6 +388,45 @@ impl Kept {
             false => self,
         }
     }
+}
+
+/// Shows the results above `flushed`. Returns the files, and their bytes unless one is damaged.
+pub(super) fn scan(
+    disk: &dyn Disk,
+    flushed: Hlc,
+    visit: &mut dyn FnMut(Timestamp, Stored),
+) -> Result<(Vec<Kept>, Option<u64>), StoreError> {
+    let (mut files, mut is_damaged) = (Vec::new(), false);
+    for name in Name::all(disk)? {
+        let failed = |error| StoreError::of_medium(disk, &name.text(), "read", error);
+        let file = disk.open(&name.text()).map_err(failed)?;
+        let (bytes, mut highest) = (file.len().map_err(failed)?, name.highest.unwrap_or_default());
+        let (mut offset, mut torn_bytes) = (0, 0);
+        while name.highest.is_none_or(|highest| highest > flushed) {
+            let start = offset;
+            let Some(frame) = frame_at(&*file, &mut offset, bytes).map_err(failed)? else {
+                is_damaged |= offset > start;
+                torn_bytes = bytes - start;
+                break;
+            };
+            let mut end = start + HEAD_BYTES as u64;
+            for (at, result) in results_in(&frame) {
+                end += (RESULT_HEAD_BYTES + result.len()) as u64;
+                highest = highest.max(at.hlc);
+                if at.hlc > flushed {
+                    visit(at, Stored::new(result, name.number, end));
+                }
+            }
+        }
+        files.push(Kept {
+            name,
+            bytes,
+            torn_bytes,
+            highest,
+        });
+    }
+    let sound_bytes = (!is_damaged).then(|| files.iter().map(Kept::sound_bytes).sum());
+    Ok((files, sound_bytes))
 }
 
 /// Reads the results above a bound, in whole frames, until about `bytes_max` bytes were read.

@@ -21,7 +21,7 @@ use crate::transaction::ThunkId;
 
 /// What to do without a majority.
 const WITHOUT_MAJORITY: &str = "start those nodes or check the network, or run `plimsoll recover` if their data is lost \
-    for good (with groups, `plimsoll rebuild`)";
+    for good (with groups, `plimsoll rebuild`), which gives up the transactions that only they held";
 
 /// How a node stands. Only a node that is [serving](Standing::Serving) can do everything for a
 /// client.
@@ -113,7 +113,8 @@ impl fmt::Display for Stop {
             Some((build, _)) => write!(
                 f,
                 "transaction {id} waits for the result of build {build}; start every member, with any build; if that \
-                 does not help, restart one node with build {build} or, at your own risk, with `--stand-in {build}`"
+                 does not help, restart one node with build {build}; if that build is lost, restart one with \
+                 `--stand-in {build}`, which may change outcomes that callers were told"
             ),
             None if !self.is_registered => write!(
                 f,
@@ -123,8 +124,7 @@ impl fmt::Display for Stop {
             None => write!(
                 f,
                 "transaction {id} (thunk {thunk}) crashed the process each time it was evaluated; skip it with \
-                 `plimsoll skip {at}`, or fix the thunk, delete the file `evaluating` from each node's data \
-                 directory and restart the nodes, in a cluster one of them with `--stand-in`"
+                 `plimsoll skip {at}`, which discards it, and submit it again once the thunk is fixed"
             ),
         }
     }
@@ -167,7 +167,8 @@ impl fmt::Display for Standing {
             Self::Disputed { with } => write!(
                 f,
                 "its state differs from that of {}, and there is no majority to decide which is right; start the \
-                 missing members or, if all are running, keep one replica with `plimsoll rebuild`",
+                 missing members or, if all are running, keep one replica with `plimsoll rebuild`, which discards the \
+                 others' results",
                 listed(with)
             ),
             Self::Behind { ms } => write!(

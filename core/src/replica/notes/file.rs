@@ -2,7 +2,8 @@
 //!
 //! The checksum follows once more, which releases before 0.3.0 neither write nor read. They could
 //! run out of memory at an innocent record of a large batch, so each record that they have blamed
-//! gets one more attempt.
+//! gets one more attempt. After it comes the size of the journal with a checksum of its own, which
+//! releases before 0.4.0 neither write nor read.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +24,7 @@ const BYTES: usize = 4 << 10;
 const BYTES_MAX: u64 = 1 << 20;
 
 /// The content of the file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Note {
     /// What each group may have evaluated and reported.
     pub(super) reached: BTreeMap<GroupId, Reach>,
@@ -38,17 +39,19 @@ pub(super) struct Note {
     pub(super) life: Life,
     /// Records up to this bound may have been evaluated although the journal has no result of them.
     pub(super) unjournalled_upto: Hlc,
+    /// The journal has at least so many bytes, unless something was cut off or removed.
+    pub(super) journal_bytes: u64,
 }
 
 /// What is known of the process that wrote a note.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) enum Life {
-    /// The note is torn, or the process kept no journal.
+    /// The note is missing or torn, or the process kept no journal.
     #[default]
     Unknown,
     /// It ran during this boot of the machine, if the machine tells its boots apart.
     Running(Option<u64>),
-    /// Its journal is durable, or there was no such process.
+    /// Its journal is durable.
     Closed,
 }
 
@@ -63,26 +66,37 @@ pub(super) enum UnderWay {
 }
 
 impl Note {
+    /// Whether a journal has every result above `unjournalled_upto`. Its size is `None` if it is
+    /// damaged. Without a `boot`, a power cut cannot be told from a kill.
+    pub(super) fn vouches_for(&self, journal_bytes: Option<u64>, boot: Option<u64>) -> bool {
+        let has_all_writes = self.life == Life::Closed || boot.is_some() && self.life == Life::Running(boot);
+        has_all_writes && journal_bytes >= Some(self.journal_bytes)
+    }
+
+    /// Gives a new file its size.
+    pub(super) fn reserve(file: &dyn File) -> io::Result<()> {
+        match file.len()? {
+            0 => file.write(0, &[0; BYTES]),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn write(&self, file: &dyn File) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(128);
         bytes.resize(12, 0);
-        codec::encode_plain(self, &mut bytes);
+        let crashes = (&self.reached, self.under_way, self.group, self.careful_upto, &self.ends);
+        codec::encode_plain(&(crashes, self.life, self.unjournalled_upto), &mut bytes);
         let (head, content) = bytes.split_at_mut(12);
         head[..8].copy_from_slice(&xxh3_64(content).to_le_bytes());
         head[8..].copy_from_slice(&(content.len() as u32).to_le_bytes());
         bytes.extend_from_within(..8);
+        bytes.extend(self.journal_bytes.to_le_bytes());
+        bytes.extend(xxh3_64(&bytes[bytes.len() - 16..]).to_le_bytes());
         file.write(0, &bytes)
     }
 
     /// The note is empty if the file is new, or was torn when the machine lost power.
     pub(super) fn read(file: &dyn File) -> io::Result<Self> {
-        if file.len()? == 0 {
-            file.write(0, &[0; BYTES])?;
-            return Ok(Self {
-                life: Life::Closed,
-                ..Self::default()
-            });
-        }
         let mut bytes = vec![0; file.len()?.min(BYTES_MAX) as usize];
         file.read(0, &mut bytes)?;
         Ok(Self::parse(&bytes)
@@ -94,7 +108,23 @@ impl Note {
         let (sum, rest) = bytes.split_first_chunk()?;
         let (length, rest) = rest.split_first_chunk()?;
         let (content, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-        let note: Self = (xxh3_64(content).to_le_bytes() == *sum).then(|| codec::decode_plain(content).ok())??;
+        let ((reached, under_way, group, careful_upto, ends), life, unjournalled_upto) =
+            (xxh3_64(content).to_le_bytes() == *sum).then(|| codec::decode_plain(content).ok())??;
+        let sized = rest.split_first_chunk::<16>();
+        let sized =
+            sized.filter(|(sized, rest)| sized.starts_with(sum) && rest.starts_with(&xxh3_64(*sized).to_le_bytes()));
+        let note = Self {
+            reached,
+            under_way,
+            group,
+            careful_upto,
+            ends,
+            life,
+            unjournalled_upto,
+            journal_bytes: sized
+                .and_then(|(sized, _)| sized.last_chunk().copied())
+                .map_or(0, u64::from_le_bytes),
+        };
         Some(if rest.starts_with(sum) {
             note
         } else {
@@ -150,7 +180,7 @@ mod tests {
         );
         note.write(&*file).unwrap();
         assert_eq!(Note::read(&*file).unwrap(), note);
-        file.write(file.len().unwrap() - 8, &[0; 8]).unwrap();
+        file.write(file.len().unwrap() - 24, &[0; 24]).unwrap();
         assert_eq!(Note::read(&*file).unwrap(), blaming(UnderWay::Batch(at(5).hlc), 1));
     }
 

@@ -25,6 +25,7 @@ mod frame;
 mod recovery;
 mod segment;
 pub(crate) mod shelf;
+pub(crate) mod stopped;
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -36,6 +37,7 @@ use crate::encoding::{Decode, Encode};
 use self::blank::Blank;
 use self::frame::{FRAME_HEADER_BYTES, MARK_BYTES};
 use self::segment::{FRAMES_AT, Header, Segment};
+use self::stopped::StoppedLog;
 use super::disk::Disk;
 use super::{Log, StoreError};
 use crate::codec;
@@ -91,6 +93,9 @@ pub struct SegmentLog<E> {
     options: SegmentOptions,
     /// Ascending. The last one receives new entries.
     segments: VecDeque<Segment>,
+    /// The files before the first segment, if the log was opened after damage. They go only with
+    /// that segment, because until then the damage is all that shows that entries are missing.
+    cut_off: Vec<String>,
     /// Whether there is no segment to continue in, so that a new one must be begun first.
     must_begin: bool,
     /// Names of files that can be written again.
@@ -147,15 +152,25 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
         options: SegmentOptions,
         on_progress: &mut dyn FnMut(u64, u64),
     ) -> Result<(Self, Opened), StoreError> {
+        Self::open_needing(disk, (storage, None), options, on_progress)
+    }
+
+    /// The same, but damage before the `needed` entries is no error. The log then begins after it,
+    /// and its first segment counts as [damaged](shelf::Shelf::damaged) until it is dropped.
+    pub(crate) fn open_needing(
+        disk: Arc<dyn Disk>,
+        (storage, needed): (StorageId, Option<&Range<u64>>),
+        options: SegmentOptions,
+        on_progress: &mut dyn FnMut(u64, u64),
+    ) -> Result<(Self, Opened), StoreError> {
         let found = recovery::look(&*disk, storage, on_progress)?;
-        if let Some(damage) = found.damage {
-            return Err(damage);
-        }
+        found.check(needed)?;
         Blank::remove_left(&*disk, options.segment_bytes)?;
         let mut log = Self {
             storage,
             options,
             segments: found.segments.into(),
+            cut_off: found.cut_off,
             must_begin: false,
             spares: found.spares,
             blank: Blank::default(),
@@ -193,6 +208,9 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
         // Otherwise the first commit would wait for all the pieces that are due.
         log.provide_next()?;
         log.shelf.show(&log.segments);
+        if let Some(damage) = &found.damage {
+            log.shelf.on_failed(&log.segments[0], damage);
+        }
         Ok((log, opened))
     }
 
@@ -202,23 +220,9 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
     ///
     /// The same as for [`SegmentLog::open`].
     pub fn read_all(disk: &dyn Disk, storage: StorageId, visit: &mut dyn FnMut(E)) -> Result<(), StoreError> {
-        Self::read_numbered(disk, storage, visit).map(drop)
-    }
-
-    /// The same, and returns the numbers of the entries.
-    pub(crate) fn read_numbered(
-        disk: &dyn Disk,
-        storage: StorageId,
-        visit: &mut dyn FnMut(E),
-    ) -> Result<Range<u64>, StoreError> {
-        let found = recovery::look(disk, storage, &mut |_, _| {})?;
-        found.damage.map_or(Ok(()), Err)?;
-        found.segments.iter().try_for_each(|segment| {
-            segment.read(segment.first(), usize::MAX, &mut |number, bytes| {
-                decode(segment, number, bytes).map(&mut *visit)
-            })
-        })?;
-        Ok(found.segments.first().map_or(0, Segment::first)..found.entries)
+        let log = StoppedLog::of(disk, storage)?;
+        log.check(None)?;
+        log.read(0, &mut |_, entry| visit(entry))
     }
 
     /// Gives back the space of the log on `disk` that holds no entries, except in its last segment.
@@ -229,12 +233,9 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
     /// The same as for [`SegmentLog::open`].
     pub fn trim(disk: &dyn Disk, storage: StorageId) -> Result<(), StoreError> {
         let found = recovery::look(disk, storage, &mut |_, _| {})?;
-        found.damage.map_or(Ok(()), Err)?;
+        found.check(None)?;
         found.segments.iter().rev().skip(1).try_for_each(Segment::trim)?;
-        found.spares.iter().try_for_each(|spare| {
-            let removed = disk.remove(spare).and_then(|()| disk.sync());
-            removed.map_err(|error| StoreError::of_medium(disk, spare, "remove", error))
-        })
+        remove_in_order(disk, &found.spares)
     }
 
     /// Returns what is left of a log that [`SegmentLog::open`] finds damaged, and `None` if the log
@@ -243,17 +244,12 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
     /// The missing entries were durable: the node has voted and acknowledged with them. It must not
     /// continue as the same member.
     pub fn salvage(disk: &dyn Disk, storage: StorageId) -> Result<Option<Salvaged<E>>, StoreError> {
-        let found = recovery::look(disk, storage, &mut |_, _| {})?;
-        let Some(damage) = found.damage else {
+        let log = StoppedLog::of(disk, storage)?;
+        let Err(damage) = log.check(None) else {
             return Ok(None);
         };
         let mut entries = Vec::new();
-        for segment in &found.segments {
-            segment.read(segment.first(), usize::MAX, &mut |number, bytes| {
-                entries.push(decode(segment, number, bytes)?);
-                Ok(())
-            })?;
-        }
+        log.read(0, &mut |_, entry| entries.push(entry))?;
         Ok(Some(Salvaged { entries, damage }))
     }
 
@@ -410,13 +406,11 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
 
     fn drop_surplus_spares(&mut self) -> Result<(), StoreError> {
         let surplus = self.spares.split_off(self.spares.len().min(self.spares_max().max(1)));
-        surplus.iter().try_for_each(|spare| {
-            let removed = self.disk.remove(spare).and_then(|()| self.disk.sync());
-            removed.map_err(|error| StoreError::of_medium(&*self.disk, spare, "remove", error))
-        })
+        remove_in_order(&*self.disk, &surplus)
     }
 
     fn drop_first_segment(&mut self) -> Result<(), StoreError> {
+        remove_in_order(&*self.disk, &std::mem::take(&mut self.cut_off))?;
         let segment = self.segments.pop_front().expect("the caller has seen it");
         let name = segment.name();
         self.shelf.show(&self.segments);
@@ -438,12 +432,11 @@ impl<E: Encode + Decode<()>> SegmentLog<E> {
     }
 }
 
-/// Decodes an entry from its bytes, whose checksum was correct.
-fn decode<E: Decode<()>>(segment: &Segment, number: u64, bytes: &[u8]) -> Result<E, StoreError> {
-    codec::decode_plain(bytes).map_err(|error| StoreError::Damaged {
-        file: segment.path(),
-        place: format!("entry {number}"),
-        reason: format!("it is not a valid entry of this log: {error}"),
+/// Removes files, each durably before the next.
+fn remove_in_order(disk: &dyn Disk, names: &[String]) -> Result<(), StoreError> {
+    names.iter().try_for_each(|name| {
+        let removed = disk.remove(name).and_then(|()| disk.sync());
+        removed.map_err(|error| StoreError::of_medium(disk, name, "remove", error))
     })
 }
 
@@ -510,7 +503,7 @@ impl<E: Encode + Decode<()> + Clone> Log for SegmentLog<E> {
             let count = (limit - entries.len()).min(end.saturating_sub(next) as usize);
             if segment.first() <= next && count > 0 {
                 segment.read(next, count, &mut |number, bytes| {
-                    entries.push(decode(segment, number, bytes)?);
+                    entries.push(segment.decode(number, bytes)?);
                     Ok(())
                 })?;
                 next += count as u64;

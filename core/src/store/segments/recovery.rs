@@ -1,5 +1,7 @@
 //! Finds what a crash, or damage, has left of a log.
 
+use std::ops::Range;
+
 use super::super::StoreError;
 use super::super::disk::Disk;
 use super::segment::{FORMAT, FoundHeader, Header, Named, Segment, named, segment_name};
@@ -8,8 +10,12 @@ use crate::id::StorageId;
 /// The parts of a log that were found.
 #[derive(Debug, Default)]
 pub(super) struct Found {
-    /// Ascending, each with its entries.
+    /// Ascending, each with its entries. In a damaged log, those after the last damage.
     pub(super) segments: Vec<Segment>,
+    /// The sound stretches that each end at some damage, ascending.
+    pub(super) before_damage: Vec<Vec<Segment>>,
+    /// The names of the files that lie before the first of `segments`, ascending.
+    pub(super) cut_off: Vec<String>,
     pub(super) spares: Vec<String>,
     /// The highest number among the names of spares.
     pub(super) spares_made: u64,
@@ -21,8 +27,63 @@ pub(super) struct Found {
     pub(super) is_marked: bool,
     /// Whether the last of the spares has the name of the next segment already.
     pub(super) has_unbegun: bool,
-    /// The damage, if the log does not have everything that was durable.
+    /// The first damage, if the log does not have everything that was durable.
     pub(super) damage: Option<StoreError>,
+}
+
+impl Found {
+    /// The numbers of the entries in `segments`.
+    pub(super) fn numbers(&self) -> Range<u64> {
+        self.segments.first().map_or(0, Segment::first)..self.entries
+    }
+
+    /// Fails if there is damage, unless the `needed` entries and all later ones lie after it.
+    pub(super) fn check(&self, needed: Option<&Range<u64>>) -> Result<(), StoreError> {
+        let found = self.numbers();
+        let is_harmless = !self.segments.is_empty()
+            && needed.is_some_and(|needed| found.start <= needed.start && needed.end <= found.end);
+        self.damage.clone().filter(|_| !is_harmless).map_or(Ok(()), Err)
+    }
+
+    fn on_damage(&mut self, disk: &dyn Disk, segment: u64, place: String, reason: String) {
+        let file = format!("{}/{}", disk.path(), segment_name(segment));
+        self.damage.get_or_insert(StoreError::Damaged { file, place, reason });
+        self.before_damage.push(std::mem::take(&mut self.segments));
+    }
+
+    /// Reads the entries of a segment, up to the number `end` if another segment follows.
+    fn add(
+        &mut self,
+        disk: &dyn Disk,
+        mut segment: Segment,
+        end: Option<u64>,
+        on_bytes: &mut dyn FnMut(u64),
+    ) -> Result<(), StoreError> {
+        let mut marked = segment.scan(end, on_bytes)?;
+        let marks = match end == Some(segment.end()) {
+            true => Vec::new(),
+            false => segment.later_marks()?,
+        };
+        let known = end.unwrap_or(marks.iter().map(|mark| mark.durable).fold(marked, u64::max));
+        let mut marks = marks.into_iter();
+        while segment.end() < known {
+            let place = format!("entry {} at byte {}", segment.end(), segment.offset());
+            let reason = format!("checksum mismatch, although {known} entries were durable");
+            self.segments.push(segment.clone());
+            self.on_damage(disk, segment.number(), place, reason);
+            let Some(mark) = marks.find(|mark| mark.offset > segment.offset()) else {
+                return Ok(());
+            };
+            segment = segment.resumed_at(mark);
+            marked = segment.scan(end, on_bytes)?;
+        }
+        self.entries = segment.end();
+        self.is_marked = marked >= segment.end();
+        self.bytes += segment.offset();
+        self.is_torn |= end.is_none() && segment.has_something_behind()?;
+        self.segments.push(segment);
+        Ok(())
+    }
 }
 
 /// Reads everything that is there, and changes nothing. It fails if the medium fails, or if the
@@ -64,57 +125,44 @@ pub(super) fn look(
         .flat_map(|(_, header)| header)
         .map(|(_, bytes)| bytes)
         .sum();
-    let damaged = |number: u64, place: String, reason: String| StoreError::Damaged {
-        file: format!("{}/{}", disk.path(), segment_name(number)),
-        place,
-        reason,
-    };
     let mut looked = 0;
     for (place, (number, header)) in headers.iter().enumerate() {
         let Some((header, bytes)) = header else {
             let reason = "it is not what was written".to_owned();
-            found.damage = Some(damaged(*number, "its header".to_owned(), reason));
-            return Ok(found);
+            found.on_damage(disk, *number, "its header".to_owned(), reason);
+            continue;
         };
-        let is_next = place == 0 || header.first == found.entries && *number == headers[place - 1].0 + 1;
+        let is_next = found.segments.is_empty() || header.first == found.entries && *number == headers[place - 1].0 + 1;
         if header.number != *number || !is_next {
             let reason = format!(
                 "segment {} starts at entry {}, but entry {} is next, so an earlier segment is missing",
                 header.number, header.first, found.entries
             );
-            found.damage = Some(damaged(*number, "its header".to_owned(), reason));
-            return Ok(found);
+            found.on_damage(disk, *number, "its header".to_owned(), reason);
+            if header.number != *number {
+                continue;
+            }
         }
         let name = segment_name(*number);
         let file = disk
             .open(&name)
             .map_err(|error| StoreError::of_medium(disk, &name, "open", error))?;
-        let mut segment = Segment::new(disk, file, *header, *bytes);
+        let segment = Segment::new(disk, file, *header, *bytes);
         // If another segment follows, what stands behind the last entry of this one was torn before
         // the other one was begun.
         let following = headers.get(place + 1).map(|(_, next)| next);
         let end = following.and_then(|next| next.as_ref().map(|(next, _)| next.first));
-        let marked = segment.scan(end, &mut |bytes| {
+        found.add(disk, segment, end, &mut |bytes| {
             looked += bytes;
             on_progress(looked, total);
         })?;
-        let known = match end {
-            Some(end) => end,
-            None => marked.max(segment.mark_behind()?.unwrap_or_default()),
-        };
-        found.entries = segment.end();
-        found.is_marked = marked >= segment.end();
-        found.bytes += segment.offset();
-        if segment.end() < known {
-            let place = format!("entry {} at byte {}", segment.end(), segment.offset());
-            let reason = format!("checksum mismatch, although {known} entries were durable");
-            found.damage = Some(damaged(*number, place, reason));
-            found.segments.push(segment);
-            return Ok(found);
-        }
-        found.is_torn |= end.is_none() && segment.has_something_behind()?;
-        found.segments.push(segment);
     }
+    let first = found.segments.first().map_or(0, Segment::number);
+    let earlier = headers
+        .iter()
+        .map(|(number, _)| *number)
+        .filter(|number| *number < first);
+    found.cut_off = earlier.map(segment_name).collect();
     on_progress(total, total);
     Ok(found)
 }

@@ -8,6 +8,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::super::StoreError;
 use super::super::disk::{Disk, File};
 use super::frame::{self, ALIGNMENT, FRAME_HEADER_BYTES, Frame, MARK_BODY_BYTES, MARK_BYTES};
+use crate::codec;
+use crate::encoding::Decode;
 use crate::id::StorageId;
 use crate::limits::LOG_ENTRY_BYTES_MAX;
 
@@ -143,6 +145,14 @@ pub(super) fn named(name: &str) -> Option<Named> {
 /// Takes the number of an entry and its bytes.
 pub(super) type EntryVisitor<'a> = dyn FnMut(u64, &[u8]) -> Result<(), StoreError> + 'a;
 
+/// A mark that was found. It stands right after the entries that it counts, so the entries that
+/// follow it can be numbered even if earlier ones are unreadable.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Mark {
+    pub(super) offset: u64,
+    pub(super) durable: u64,
+}
+
 /// One segment of a log.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
@@ -151,6 +161,8 @@ pub(super) struct Segment {
     header: Header,
     seed: u64,
     bytes: u64,
+    /// The number of the first entry. It is the header's, unless the segment is read after damage.
+    first: u64,
     /// The number of the entry behind the last one here.
     end: u64,
     /// The place of the next frame.
@@ -196,11 +208,23 @@ impl Segment {
             file,
             seed: header.seed(),
             bytes,
+            first: header.first,
             end: header.first,
             offset: FRAMES_AT,
             last_mark: None,
             index: Vec::new(),
             header,
+        }
+    }
+
+    /// The part of this segment that begins at a mark, not scanned yet.
+    pub(super) fn resumed_at(&self, mark: Mark) -> Self {
+        Self {
+            first: mark.durable,
+            end: mark.durable,
+            offset: mark.offset,
+            index: Vec::new(),
+            ..self.clone()
         }
     }
 
@@ -222,7 +246,7 @@ impl Segment {
 
     /// The number of the first entry.
     pub(super) fn first(&self) -> u64 {
-        self.header.first
+        self.first
     }
 
     /// The number of the entry behind the last one.
@@ -332,7 +356,7 @@ impl Segment {
     /// Afterwards `offset` is the place of the first frame that is not valid.
     pub(super) fn scan(&mut self, end: Option<u64>, on_bytes: &mut dyn FnMut(u64)) -> Result<u64, StoreError> {
         let mut window = Window::new(self);
-        let mut marked = self.header.first;
+        let mut marked = self.first;
         while end.is_none_or(|end| self.end < end)
             && let Some((frame, bytes)) = window.frame(self.offset)?
         {
@@ -346,23 +370,25 @@ impl Segment {
         Ok(marked)
     }
 
-    /// Returns the highest mark anywhere behind the last frame that was found.
+    /// Returns the marks anywhere after the last frame that was found, ascending.
     ///
     /// *Cost*: reads every byte.
-    pub(super) fn mark_behind(&self) -> Result<Option<u64>, StoreError> {
-        let mut window = Window::new(self);
-        let mut highest = None;
-        let mut offset = self.offset;
-        while offset + MARK_BYTES as u64 <= self.bytes {
-            // In nearly all places the length already shows that there is no mark.
-            if window.could_be_mark(offset)?
-                && let Some((Frame::Mark(durable), _)) = window.frame(offset)?
-            {
-                highest = highest.max(Some(durable));
+    pub(super) fn later_marks(&self) -> Result<Vec<Mark>, StoreError> {
+        let (mut window, zeros, mut marks) = (Window::new(self), vec![0; ZEROS_BYTES], Vec::new());
+        for start in (self.offset..self.bytes).step_by(ZEROS_BYTES) {
+            if zeros.starts_with(window.at(start, ZEROS_BYTES)?) {
+                continue;
             }
-            offset += ALIGNMENT as u64;
+            for offset in (start..self.bytes.min(start + ZEROS_BYTES as u64)).step_by(ALIGNMENT) {
+                // In nearly all places the length already shows that there is no mark.
+                if window.could_be_mark(offset)?
+                    && let Some((Frame::Mark(durable), _)) = window.frame(offset)?
+                {
+                    marks.push(Mark { offset, durable });
+                }
+            }
         }
-        Ok(highest)
+        Ok(marks)
     }
 
     /// Whether something was written in the place of the next frame.
@@ -397,6 +423,15 @@ impl Segment {
         self.file.evict(start, end - start);
         self.read(first, (next - first) as usize, &mut |_, _| Ok(()))?;
         Ok((next, end - start))
+    }
+
+    /// Decodes an entry from its bytes, whose checksum was correct.
+    pub(super) fn decode<E: Decode<()>>(&self, number: u64, bytes: &[u8]) -> Result<E, StoreError> {
+        codec::decode_plain(bytes).map_err(|error| StoreError::Damaged {
+            file: self.path(),
+            place: format!("entry {number}"),
+            reason: format!("it is not a valid entry of this log: {error}"),
+        })
     }
 
     /// Shows `limit` entries from number `from` on, which must be in this segment. It fails if one

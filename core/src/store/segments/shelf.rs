@@ -62,7 +62,7 @@ impl Shelf {
             .cloned()
     }
 
-    fn on_failed(&self, segment: &Segment, error: &StoreError) {
+    pub(super) fn on_failed(&self, segment: &Segment, error: &StoreError) {
         let mut shown = self.shown();
         if shown.segments.iter().any(|kept| kept.number() == segment.number()) && shown.damaged < Some(segment.number())
         {

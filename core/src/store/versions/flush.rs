@@ -55,6 +55,12 @@ pub struct Flush {
     pub(super) frozen: Arc<Frozen>,
     /// Objects that are dropped with the flush.
     pub(super) discarded: Discarded,
+    pub(crate) afterwards: Option<Box<dyn AfterFlush>>,
+}
+
+/// Further writes for the thread that has made a flush durable.
+pub(crate) trait AfterFlush: std::fmt::Debug + Send + Sync {
+    fn write(&self);
 }
 
 /// A flush that was written, or that failed. The caller passes it to
@@ -111,6 +117,7 @@ impl Flush {
             store,
             frozen,
             discarded,
+            afterwards,
         } = self;
         discarded.retire();
         let mut retained = match frozen.covered {
@@ -134,6 +141,9 @@ impl Flush {
                 expired: expire_outcomes(writing),
             })
         });
+        if let Some(afterwards) = afterwards.filter(|_| result.is_ok()) {
+            afterwards.write();
+        }
         retained.iter_mut().for_each(Packed::shrink);
         Flushed {
             retained,

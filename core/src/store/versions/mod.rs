@@ -44,6 +44,7 @@ use crate::key::{Key, KeyRange, Value};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Ended, Versioned};
 
+pub(crate) use self::flush::AfterFlush;
 use erasure::Erasure;
 use flush::{Covered, Frozen};
 pub use flush::{Flush, FlushReport, Flushed};
@@ -301,6 +302,7 @@ impl DiskVersions {
             store: Arc::clone(&self.store),
             frozen,
             discarded: self.retained.take_discarded(),
+            afterwards: None,
         }
     }
 

@@ -90,7 +90,7 @@ impl Host {
     }
 
     /// The process ends, and a supervisor starts it again.
-    pub(super) fn end_and_restart(&mut self, time_us: u64, outside: &mut Outside) {
+    pub(in crate::world) fn end_and_restart(&mut self, time_us: u64, outside: &mut Outside) {
         if self.crash(time_us, outside) {
             outside.fallen.push((self.machine, Some(RESTART_US)));
         }

@@ -10,7 +10,6 @@ use plimsoll::protocol::{LogEntry, Recovered};
 use plimsoll::replica::{DiskState, Identity, Repair, repair};
 use plimsoll::store::StoreError;
 use plimsoll::store::disk;
-use plimsoll::store::segments::SegmentLog;
 
 use plimsoll::time::Hlc;
 use plimsoll_core::internal::healing::{self, Opening};
@@ -55,14 +54,22 @@ impl Storage {
         let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.clone());
         self.open_identity(&*disk)?;
         let (opening, mut states) = self.open_states(&disk)?;
-        let segments = SegmentLog::open(Arc::clone(&disk), self.id, SEGMENTS, &mut |_, _| {});
-        let (segments, _) = segments.map_err(|error| self.judge(error))?;
-        let opened = opening.log(segments, RUN_BYTES, &mut |_| {});
+        let opened = opening.log((&disk, self.id), (SEGMENTS, RUN_BYTES), &mut |_, _| {});
         let (log, mut recovered) = opened.map_err(|error| self.judge(error))?;
         for (group, state) in &states {
             state
                 .check_reach(log.needs_versions(*group))
                 .map_err(|error| Trouble::Broken(error.to_string()))?;
+        }
+        if opening.passes_damage() {
+            if !self.is_rotten {
+                return Err(Trouble::Broken(
+                    "the log is damaged, though no bit was flipped".to_owned(),
+                ));
+            }
+            *self.happened.entry("disk-flushed-log-passed").or_default() += 1;
+            let checked = self.logged.pass_damage(log.log(), &self.flushed, &recovered);
+            checked.map_err(Trouble::Broken)?;
         }
         let is_older = self.logged.forget_last_sync(log.log());
         let unsaid = self.logged.compare(log.log(), self.pruning).map_err(Trouble::Broken)?;
@@ -145,6 +152,17 @@ impl Storage {
         Ok((opening, held))
     }
 
+    /// Flips a bit of the log, if it lies before the last flush. Returns whether it has.
+    pub(in crate::world) fn flip_if_flushed(&mut self, file: String, offset: u64) -> bool {
+        let trial = self.disk.fork().crash(disk::Crash::LoseAll);
+        let is_flushed = trial.flip(&file, offset, 0)
+            && Inspection::of(&(Arc::new(trial) as _)).is_ok_and(|log| log.is_some_and(|log| log.log_damage.is_some()));
+        if is_flushed {
+            self.flip(file, offset);
+        }
+        is_flushed
+    }
+
     /// Whether every byte in use would be found after a power cut.
     pub(in crate::world) fn is_sound(&self) -> bool {
         let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.fork().crash(disk::Crash::LoseAll));
@@ -152,7 +170,8 @@ impl Storage {
             return false;
         };
         let mut groups = self.held(Some(&log)).iter().chain([GroupId::ROOT]);
-        groups.all(|group| log.check(group, &Section::of(&disk, group), Depth::Blocks).is_ok())
+        log.log_damage.is_none()
+            && groups.all(|group| log.check(group, &Section::of(&disk, group), Depth::Blocks).is_ok())
     }
 
     /// Opens the versions. If they are damaged and the log is complete, they are dropped and

@@ -18,8 +18,8 @@ use super::super::failure::OpenError;
 use super::super::group_folders::group_folder;
 use super::Gathered;
 use super::files::{FLUSH_BYTES, failed, flush, open_copy};
-use super::results::Results;
-use super::source::{Source, Sources};
+use super::results::{Results, Unreplayed};
+use super::source::{Cut, Source, Sources};
 use crate::executor::Participant;
 use crate::groups::{Forget, Given, GroupSet, Layout, Route};
 use crate::handoff::Batch;
@@ -42,6 +42,7 @@ struct Group<'a> {
     log: Recovered,
     /// Whether the sources have every record that was acknowledged.
     has_majority: bool,
+    damage: Option<Cut>,
 }
 
 type Groups<'a> = BTreeMap<GroupId, Group<'a>>;
@@ -83,6 +84,7 @@ impl<'a> Group<'a> {
                 return Ok(Self {
                     source,
                     began: state.flushed(),
+                    damage: sources.damage((id, members), state.flushed())?,
                     state,
                     participant: Participant::new(id, Arc::clone(layout)),
                     log,
@@ -135,10 +137,10 @@ pub(super) fn gather(
             }
         }
     }
-    let whole = whole_upto(sources, &groups)?;
+    let damage = groups.values().filter_map(|group| group.damage.clone());
+    let mut cut = damage.chain(first_hole(sources, &groups)?).min();
     let mut gathered = Gathered {
         folder,
-        left_out: records.extract_if(.., |at, _| at.hlc > whole).count() as u64,
         without_majority: groups
             .iter()
             .filter(|(_, group)| !group.has_majority)
@@ -148,21 +150,38 @@ pub(super) fn gather(
     };
     let (mut last, bytes) = (lowest, FLUSH_BYTES / groups.len() as u64);
     for (at, (record, holders)) in records {
-        if at.hlc > last {
-            groups
-                .values_mut()
-                .try_for_each(|group| raise(&mut group.state, last, bytes))?;
-        }
         let route = Route::of(&record.transaction, layout.map());
-        replay(
-            &mut groups,
-            (at, &record),
-            (route, holders),
-            &mut results,
-            &mut gathered,
-        )?;
-        last = at.hlc;
+        if cut.as_ref().is_none_or(|cut| at.hlc <= cut.after) {
+            if at.hlc > last {
+                groups
+                    .values_mut()
+                    .try_for_each(|group| raise(&mut group.state, last, bytes))?;
+            }
+            last = at.hlc;
+            let Err(unreplayed) = replay(
+                &mut groups,
+                (at, &record),
+                (route, holders),
+                &mut results,
+                &mut gathered,
+            ) else {
+                continue;
+            };
+            let (after, why) = (at.hlc.prev(), unreplayed.reason_to_stop()?);
+            cut = Some(Cut { after, why });
+        }
+        // Groups flush at different times, so some may have stored what the others now leave out.
+        let stored = route
+            .participants
+            .iter()
+            .filter(|id| groups[id].began >= at.hlc)
+            .count();
+        if stored < route.participants.len() {
+            gathered.left_out += 1;
+            gathered.torn.extend((stored > 0).then_some(record.transaction.id));
+        }
     }
+    gathered.cut_short = cut.map(|cut| cut.why);
     let end = groups
         .values()
         .map(|group| group.began)
@@ -192,7 +211,7 @@ fn replay(
     (route, holders): (Route, GroupSet),
     results: &mut Results<'_>,
     gathered: &mut Gathered,
-) -> Result<(), OpenError> {
+) -> Result<(), Unreplayed> {
     let may_have_lost = |group: &Group<'_>| !group.has_majority && !is_cut_off(&group.log, at);
     let due = route.participants.iter().filter(|id| groups[id].began < at.hlc);
     let due: GroupSet = due
@@ -245,7 +264,7 @@ fn replay(
         .transpose()?
         .filter(|effects| !is_overtaken_switch(effects))
         .is_some_and(|effects| match results.journalled(at) {
-            _ if results.is_changed(&record.transaction) => is_supplied,
+            _ if results.is_changed(at, &record.transaction) => is_supplied,
             Some(before) => is_flushed && before != effects,
             None => is_flushed && is_supplied,
         });
@@ -303,7 +322,7 @@ fn apply(
 }
 
 /// The bound behind which some group would be replayed across a hole. All groups stop there.
-fn whole_upto(sources: &Sources, groups: &Groups<'_>) -> Result<Hlc, OpenError> {
+fn first_hole(sources: &Sources, groups: &Groups<'_>) -> Result<Option<Cut>, OpenError> {
     let holes = groups
         .iter()
         .filter(|(_, group)| !group.has_majority)
@@ -324,6 +343,6 @@ fn whole_upto(sources: &Sources, groups: &Groups<'_>) -> Result<Hlc, OpenError> 
                  a backup"
             )))
         }
-        hole => Ok(hole.map_or(Hlc::MAX, |(whole, ..)| whole)),
+        hole => Ok(hole.map(|(whole, ..)| Cut::at_hole(whole))),
     }
 }

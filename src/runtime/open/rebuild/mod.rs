@@ -51,8 +51,11 @@ pub struct Rebuilt {
     pub at: Hlc,
     /// How many transactions were taken from the logs.
     pub replayed: u64,
-    /// How many were left out, because they lie behind a hole: the sources were still catching up.
+    /// How many were left out, although they may have been acknowledged.
     pub left_out: u64,
+    /// Why the logs were not replayed to their end, if so: they have a hole or are damaged, or a
+    /// transaction needs another build. Check it before you delete the sources.
+    pub cut_short: Option<String>,
     /// The members whose folders were not among the sources. If they are a majority, transactions
     /// that only they had acknowledged are missing.
     pub missing: Vec<NodeId>,
@@ -72,6 +75,7 @@ struct Gathered {
     bounds: BTreeMap<GroupId, Hlc>,
     replayed: u64,
     left_out: u64,
+    cut_short: Option<String>,
     without_majority: Vec<u32>,
     torn: Vec<TransactionId>,
 }
@@ -245,10 +249,18 @@ impl Rebuild {
         outer
             .iter()
             .try_for_each(|folder| storage::keep_genesis(folder, genesis))?;
+        if let Some(why) = &gathered.cut_short {
+            tracing::warn!(
+                left_out = gathered.left_out,
+                why,
+                "the new database lacks the last transactions"
+            );
+        }
         Ok(Rebuilt {
             at: gathered.bounds[&GroupId::ROOT],
             replayed: gathered.replayed,
             left_out: gathered.left_out,
+            cut_short: gathered.cut_short,
             missing: sources.missing(),
             members: sources.kept().members.clone(),
             groups_without_majority: gathered.without_majority,

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use super::super::failure::OpenError;
 use super::super::first_format;
 use super::files::{FLUSH_BYTES, flush, open_copy};
-use super::results::Results;
-use super::source::Sources;
+use super::results::{Results, Unreplayed};
+use super::source::{Cut, Sources};
 use super::{Gathered, groups};
 use crate::codec::Dialect;
 use crate::executor::Computed;
@@ -46,15 +46,24 @@ pub(super) fn gather(
         )));
     }
     let mut records = sources.records(GroupId::ROOT, flushed);
-    let hole = sources.hole(GroupId::ROOT, flushed).filter(|_| !sources.are_majority());
-    let left_out = records
-        .extract_if(.., |at, _| hole.is_some_and(|(whole, _)| at.hlc > whole))
-        .count() as u64;
+    let hole = sources
+        .hole(GroupId::ROOT, flushed)
+        .filter(|(whole, _)| !sources.are_majority() && records.keys().any(|at| at.hlc > *whole));
+    let damage = sources.damage((GroupId::ROOT, &kept.members), flushed)?;
+    let (cut, logged) = (
+        hole.map(|(whole, _)| Cut::at_hole(whole))
+            .into_iter()
+            .chain(damage)
+            .min(),
+        records.len(),
+    );
+    records.retain(|at, _| cut.as_ref().is_none_or(|cut| at.hlc <= cut.after));
+    let mut cut_short = cut.map(|cut| cut.why);
     if kept.is_first_format {
         let shapeless = Dialect::Shapeless.enter();
         let evaluate = |at, transaction: &_, view: &dyn View| first_format::evaluate(registry, transaction, at, view);
         replay(&mut state, &records, |at, transaction, view| {
-            evaluate(at, transaction, view).map_err(|why| kept.fault(why))
+            evaluate(at, transaction, view).map_err(|why| Unreplayed::Refused(kept.fault(why)))
         })?;
         drop(shapeless);
         folder = scratch.join("marked");
@@ -63,26 +72,31 @@ pub(super) fn gather(
         first_format::copy_marked(&state, &folder, is_typed)?;
     } else {
         let results = Results::of(sources, &[kept], registry, flushed)?;
-        replay(&mut state, &records, |at, transaction, view| {
+        if let Some((stop, why)) = replay(&mut state, &records, |at, transaction, view| {
             results.effects(at, transaction, view)
-        })?;
+        })? {
+            records.retain(|at, _| *at < stop);
+            cut_short = Some(why);
+        }
     }
 
     Ok(Gathered {
         folder,
         bounds: [(GroupId::ROOT, state.flushed())].into(),
         replayed: records.len() as u64,
-        left_out,
+        left_out: (logged - records.len()) as u64,
+        cut_short,
         ..Gathered::default()
     })
 }
 
-/// Applies records in their order, and flushes them. `effects` says what a thunk does.
+/// Applies records in their order, and flushes them. `effects` says what a thunk does. Returns the
+/// record before which it has stopped, if any, and why.
 fn replay(
     state: &mut DiskState,
     records: &BTreeMap<Timestamp, Arc<Record>>,
-    mut effects: impl FnMut(Timestamp, &Transaction, &dyn View) -> Result<Effects, OpenError>,
-) -> Result<(), OpenError> {
+    mut effects: impl FnMut(Timestamp, &Transaction, &dyn View) -> Result<Effects, Unreplayed>,
+) -> Result<Option<(Timestamp, String)>, OpenError> {
     let mut records = records.iter().peekable();
     while let Some(upto) = records.peek().map(|(at, _)| at.hlc) {
         let bound = Batch {
@@ -94,12 +108,23 @@ fn replay(
             let (executor, transaction) = (state.executor(), &record.transaction);
             let computed = match executor.compute_unevaluated(at, transaction) {
                 Some(computed) => computed,
-                None => Computed::evaluated(at, transaction, effects(at, transaction, &executor.view(at))?),
+                None => {
+                    let found = effects(at, transaction, &executor.view(at));
+                    match found {
+                        Ok(effects) => Computed::evaluated(at, transaction, effects),
+                        Err(unreplayed) => {
+                            let why = unreplayed.reason_to_stop()?;
+                            state.finish(run)?;
+                            flush(state, 0)?;
+                            return Ok(Some((at, why)));
+                        }
+                    }
+                }
             };
             state.apply(&mut run, computed);
         }
         state.finish(run)?;
         flush(state, if records.peek().is_some() { FLUSH_BYTES } else { 0 })?;
     }
-    Ok(())
+    Ok(None)
 }

@@ -1,11 +1,11 @@
 //! The folders from which a database is rebuilt. They are locked and read, but not changed.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use plimsoll_core::internal::{Inspection, first_hole};
+use plimsoll_core::internal::{LogDamage, first_hole, salvage};
 
 use super::super::failure::OpenError;
 use super::super::folders::{folder_when_free, has_replica};
@@ -14,20 +14,36 @@ use super::super::storage::{embedding, replicas_in};
 use super::super::{first_format, machine};
 use crate::groups::Layout;
 use crate::id::{GroupId, NodeId};
-use crate::protocol::{LogEntry, Recovered};
+use crate::protocol::Recovered;
 use crate::quorum::majority;
 use crate::replica::load_layout;
 use crate::replica::{Genesis, Identity, Notes, Partition};
 use crate::store::disk::FolderDisk;
-use crate::store::segments::SegmentLog;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Record;
+
+/// Where a replay stops before the end of the logs.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Cut {
+    pub(super) after: Hlc,
+    pub(super) why: String,
+}
+
+impl Cut {
+    /// At a hole in the log of a member that was still catching up.
+    pub(super) fn at_hole(after: Hlc) -> Self {
+        let why = format!("the log has a hole after {after}");
+        Self { after, why }
+    }
+}
 
 /// One replica of the old database.
 pub(super) struct Source {
     pub(super) folder: PathBuf,
     pub(super) disk: FolderDisk,
     pub(super) recovered: Recovered,
+    /// What its log has lost, unless the last flush has restated that.
+    damage: Option<LogDamage>,
     /// How many groups own keys; 0 without groups.
     pub(super) groups: u32,
     /// The first layout, if it is a node of a cluster with groups.
@@ -57,18 +73,13 @@ impl Source {
             (genesis, _) => genesis,
         };
         let is_first_format = first.is_some();
-        let (recovered, first_members) = match first {
-            Some(log) => (log.recovered, log.members),
+        let ((recovered, damage), first_members) = match first {
+            Some(log) => ((log.recovered, None), log.members),
             None => {
-                Inspection::of(&(Arc::new(disk.clone()) as _))?;
-                let mut recovered = Recovered::default();
-                SegmentLog::<LogEntry>::read_all(&disk, identity.storage, &mut |entry| recovered.add(entry))?;
+                let members = Vec::from_iter(genesis.iter().flat_map(|genesis| genesis.first.members.clone()));
                 (
-                    recovered,
-                    genesis
-                        .iter()
-                        .flat_map(|genesis| genesis.first.members.clone())
-                        .collect(),
+                    salvage(&(Arc::new(disk.clone()) as _), identity.storage, &members)?,
+                    members,
                 )
             }
         };
@@ -82,6 +93,7 @@ impl Source {
             members: recovered.members().map_or(first_members, <[NodeId]>::to_vec),
             disk,
             recovered,
+            damage,
             is_first_format,
             identity,
             genesis,
@@ -159,7 +171,9 @@ impl Sources {
     /// result.
     pub(super) fn unjournalled_upto(&self) -> Hlc {
         let of = |source: &Source| Notes::unjournalled_on(&source.disk, machine::boot());
-        let highest = self.0.iter().map(of).max().filter(|_| self.missing().is_empty());
+        // Without its genesis, a log of the first epoch does not say who the members are.
+        let has_all = self.missing().is_empty() && !self.kept().members.is_empty();
+        let highest = self.0.iter().map(of).max().filter(|_| has_all);
         highest.unwrap_or(Hlc::MAX)
     }
 
@@ -182,6 +196,42 @@ impl Sources {
     /// A majority lacks none.
     pub(super) fn hole(&self, group: GroupId, above: Hlc) -> Option<(Hlc, NodeId)> {
         first_hole(self.0.iter().map(|source| &source.recovered), group, above)
+    }
+
+    /// Where a replay has to stop because a damaged log may have lost records of a group with these
+    /// members, above what is `flushed`.
+    pub(super) fn damage(
+        &self,
+        (group, members): (GroupId, &[NodeId]),
+        flushed: Hlc,
+    ) -> Result<Option<Cut>, OpenError> {
+        let (mut sound, mut cuts) = (BTreeSet::<NodeId>::new(), Vec::new());
+        for source in self
+            .0
+            .iter()
+            .filter(|source| group == GroupId::ROOT || source.holds(group))
+        {
+            match source
+                .damage
+                .as_ref()
+                .and_then(|damage| Some((damage.hole(group, flushed)?, &damage.finding)))
+            {
+                Some((after, finding)) => cuts.push((after, finding, source)),
+                None => sound.extend(members.iter().find(|member| **member == source.identity.node)),
+            }
+        }
+        match cuts.into_iter().max_by_key(|(after, ..)| *after) {
+            Some((after, finding, _)) if sound.is_empty() => Ok(Some(Cut {
+                after,
+                why: format!("the log is damaged ({finding}), and may have lost acknowledged transactions there"),
+            })),
+            // Stopping at the damage would give up what the sound logs have after it.
+            Some((_, finding, source)) if sound.len() < majority(members.len()) => Err(source.fault(format!(
+                "its log is damaged ({finding}); give the directories of more members, or leave this one out to give \
+                 up the transactions that only it has"
+            ))),
+            _ => Ok(None),
+        }
     }
 
     pub(super) fn are_majority(&self) -> bool {

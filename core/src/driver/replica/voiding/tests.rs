@@ -57,7 +57,7 @@ fn from(time: u64) -> Voiding {
 
 fn tidy(driver: &Driver<u32>) {
     driver.release_journal(at(20).hlc, Monotonic(0));
-    driver.limits.watchdog.pipeline().notes().tidy_journal(at(20).hlc, true);
+    driver.limits.watchdog.pipeline().notes().tidy_journal(at(20).hlc);
 }
 
 #[test]

@@ -47,6 +47,8 @@ mod traces;
 mod upgrade;
 mod watch;
 
+#[path = "advice/main.rs"]
+mod advice;
 #[path = "deploys/main.rs"]
 mod deploys;
 #[path = "groups/main.rs"]

@@ -62,7 +62,7 @@ pub(super) async fn balance(db: &Plimsoll) -> Option<u64> {
 }
 
 /// Asks again until there is an answer.
-pub(super) async fn soon<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
+pub(crate) async fn soon<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
     let asking = async {
         loop {
             match ask().await {
@@ -75,7 +75,7 @@ pub(super) async fn soon<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
 }
 
 /// The length of every file below a folder.
-pub(super) fn files(folder: &Path) -> BTreeMap<PathBuf, u64> {
+pub(crate) fn files(folder: &Path) -> BTreeMap<PathBuf, u64> {
     let below = |path: PathBuf| match path.is_dir() {
         true => files(&path),
         false => [(path.clone(), path.metadata().unwrap().len())].into(),

@@ -2,7 +2,7 @@
 
 mod clusters;
 mod edits;
-mod ledger;
+pub(crate) mod ledger;
 mod levels;
 mod rebuild;
 mod restarts;

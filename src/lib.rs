@@ -24,6 +24,9 @@
 //! /// Moves money, unless there is too little.
 //! #[thunk(name = "bank.transfer", version = 1)]
 //! fn transfer(tx: &mut Evaluation<'_>, from: &str, to: &str, amount: i64) -> Result<i64, Abort> {
+//!     if amount <= 0 {
+//!         return Err(Abort::Refused("the amount must be positive".into()));
+//!     }
 //!     let left = ACCOUNTS.get(tx, from)?.unwrap_or(100) - amount;
 //!     if left < 0 {
 //!         return Err(Abort::Refused(format!("{from} lacks {}", -left)));
@@ -37,7 +40,7 @@
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     // Three replicas in this process, in memory; `.folder("bank")` keeps them on disk.
-//!     let bank = Plimsoll::builder().replicas(3).thunk::<Transfer>().open().await?;
+//!     let bank = Plimsoll::builder().replicas(3).thunk::<Transfer>().table(ACCOUNTS).open().await?;
 //!
 //!     assert_eq!(bank.submit(&transfer("ann", "bob", 30)).await?.output, 70);
 //!     assert_eq!(bank.row(ReadMode::Strict, ACCOUNTS, "bob").await?, Some(130));
@@ -52,6 +55,7 @@
 //!
 //! # Where to go next
 //!
+//! - `docs/tutorial.md` takes a ticket shop from its first transaction to a cluster.
 //! - [`guide::transactions`] teaches transactions from the start, with each mistake and its error
 //!   message: [`#[thunk]`](prelude::thunk), [`Thunk`](thunk::Thunk),
 //!   [`Footprint`](transaction::Footprint), [`Evaluation`](thunk::Evaluation),
@@ -70,7 +74,10 @@
 //!   changes.
 //! - **Built-in thunks**, for programs that write none: [`thunk::Put`], [`thunk::Write`] with its
 //!   conflict [intents](thunk::Intent), [`thunk::Operations`], merge [operators](thunk::Operator).
-//! - **Typed rows**: [`table::Table`], and [`guide::tables`].
+//! - **Typed rows** with secondary and unique indexes: `#[derive(Row)]`, [`table::Table`], and
+//!   [`guide::tables`].
+//! - **Query functions** that run beside the data: [`query`](Plimsoll::query), their
+//!   [`live`](Plimsoll::live) form, which follows every change, and [`guide::reads`].
 //! - **Later and recurring transactions**: [`schedule`], and [`guide::scheduling`].
 //! - **Limits** of everything, and what happens beyond each: [`limits`].
 //! - **Testing** under simulated faults: `plimsoll-sim` and `docs/guide/testing.md`. **Upgrades**

@@ -1,9 +1,9 @@
-//! Thunks: deterministic functions with a static footprint.
+//! Thunks: transactions as deterministic functions.
 //!
-//! A program implements [`Thunk`] for its argument types, registers them in a [`Registry`], and
-//! submits values of them. `guide::transactions` teaches them. Every
-//! replica evaluates a thunk at the transaction's timestamp, through an [`Evaluation`]. The
-//! evaluation lets the thunk touch only what its footprint declares.
+//! A program marks a function with `#[thunk]`, which implements [`Thunk`] for its arguments. It
+//! registers that type in a [`Registry`], and submits values of it. `guide::transactions` teaches
+//! them. Every replica evaluates a thunk at the transaction's timestamp, through an [`Evaluation`].
+//! A thunk may touch any key, unless it declares a footprint.
 //!
 //! Evaluation must be deterministic. It may depend on the arguments, on what the thunk reads, and
 //! on what [`Evaluation`] offers ([`now`](Evaluation::now), [`rng`](Evaluation::rng)). It may
@@ -139,7 +139,7 @@ use crate::transaction::{Abort, Footprint};
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a transaction: it does not implement `Thunk`",
     label = "not a thunk",
-    note = "implement `plimsoll::thunk::Thunk` for it, with NAME, VERSION, Output, footprint() and evaluate(), and derive `Serialize` and `Deserialize`; \
+    note = "write a function with `#[thunk]`, or implement `plimsoll::thunk::Thunk` by hand, \
             or use a built-in one, such as `plimsoll::thunk::Put`"
 )]
 pub trait Thunk: Serialize + DeserializeOwned + 'static {

@@ -408,7 +408,15 @@ async fn operators_see_health_status_and_metrics_without_a_token() {
     );
     let words = asking.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     // A database in memory has none of these.
-    let elsewhere = ["backup", "certificate", "clock", "disk_free", "table"];
+    let elsewhere = [
+        "backup",
+        "build_active",
+        "build_evaluators",
+        "certificate",
+        "clock",
+        "disk_free",
+        "table",
+    ];
     let needs_groups = |word: &str| word.starts_with("plimsoll_group_") && shape::groups() == 1;
     let is_here = |word: &&str| !needs_groups(word) && !elsewhere.iter().any(|part| word.contains(part));
     for name in words.filter(|word| word.starts_with("plimsoll_")).filter(is_here) {

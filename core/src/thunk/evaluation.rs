@@ -500,7 +500,7 @@ impl<'a> Evaluation<'a> {
             .get()
             .copied()
             .flatten()
-            .filter(|_| self.rules == Rules::Stamped);
+            .filter(|_| self.rules >= Rules::Stamped);
         let is_here = |id: &JobId| match self.group() {
             Some(group) => self.view.view.is_in(group, &id.job_key()),
             None => near.is_none() || self.view.view.owner(&id.job_key()) == near,
@@ -595,7 +595,7 @@ impl<'a> Evaluation<'a> {
 
     fn write(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         self.check(Touch::Writes(key))?;
-        if marks::is_protected(key) && self.rules == Rules::Stamped && !self.is_privileged {
+        if marks::is_protected(key) && self.rules >= Rules::Stamped && !self.is_privileged {
             return Err(self.fail(Abort::Refused(marks::protection(&self.thunk, key))));
         }
         self.write_unchecked(key, value)

@@ -9,7 +9,7 @@ use crate::transaction::{ThunkId, Transaction};
 
 /// The rules by which a record is evaluated. A logged record has the same outcome in every release,
 /// so a rule changes only for records that say so.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rules {
     /// A scan pays for all own writes in its range, a reason does not name its type, and a NaN is
     /// stored with the bits that it has.
@@ -20,6 +20,9 @@ pub(super) enum Rules {
     /// Those of a wrapper that its coordinator has stamped: rows are exact, and the keys of the
     /// catalog and the schedule are protected.
     Stamped,
+    /// Those of a wrapper with the stamp of level 5: besides, a thunk may delete the failure of a
+    /// job, and decode its arguments by position.
+    Level5,
 }
 
 /// One evaluation of a thunk, whatever record it came in.

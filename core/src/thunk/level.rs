@@ -56,6 +56,9 @@ impl Level {
     /// Data directories that say which program has run their records.
     pub(crate) const PROVENANCE: Self = Self(5);
 
+    /// Records with the second stamp, and deletions of the failures of jobs.
+    pub(crate) const SECOND_STAMP: Self = Self(5);
+
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

@@ -95,7 +95,7 @@ impl<O> Queried<O> {
         cost_max: u64,
         function: impl FnOnce(&mut Evaluation<'_>) -> Result<O, Abort>,
     ) -> Self {
-        let (rules, id, now) = (Rules::Stamped, TransactionId::from_u128(0), Timestamp::last_at(at));
+        let (rules, id, now) = (Rules::Level5, TransactionId::from_u128(0), Timestamp::last_at(at));
         let invocation = Invocation {
             id,
             thunk,

@@ -540,7 +540,7 @@ fn run_once(
     run: &dyn Fn(&mut Evaluation<'_>) -> Result<Value, Abort>,
 ) -> (Effects, Footprint) {
     let _dialect = (invocation.rules == Rules::Bare).then(|| Dialect::AnyNan.enter());
-    let _inexact = (invocation.rules != Rules::Stamped).then(codec::inexactly);
+    let _inexact = (invocation.rules < Rules::Stamped).then(codec::inexactly);
     let mut evaluation = Evaluation::of(invocation, access, Metered::new(view, invocation.cost));
     let evaluate = || {
         if let Some(run) = invocation.run {

@@ -12,7 +12,7 @@ use crate::transaction::{ThunkId, Transaction};
 /// protected, the record is replaced by one that does what the rules demand.
 pub fn stamp(transaction: &mut Transaction, level: Level) {
     if Wrapped::is(&transaction.thunk) {
-        return Wrapped::stamp(&mut transaction.arguments, level >= Level::SCHEMAS);
+        return Wrapped::stamp(&mut transaction.arguments, level);
     }
     if level < Level::SCHEMAS || is_switch(&transaction.thunk) {
         return;

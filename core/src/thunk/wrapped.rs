@@ -9,11 +9,11 @@ mod plain;
 
 use serde::{Deserialize, Serialize};
 
-use self::plain::{Plain, STAMP};
+use self::plain::{BOTH_STAMPS, Plain, STAMP};
 use super::cost::Metered;
 use super::invocation::Rules;
 use super::job::Run;
-use super::{Evaluation, Guards, Thunk};
+use super::{Evaluation, Guards, Level, Thunk};
 use crate::codec::{self, DecodeError};
 use crate::encoding::{Decode, Encode};
 use crate::id::{GroupId, TransactionId};
@@ -33,7 +33,7 @@ pub struct Wrapped {
     pub(crate) retry: Option<Retry>,
 }
 
-/// The encoding of a wrapper that is not [plain](Plain). Its first byte is 0, or the stamp.
+/// The encoding of a wrapper that is not [plain](Plain). Its first byte is 0, or the stamps.
 #[derive(Encode, Decode)]
 struct General(u8, Wrapped);
 
@@ -180,7 +180,7 @@ impl Wrapped {
         match Plain::parse(arguments).and_then(Plain::to_wrapped) {
             Some(wrapped) => Ok(wrapped),
             None => match codec::decode_plain(arguments.as_bytes())? {
-                General(0 | STAMP, wrapped) => Ok(wrapped),
+                General(0 | STAMP | BOTH_STAMPS, wrapped) => Ok(wrapped),
                 General(kind, _) => Err(DecodeError::Malformed {
                     expected: "wrapper",
                     reason: format!("unknown kind {kind}"),
@@ -192,17 +192,23 @@ impl Wrapped {
     /// The rules of a record with these arguments.
     pub(super) fn rules(arguments: &Value) -> Rules {
         match arguments.as_bytes().first() {
+            Some(kind) if kind & BOTH_STAMPS == BOTH_STAMPS => Rules::Level5,
             Some(kind) if kind & STAMP != 0 => Rules::Stamped,
             _ => Rules::Wrapped,
         }
     }
 
-    /// Sets or removes the stamp, whatever the client has sent.
-    pub(super) fn stamp(arguments: &mut Value, is_stamped: bool) {
-        if is_stamped != (Self::rules(arguments) == Rules::Stamped)
-            && let [kind, rest @ ..] = arguments.as_bytes()
+    /// Sets the stamps of `level` and removes the others, whatever the client has sent.
+    pub(super) fn stamp(arguments: &mut Value, level: Level) {
+        let stamps = match level {
+            _ if level >= Level::SECOND_STAMP => BOTH_STAMPS,
+            _ if level >= Level::SCHEMAS => STAMP,
+            _ => 0,
+        };
+        if let [kind, rest @ ..] = arguments.as_bytes()
+            && kind & BOTH_STAMPS != stamps
         {
-            *arguments = Value::new([&[kind ^ STAMP], rest].concat());
+            *arguments = Value::new([&[(kind & !BOTH_STAMPS) | stamps], rest].concat());
         }
     }
 

@@ -47,7 +47,7 @@ impl Registry {
             thunk,
             arguments,
             now,
-            rules: Rules::Stamped,
+            rules: Rules::Level5,
             cost: 0,
             run: None,
             is_marked: false,

@@ -11,8 +11,10 @@ use crate::transaction::{Content, ThunkId};
 /// The kinds. The general encoding begins with 0.
 const DECLARED: u8 = 1;
 const OPEN: u8 = 2;
-/// A flag beside the kind of either encoding.
+/// The flag of level 4, beside the kind of either encoding.
 pub(super) const STAMP: u8 = 4;
+/// That flag together with the one of level 5.
+pub(super) const BOTH_STAMPS: u8 = STAMP | 8;
 
 #[derive(Clone, Copy)]
 pub(super) struct Plain<'a> {
@@ -46,7 +48,7 @@ impl<'a> Plain<'a> {
     /// Returns `None` if these bytes are not in the short encoding.
     pub(super) fn parse(encoded: &'a Value) -> Option<Self> {
         let ([kind, version, length], rest) = encoded.as_bytes().split_first_chunk()?;
-        let kind @ (DECLARED | OPEN) = kind & !STAMP else {
+        let kind @ (DECLARED | OPEN) = kind & !BOTH_STAMPS else {
             return None;
         };
         let (name, arguments) = rest.split_at_checked(usize::from(*length))?;

@@ -9,6 +9,7 @@ mod cluster;
 mod loopback;
 mod records;
 mod shape;
+mod stepped;
 
 mod attribute;
 mod cadence;

@@ -138,14 +138,32 @@ impl OwnTable<'_> {
         self.table.needs_check(state, self.build)
     }
 
-    /// Returns whether a stored row needs an alias or a conversion.
-    ///
-    /// # Errors
-    ///
-    /// The type would misread the row.
-    pub fn check_row(self, key: &Key, value: &Value) -> Result<bool, String> {
-        self.table.check_row((key, value), false, 1)
+    /// Whether the catalog has this definition, with the same earlier types.
+    pub fn is_unchanged_in(self, state: &TableState) -> bool {
+        self.table.is_unchanged_in(state)
     }
+
+    /// The check of a stored row that a build under this `state` makes. It returns whether the row
+    /// needs an alias or a conversion, or how the type would misread it.
+    pub fn row_check(self, state: &TableState) -> impl Fn(&Key, &Value) -> Result<bool, String> {
+        let evidence = Definition::evidence(state);
+        move |key, value| self.table.check_row((key, value), evidence, 1)
+    }
+
+    /// The keys that a stored row claims in unique indexes.
+    pub fn unique_keys(self, key: &Key, value: &Value) -> Vec<Key> {
+        self.table.unique_keys((key, value))
+    }
+
+    /// The type of the keys of an index, if the table has it.
+    pub fn index_key_type(&self, index: &str) -> Option<crate::table::KeyType<'_>> {
+        self.table.index_key_type(index)
+    }
+}
+
+/// Whether the last build of a table has ended with problems.
+pub fn has_failed(state: &TableState) -> bool {
+    state.building.is_none() && !state.problems.is_empty()
 }
 
 /// The first hole above a bound that these logs together have in a group: the bound up to which

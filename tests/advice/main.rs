@@ -6,6 +6,7 @@
 
 mod remedies;
 mod site;
+mod tables;
 mod troubles;
 
 use std::sync::atomic::Ordering;

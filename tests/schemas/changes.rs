@@ -95,6 +95,44 @@ bodies! {
     Random { name: String, time: u32, level: Option<u32>, plan: Plan, #[serde(default = "token")] token: u64 } time * 1, level;
 }
 
+/// Its name is an enum, whose variants the first type reads as texts.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Enumerated {
+    name: Name,
+    time: u32,
+    level: Option<u32>,
+    plan: Plan,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+enum Name {
+    #[default]
+    Ann,
+    Bob,
+    Cid,
+    Dan,
+    Eve,
+}
+
+impl Name {
+    fn text(self) -> String {
+        format!("n{}", self as u8)
+    }
+}
+
+impl Body for Enumerated {
+    fn tell(&self, facts: &mut Facts) {
+        (facts.name, facts.seconds, facts.level) = (self.name.text(), self.time.into(), self.level);
+    }
+
+    /// A second conversion makes `Ann` of every name.
+    fn set(&mut self, facts: &Facts) {
+        let mut names = [Name::Bob, Name::Cid, Name::Dan, Name::Eve].into_iter();
+        self.name = names.find(|name| name.text() == facts.name).unwrap_or_default();
+        (self.time, self.level) = (facts.seconds as u32, facts.level);
+    }
+}
+
 fn token() -> u64 {
     RandomState::new().hash_one(0)
 }

@@ -18,13 +18,15 @@ mod programs;
 #[path = "../shape/mod.rs"]
 mod shape;
 mod site;
+#[path = "../stepped/mod.rs"]
+mod stepped;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use model::{Event, History};
+use model::{Event, History, Past};
 use programs::{Change, Shape};
 use site::Deployment;
 
@@ -106,6 +108,7 @@ fn every_pair_of_kind_change_event_and_deployment_matches_the_model() {
             missing.remove(&pair);
         });
         Some(History {
+            past: None,
             shape: Shape::ALL[shape],
             deployment: Deployment::ALL[deployment],
             steps: vec![(Change::ALL[change], Event::ALL[event])],
@@ -122,6 +125,7 @@ fn what_a_later_program_has_added_outlives_a_rollback_in_every_kind() {
         ]
     };
     run_all(Shape::ALL.iter().map(|&shape| History {
+        past: None,
         shape,
         deployment: Deployment::One,
         steps: steps(),
@@ -133,6 +137,7 @@ fn a_conversion_never_misses_the_rows_that_a_rollback_has_left() {
     // The second step begins with a rollback.
     run_all([Change::Versioned, Change::Converted].into_iter().map(|last| {
         History {
+            past: None,
             shape: Shape::Plain,
             deployment: Deployment::One,
             steps: [Change::Widened, Change::Rescaled, last]
@@ -140,6 +145,34 @@ fn a_conversion_never_misses_the_rows_that_a_rollback_has_left() {
                 .into(),
         }
     }));
+}
+
+#[test]
+fn a_conversion_between_look_alikes_that_an_earlier_release_has_begun_or_finished_runs_once() {
+    let mut histories = Vec::new();
+    for &past in Past::ALL {
+        // Each release could make only one of these conversions, and not in every kind.
+        let (change, shapes) = match past.level() {
+            3 => (
+                Change::Enumerated,
+                [Shape::Plain, Shape::Validated, Shape::Untagged, Shape::Flattened],
+            ),
+            _ => (
+                Change::Rescaled,
+                [Shape::Plain, Shape::Validated, Shape::Skipping, Shape::Maps],
+            ),
+        };
+        for shape in shapes {
+            let number = histories.len();
+            histories.push(History {
+                past: Some(past),
+                shape,
+                deployment: [Deployment::One, Deployment::Groups, Deployment::Unregistered][number % 3],
+                steps: vec![(change, Event::ALL[number % Event::ALL.len()])],
+            });
+        }
+    }
+    run_all(histories.into_iter());
 }
 
 #[test]
@@ -152,6 +185,7 @@ fn random_histories_match_the_model() {
         std::env::var("SEEDS_PERCENT").map_or(100, |text| text.parse().expect("SEEDS_PERCENT is a number"));
     run_all((0..(2_000 * percent / 100).max(5)).map(|seed| {
         History {
+            past: None,
             shape: pick(Shape::ALL, (seed, 0)),
             // A cluster takes as long as many of the others.
             deployment: (1..3)

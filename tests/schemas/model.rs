@@ -7,7 +7,7 @@ use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS};
 use plimsoll::table::catalog::TABLES;
 use plimsoll::table::range_of;
-use plimsoll::thunk::{DeleteRange, Put};
+use plimsoll::thunk::{DeleteRange, Put, Registry};
 use plimsoll_backup::Archive;
 use plimsoll_core::internal::{Administer, OwnTable, is_protected, level, registry_at};
 
@@ -16,11 +16,25 @@ use crate::programs::{
     BY_TIME, BY_WIDE_TIME, Change, Extra, MIGRATING, Program, RUNS, Shape, listed, plan, save, trespass,
 };
 use crate::site::{Deployment, Site};
+use crate::stepped::Stepped;
 
 listed!(Event: Rollback Crash FailedBuild FailedMigration Restore Import RangeDeletion);
+listed!(Past: BegunAtLevel3 FinishedAtLevel3 FailedAtLevel4 BegunAtLevel4 FinishedAtLevel4);
+
+impl Past {
+    /// The level at which the conversion began: that of 0.2.0 or of 0.3.0.
+    pub(crate) fn level(self) -> u32 {
+        match self {
+            Self::BegunAtLevel3 | Self::FinishedAtLevel3 | Self::FailedAtLevel4 => 3,
+            Self::BegunAtLevel4 | Self::FinishedAtLevel4 => 4,
+        }
+    }
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct History {
+    /// How far earlier releases have taken the change of the first step.
+    pub(crate) past: Option<Past>,
     pub(crate) shape: Shape,
     pub(crate) deployment: Deployment,
     pub(crate) steps: Vec<(Change, Event)>,
@@ -48,7 +62,10 @@ impl History {
             writes: 0,
             has_migrated: false,
         };
-        model.begin().await;
+        match self.past {
+            Some(past) => model.inherit(past, self.steps[0].0).await,
+            None => model.begin().await,
+        }
         for (number, (change, event)) in (0..).zip(&self.steps) {
             model.site.database().submit(&plan(number)).await.unwrap();
             // Every change is one of the first type, and after some there is no way back to that.
@@ -98,6 +115,44 @@ impl Model {
         self.switch_to(self.running).await;
         let is_written = self.is_of_level_3();
         self.write((0..12).filter(|id| !is_written(id))).await;
+    }
+
+    async fn inherit(&mut self, past: Past, change: Change) {
+        let (mut earlier, next) = (Stepped::at(past.level()), Program { change, ..self.running });
+        let [first, table] = [self.running, next].map(|program| program.items().definition(program.extra));
+        earlier.deploy(&first).unwrap();
+        earlier
+            .call(&save(self.running, self.edit((0..12).filter(self.is_of_level_3()))))
+            .unwrap();
+        // Level 3 converts in its first batch, which the cost of this row ends halfway.
+        let ballast = Table::<u64, ()>::new("items").key(5);
+        if past == Past::BegunAtLevel3 {
+            earlier.rows.insert(ballast.clone(), Value::new(vec![0; 1 << 20]));
+        }
+        earlier.declare(&table).unwrap();
+        earlier.rows.remove(&ballast);
+        // A change in an opaque type starts no build at level 3, so only writes convert its rows.
+        let has_build = past.level() > 3 || next.shape == Shape::Plain;
+        let is_begun = matches!(past, Past::BegunAtLevel3 | Past::BegunAtLevel4);
+        match is_begun {
+            true => assert_eq!(earlier.state(&table).building.is_some(), has_build),
+            false => earlier.deploy(&table).unwrap(),
+        }
+        self.running = next;
+        let written = (0..12)
+            .filter(self.is_of_level_3())
+            .filter(|id| id % 7 == 2 || !is_begun && !has_build);
+        earlier.call(&save(next, self.edit(written))).unwrap();
+        if past == Past::FailedAtLevel4 {
+            earlier.level = 4;
+            earlier.deploy(&table).unwrap_err();
+        }
+        earlier
+            .rows
+            .retain(|key, _| self.site.is_registered() || !is_protected(key));
+        self.site.start(Registry::with_builtins()).await.unwrap();
+        earlier.load_into(self.site.database()).await;
+        self.switch_to(next).await;
     }
 
     fn is_of_level_3(&self) -> impl Fn(&u64) -> bool + use<> {
@@ -255,6 +310,13 @@ impl Model {
     }
 
     async fn write(&mut self, ids: impl IntoIterator<Item = u64>) {
+        let rows = self.edit(ids);
+        self.site.database().submit(&save(self.running, rows)).await.unwrap();
+        self.check().await;
+    }
+
+    /// Changes these rows in the model, and returns them.
+    fn edit(&mut self, ids: impl IntoIterator<Item = u64>) -> Vec<(u64, Facts)> {
         let mut rows = Vec::new();
         for id in ids {
             self.writes += 1;
@@ -271,8 +333,7 @@ impl Model {
             }
             rows.push((id, facts.clone()));
         }
-        self.site.database().submit(&save(self.running, rows)).await.unwrap();
-        self.check().await;
+        rows
     }
 
     /// Returns why a program cannot read the rows, and fails if it misreads one.

@@ -28,13 +28,13 @@ macro_rules! listed {
 pub(crate) use listed;
 
 listed!(Shape: Plain Validated Tagged Untagged Flattened Skipping Maps Huge);
-listed!(Change: First Added Widened Renamed Converted Rescaled Alike Versioned Removed Narrowed Misnamed Random);
+listed!(Change: First Added Widened Renamed Converted Enumerated Rescaled Alike Versioned Removed Narrowed Misnamed Random);
 
 impl Change {
     pub(crate) fn expect(self) -> Expect {
         match self {
             Self::First | Self::Added | Self::Widened => Expect::TwoWay,
-            Self::Renamed | Self::Converted | Self::Versioned => Expect::OneWay,
+            Self::Renamed | Self::Converted | Self::Enumerated | Self::Versioned => Expect::OneWay,
             Self::Rescaled | Self::Removed => Expect::Either,
             Self::Alike | Self::Narrowed | Self::Misnamed | Self::Random => Expect::Refused,
         }
@@ -120,7 +120,7 @@ impl Program {
     fn table<V: Kind>(self) -> Box<dyn Items> {
         let table = Table::<u64, V>::new("items");
         let table = match self.change {
-            Change::Converted | Change::Rescaled | Change::Alike => table.evolved_from::<V::Old>(),
+            Change::Converted | Change::Enumerated | Change::Rescaled | Change::Alike => table.evolved_from::<V::Old>(),
             Change::Versioned => table.version(2).evolved_from_version::<V::Old>(1),
             _ => table,
         };
@@ -158,6 +158,7 @@ impl Program {
             Change::Widened => self.around::<changes::Widened>(),
             Change::Renamed => self.around::<changes::Renamed>(),
             Change::Converted => self.around::<changes::Converted>(),
+            Change::Enumerated => self.around::<changes::Enumerated>(),
             Change::Rescaled => self.around::<changes::Rescaled>(),
             Change::Removed => self.around::<changes::Removed>(),
             Change::Narrowed => self.around::<changes::Narrowed>(),

@@ -17,18 +17,18 @@ pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
 #[doc(hidden)]
 pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};
-pub(crate) use value::annex::{annex_at, holds_annex, is_expired_row, is_same_row, table_in};
+pub(crate) use value::annex::{annex_at, has_same_parts, holds_annex, is_expired_row, is_same_row, table_in};
 pub(crate) use value::call;
 pub(crate) use value::carry::{Difference, carry};
 #[doc(hidden)]
 pub use value::datum::Datum;
 #[doc(hidden)]
 pub use value::dialect::{Dialect, Spoken, marked_as_first_format};
-pub(crate) use value::dialect::{inexactly, is_exact, of_first_format};
-pub(crate) use value::fit::Fit;
+pub(crate) use value::dialect::{inexactly, is_exact, is_revised, of_first_format, unrevised};
+pub(crate) use value::fit::{Fit, reads_variant_as_text};
 pub(crate) use value::label::{has_other_label, labelled, split_names, unlabelled, with_names};
 pub(crate) use value::named::{Survey, Unknown};
-pub(crate) use value::row::{Encoded, decode_row, empty_row, encode_like, encode_row};
+pub(crate) use value::row::{Encoded, check_size, decode_row, empty_row, encode_like, encode_row};
 pub(crate) use value::sample::{Outline, sample};
 pub use value::{decode_value, encode_value};
 pub(crate) use value::{encode_trusted, encode_value_within};

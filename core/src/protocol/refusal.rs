@@ -294,9 +294,12 @@ pub enum Refusal {
          nodes the same code, correct the rows in their divergence files, and run `plimsoll group resume {0} {1}`"
     )]
     GroupsDiffer(u32, u32),
-    /// The transaction needs an index that is still being built. Handles retry it until their
-    /// deadline.
-    #[error("index {index} is still being built; retry later, and next time deploy an index before its first use")]
+    /// The transaction needs an index that is still being built, or whose build has failed. Handles
+    /// retry it until their deadline.
+    #[error(
+        "index {index} is still being built; retry later, and next time deploy an index before its first use. If its build has \
+         failed, `plimsoll tables` names the rows to correct"
+    )]
     IndexBuilding {
         /// The index.
         index: String,

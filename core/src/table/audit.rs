@@ -4,15 +4,25 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::entries::IndexEntries;
-use super::evolution::carry;
+use super::evolution::{CONVERTED_ALREADY, Older, carry, with_exclusions_of};
+use super::row_type::RowType;
 use super::{Indexing, RowError, Table, TableKey};
-use crate::codec::{Annexed, DecodeError, Difference, is_same_row};
+use crate::codec::{self, Annexed, DecodeError, Difference, Unknown, has_same_parts, is_same_row};
 use crate::key::{Key, Value};
 use crate::thunk::{Evaluation, catch};
 use crate::transaction::Abort;
 
 pub(super) const REMEDY: &str =
     "give a new field a default, keep an old name as an alias, or convert from the earlier type with `evolved_from`";
+
+/// What the catalog knows of the rows that are checked.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Evidence {
+    /// The type is new, and no rollback.
+    pub(super) is_on_trial: bool,
+    /// See [`Lineage::has_present_type`](super::schema::Lineage::has_present_type).
+    pub(super) has_present_type: bool,
+}
 
 /// A row that the type reads.
 pub(super) struct Audited {
@@ -70,6 +80,12 @@ pub(super) trait Rows: Send + Sync {
     fn check(&self, row: &Key, value: &Value) -> Result<(), RowError>;
     /// A row that changes is read so many more `times`, which shows a random default.
     fn audit(&self, value: &Value, times: usize) -> Result<Audited, Problem>;
+    /// The same for a sample, whose extreme values no conversion gets from level 5 on.
+    fn audit_sample(&self, sample: &Value) -> Result<Audited, Problem>;
+    /// The outline of the earlier type from which a row would be converted.
+    fn converts(&self, value: &Value) -> Option<u64>;
+    /// Fails if a conversion would change a row that the present type has written.
+    fn check_converted_once(&self, value: &Value, has_present_type: bool) -> Result<(), Problem>;
     /// Adds the entries of a stored row; `None` if it cannot be read.
     fn add_entries(&self, row: (&Key, &Value), entries: IndexEntries) -> Option<IndexEntries>;
     /// Gives a row the entries that it should have. Its value becomes `new`, or else its encoding
@@ -101,6 +117,9 @@ where
     }
 
     fn reads(&self, value: &Value) -> Result<bool, DecodeError> {
+        if codec::is_revised() && self.earlier_type_of(value)?.is_some() {
+            return Ok(false);
+        }
         Ok(self
             .encode_row(&self.read(value)?.value)
             .is_ok_and(|present| present.value == *value))
@@ -120,6 +139,45 @@ where
             .map_err(|panic| Problem::caused("makes its type or a conversion panic", &panic))?
     }
 
+    fn audit_sample(&self, sample: &Value) -> Result<Audited, Problem> {
+        if !codec::is_revised() {
+            return self.audit(sample, 0);
+        }
+        match catch(|| self.earlier_type_of(sample)).map_err(Problem::new)? {
+            Err(error) => Err(Problem::unreadable(&error)),
+            Ok(Some(older)) => Ok(Audited {
+                rewritten: sample.clone(),
+                is_one_way: older.version != self.version || !catch(|| may_have_written(self, sample)).unwrap_or(false),
+                lack: None,
+            }),
+            Ok(None) => Self {
+                older: Default::default(),
+                ..*self
+            }
+            .audit(sample, 0),
+        }
+    }
+
+    fn converts(&self, value: &Value) -> Option<u64> {
+        Some(catch(|| self.earlier_type_of(value)).ok()?.ok()??.row_type.outline())
+    }
+
+    fn check_converted_once(&self, value: &Value, has_present_type: bool) -> Result<(), Problem> {
+        let is_converted_again = || {
+            self.older[0]?;
+            let Older { row_type, .. } = self.earlier_type_of(value).ok()??;
+            let own = unconverted(self, value)?;
+            let is_own = has_present_type && has_same_parts(value, &own)
+                || row_type.reads_variant_as_text(value) && !RowType::of::<V>().reads_variant_as_text(value);
+            let converted = || Some(self.encode_unchecked(&self.read(value).ok()?.value).ok()?.value);
+            Some(is_own && catch(converted) != Ok(Some(own)))
+        };
+        match codec::is_revised() && catch(is_converted_again) == Ok(Some(true)) {
+            true => Err(Problem::new(CONVERTED_ALREADY.to_owned())),
+            false => Ok(()),
+        }
+    }
+
     fn repair(
         &self,
         evaluation: &mut Evaluation<'_>,
@@ -131,6 +189,41 @@ where
         self.writer(evaluation)
             .repair(evaluation, row, new, self.entries(key.borrowed(), &value))
     }
+}
+
+/// A row as the table's own type reads and writes it.
+fn unconverted<K, V: Serialize + DeserializeOwned, I>(table: &Table<K, V, I>, row: &Value) -> Option<Value> {
+    let (own, _) = codec::decode_row(row, Unknown::Refuse).ok()?;
+    Some(table.encode_unchecked(&own).ok()?.value)
+}
+
+fn may_have_written<K, V: Serialize + DeserializeOwned, I>(table: &Table<K, V, I>, row: &Value) -> bool {
+    unconverted(table, row).is_some_and(|own| has_same_parts(row, &own))
+}
+
+/// Fails for a row that the type reads without a conversion, although a look-alike has written it.
+fn check_writer<K, V: DeserializeOwned, I>(
+    table: &Table<K, V, I>,
+    [stored, rewritten]: [&Value; 2],
+) -> Result<(), Problem> {
+    let Some((before, after)) = Annexed::of(stored.as_bytes()).zip(Annexed::of(rewritten.as_bytes())) else {
+        return Ok(());
+    };
+    let own = RowType::of::<V>();
+    if before.exclusions().is_some() && (own.is_excluded_by(stored) || own.reads_variant_as_text(stored)) {
+        let text = "was converted from this type, which would misread it; keep the later type, or convert back with `evolved_from`";
+        return Err(Problem::new(text.to_owned()));
+    }
+    // The number of fields, which decides for a row without details, does not tell look-alikes apart.
+    if before.version().is_none()
+        && after.exclusions().is_some()
+        && !has_same_parts(stored, rewritten)
+        && table.best_earlier(stored, 1).is_some()
+    {
+        let text = "is a row of 0.2.0 that looks like an earlier type too; wait for `table_ready` with the previous definition first";
+        return Err(Problem::new(text.to_owned()));
+    }
+    Ok(())
 }
 
 fn audit<K, V: Serialize + DeserializeOwned, I>(
@@ -175,6 +268,7 @@ fn audit<K, V: Serialize + DeserializeOwned, I>(
             lack: None,
         });
     }
+    check_writer(table, [stored, &rewritten])?;
     let (
         merged,
         Difference {
@@ -188,7 +282,9 @@ fn audit<K, V: Serialize + DeserializeOwned, I>(
     match misread {
         Some(part) => Err(Problem::new(lacks(part))),
         None => Ok(Audited {
-            rewritten: merged.unwrap_or(rewritten),
+            rewritten: merged
+                .map(|merged| with_exclusions_of(&rewritten, merged))
+                .unwrap_or(rewritten),
             is_one_way: is_renamed,
             lack: unknown.or(is_narrowed.then(|| "wider integers".to_owned())).map(lacks),
         }),

@@ -7,8 +7,9 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 
 use super::entries::Index;
+use super::schema::Lineage;
 use super::{Table, range_of};
-use crate::codec::decode_value;
+use crate::codec::{self, decode_value};
 use crate::key::{Key, KeyRange, Value};
 use crate::thunk::Evaluation;
 use crate::thunk::job::JobId;
@@ -149,9 +150,26 @@ pub(super) fn is_registered(evaluation: &Evaluation<'_>, table: &str) -> bool {
     evaluation.catalog(&TABLES.key(table)).is_some()
 }
 
-pub(super) fn is_building(evaluation: &Evaluation<'_>, table: &str, index: &str) -> bool {
-    let state = evaluation
-        .catalog(&TABLES.key(table))
-        .and_then(|stored| decode_value::<TableState>(&stored).ok());
-    state.is_some_and(|state| state.building.is_some() && state.indexes.iter().any(|known| known.name == index))
+fn state_of(evaluation: &Evaluation<'_>, table: &str) -> Option<TableState> {
+    decode_value(&evaluation.catalog(&TABLES.key(table))?).ok()
+}
+
+/// Whether a lookup waits for an index that is not ready. From level 5 on it also waits for one
+/// that has failed, whose build is repeated once the rows are corrected.
+pub(super) fn is_awaited(evaluation: &Evaluation<'_>, table: &str, index: &str) -> bool {
+    state_of(evaluation, table).is_some_and(|state| {
+        (state.building.is_some() || codec::is_revised()) && state.indexes.iter().any(|known| known.name == index)
+    })
+}
+
+/// Whether an index that was ready before still lacks the entries of some rows.
+pub(super) fn is_being_refilled(evaluation: &Evaluation<'_>, table: &'static str, index: &str) -> bool {
+    if indexes_of(evaluation, table).is_none_or(|all| all.iter().all(|one| one.is_ready || one.name != index)) {
+        return false;
+    }
+    let filling = state_of(evaluation, table).filter(|state| state.building.is_some() && !state.is_cleaning);
+    filling
+        .as_ref()
+        .and_then(Lineage::of)
+        .is_some_and(|lineage| lineage.lapsed_indexes.contains(index))
 }

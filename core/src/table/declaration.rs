@@ -3,11 +3,12 @@
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::audit::{Audited, Problem, REMEDY};
+use super::audit::{Audited, Evidence, Problem, REMEDY};
 use super::catalog::{self, INDEXES, IndexState, MigrationState, TableState};
+use super::conversions::ConversionChange;
 use super::definition::Definition;
 use super::entries::Index;
-use super::schema::{Entry, Schema};
+use super::schema::{Entry, Lineage, Schema};
 use super::writing::owner_of;
 use super::{KeyType, RowError, range_of};
 use crate::codec::{self, Annexed};
@@ -43,7 +44,7 @@ impl Definition {
 
     /// The same, by the rules of level 4.
     pub(crate) fn is_adopted_in(&self, state: &TableState) -> bool {
-        Schema::of(state).is_some() && self.is_entered_as(state)
+        Schema::of(state).is_some() && self.is_unchanged_in(state)
     }
 
     pub(crate) fn needs_former(&self, state: &TableState, is_first: bool) -> bool {
@@ -90,7 +91,7 @@ impl Definition {
         by: Declare,
     ) -> Result<Entry, Abort> {
         let mut entry = self.plan(stored.clone(), by).map_err(Abort::Refused)?;
-        if stored.as_ref().is_some_and(|stored| self.is_entered_as(stored)) {
+        if stored.as_ref().is_some_and(|stored| self.is_unchanged_in(stored)) && !entry.lineage.has_present_type {
             return Ok(entry);
         }
         let mut is_empty = true;
@@ -99,7 +100,7 @@ impl Definition {
                 is_empty = false;
                 let checked = match &entry.schema {
                     Some(_) if value.as_bytes().len() > TRIED_BYTES_MAX => Ok(()),
-                    Some(schema) => self.check_row((&row, &value), schema.is_on_trial, READINGS).map(drop),
+                    Some(_) => self.check_row((&row, &value), entry.evidence(), READINGS).map(drop),
                     None => self.rows.check(&row, &value).map_err(|error| error.to_string()),
                 };
                 checked.map_err(Abort::Refused)?;
@@ -133,6 +134,9 @@ impl Definition {
         };
         !self.is_opaque
             && Schema::of(stored).is_some_and(has_same_types)
+            && Lineage::of(stored)
+                .and_then(|before| before.conversions)
+                .is_none_or(|before| before == self.earlier_outlines)
             && stored.is_described
             && stored.building.is_none()
             && stored.problems.is_empty()
@@ -145,21 +149,27 @@ impl Definition {
     pub(super) fn audit(
         &self,
         (row, value): (&Key, &Value),
-        is_on_trial: bool,
+        evidence: Evidence,
         times: usize,
     ) -> Result<Audited, Problem> {
         self.rows
             .check_key(row, value)
             .map_err(|error| Problem::unreadable(&error))?;
+        self.rows.check_converted_once(value, evidence.has_present_type)?;
         match self.rows.audit(value, times)? {
-            Audited { lack: Some(lack), .. } if is_on_trial => Err(Problem::new(lack)),
+            Audited { lack: Some(lack), .. } if evidence.is_on_trial => Err(Problem::new(lack)),
             audited => Ok(audited),
         }
     }
 
+    /// What a build under this state of the catalog knows of the rows.
+    pub(crate) fn evidence(state: &TableState) -> Evidence {
+        Entry::unpack(state.clone()).evidence()
+    }
+
     /// Returns whether a stored row needs an alias or a conversion, or all that is wrong with it.
-    pub(crate) fn check_row(&self, row: (&Key, &Value), is_on_trial: bool, times: usize) -> Result<bool, String> {
-        match self.audit(row, is_on_trial, times) {
+    pub(crate) fn check_row(&self, row: (&Key, &Value), evidence: Evidence, times: usize) -> Result<bool, String> {
+        match self.audit(row, evidence, times) {
             Ok(audited) => Ok(audited.is_one_way),
             Err(Problem { text, cause, .. }) => Err(format!(
                 "{} {text}{}",
@@ -201,8 +211,13 @@ impl Definition {
         {
             let first = evaluation.scan(&range_of(name), ROWS_TRIED, Direction::Forward)?;
             if catalog::is_registered(evaluation, name) || first.iter().any(|(_, value)| is_foreign(value)) {
+                let loss = if codec::is_revised() {
+                    ", which deletes its rows"
+                } else {
+                    ""
+                };
                 return Err(Abort::Refused(format!(
-                    "the index {name} of table {table} has the name of another table; rename the index, or drop that table first"
+                    "the index {name} of table {table} has the name of another table; rename the index, or drop that table first{loss}"
                 )));
             }
         }
@@ -211,18 +226,27 @@ impl Definition {
 
     fn plan(&self, stored: Option<TableState>, by: Declare) -> Result<Entry, String> {
         let (table, own, is_new) = (self.name, self.key_type(), stored.is_none());
-        let is_known = stored.as_ref().is_some_and(|stored| self.is_entered_as(stored));
+        let is_known = stored.as_ref().is_some_and(|stored| self.is_unchanged_in(stored));
         let Entry {
             mut state,
             schema: before,
+            mut lineage,
         } = stored.map(Entry::unpack).unwrap_or_default();
         if !is_new && !own.may_be(KeyType(&state.key_description)) {
             let (stored, own) = (state.key_type, own.to_string());
             return Err(RowError::KeyType { table, stored, own }.to_string());
         }
         let mut schema = codec::is_exact().then(|| before.clone().unwrap_or_default());
+        let is_exchanged = codec::is_revised()
+            && lineage
+                .conversions
+                .as_ref()
+                .is_some_and(|before| *before != self.earlier_outlines);
         let is_changed = match &mut schema {
-            Some(schema) => self.change_types(&state, schema, is_known)?,
+            Some(schema) => {
+                let change = self.change_conversions((&state, schema, &mut lineage), is_known)?;
+                self.change_types(&state, schema, change, is_known)?
+            }
             None => self.differs_from(&state.samples)?,
         };
         if is_changed && !is_new && !state.is_described {
@@ -231,10 +255,14 @@ impl Definition {
                  earlier type until the table is built without problems"
             ));
         }
-        self.plan_indexes(&mut state, before.as_ref(), is_new);
+        let lapsed = self.plan_indexes(&mut state, before.as_ref(), is_new);
+        if schema.is_some() && codec::is_revised() {
+            lineage.lapsed_indexes.extend(lapsed);
+        }
         let is_upgraded = before.is_none() && schema.is_some();
         let goes_on = is_known && !is_upgraded && state.building.is_some();
-        let has_other_types = before.is_some_and(|before| before.types != self.types) || by.checked == Some(true);
+        let has_other_types =
+            before.is_some_and(|before| before.types != self.types) || is_exchanged || by.checked == Some(true);
         let is_unfinished = !state.is_described || !state.to_clean.is_empty() || !state.problems.is_empty();
         let begins = !goes_on && (is_changed || is_upgraded || has_other_types || is_unfinished);
         if begins {
@@ -261,7 +289,7 @@ impl Definition {
         );
         (state.key_type, state.key_description) = (own.to_string(), self.key_type.clone());
         state.definition = self.former_thunk().version;
-        Ok(Entry { state, schema })
+        Ok(Entry { state, schema, lineage })
     }
 
     pub(super) fn samples(&self) -> &[Value] {
@@ -272,7 +300,7 @@ impl Definition {
         }
     }
 
-    fn refusal(&self, why: &str) -> String {
+    pub(super) fn refusal(&self, why: &str) -> String {
         format!("the rows of table {} cannot be read as its new type: {why}", self.name)
     }
 
@@ -286,7 +314,13 @@ impl Definition {
     }
 
     /// Enters the types into the schema. Returns whether that of the rows has changed.
-    fn change_types(&self, state: &TableState, schema: &mut Schema, is_known: bool) -> Result<bool, String> {
+    fn change_types(
+        &self,
+        state: &TableState,
+        schema: &mut Schema,
+        change: ConversionChange,
+        is_known: bool,
+    ) -> Result<bool, String> {
         let (before, own) = (std::mem::replace(&mut schema.types, self.types.clone()), &self.types);
         // Fields may be renamed, but none may take the position of another.
         if before
@@ -309,9 +343,15 @@ impl Definition {
             false => before.outline != own.outline,
         };
         let had_it = schema.history.contains(&own.outline);
-        if own.conversions.len() > before.conversions.len() {
+        if change.adds {
             self.check_abandoned(&schema.abandoned)?;
-        } else if had_it && is_changed && own.conversions == before.conversions {
+        }
+        // Rows that a conversion has left behind are right if that conversion returns.
+        let is_unconverted = match codec::is_revised() {
+            true => !(change.removes && schema.is_one_way),
+            false => own.conversions == before.conversions,
+        };
+        if had_it && is_changed && is_unconverted {
             schema.abandoned.retain(|sample| !state.samples.contains(sample));
             schema.abandoned.extend(state.samples.iter().cloned());
         }
@@ -321,10 +361,10 @@ impl Definition {
             }
             schema.history.extend((!had_it).then_some(own.outline));
             schema.is_on_trial = !had_it && !is_known;
-            schema.is_one_way = schema.is_on_trial && own.conversions.len() > before.conversions.len();
+            schema.is_one_way = schema.is_on_trial && change.adds;
         } else if before.conversions != own.conversions {
             // An opaque type may have the outline of the one from which its rows were converted.
-            schema.is_on_trial |= schema.has_converted && own.conversions.len() < before.conversions.len();
+            schema.is_on_trial |= schema.has_converted && change.removes;
             schema.is_one_way = false;
         }
         schema.has_converted &= before.conversions == own.conversions;
@@ -332,7 +372,7 @@ impl Definition {
         // A rollback need not read all that the later type could have written, but only the real
         // rows.
         for sample in state.samples.iter().filter(|_| !(is_known || had_it && is_changed)) {
-            match self.rows.audit(sample, 0) {
+            match self.rows.audit_sample(sample) {
                 Ok(Audited { lack: Some(lack), .. }) if !had_it => return Err(self.refusal(&format!("a row {lack}"))),
                 Ok(audited) => schema.is_one_way |= audited.is_one_way && !had_it,
                 Err(Problem {
@@ -347,25 +387,9 @@ impl Definition {
         Ok(is_changed)
     }
 
-    /// A rollback leaves rows of the later type behind. If they pass for rows of this one, a new
-    /// conversion would miss them.
-    fn check_abandoned(&self, samples: &[Value]) -> Result<(), String> {
-        let passes = |sample| {
-            self.rows
-                .audit(sample, 0)
-                .is_ok_and(|audited| !audited.is_one_way && audited.lack.is_none())
-        };
-        match samples.iter().any(passes) {
-            true => Err(self.refusal(&format!(
-                "rows of a program that was rolled back look like it, and would not be converted; {}",
-                self.rows.ask_for_version()
-            ))),
-            false => Ok(()),
-        }
-    }
-
     /// An index is its name, its version and the type of its keys. Any other is built anew.
-    fn plan_indexes(&self, state: &mut TableState, before: Option<&Schema>, is_new: bool) {
+    /// Returns those that cease to be ready.
+    fn plan_indexes(&self, state: &mut TableState, before: Option<&Schema>, is_new: bool) -> Vec<String> {
         let wanted = || self.declared.iter().filter(|index| !index.is_retired);
         let has_same_keys = |name: &str| {
             before.is_none_or(|before| before.types.index_keys.get(name) == self.types.index_keys.get(name))
@@ -374,6 +398,11 @@ impl Definition {
             .indexes
             .drain(..)
             .partition(|known| has_same_keys(&known.name) && wanted().any(|index| known.is(index)));
+        let lapsed = gone
+            .iter()
+            .filter(|index| index.is_ready)
+            .map(|index| index.name.clone())
+            .collect();
         let index_state = |index: &Index| IndexState {
             name: index.name.to_owned(),
             version: index.version,
@@ -395,6 +424,7 @@ impl Definition {
             .extend(gone.into_iter().map(|index| index.name).chain(unready).chain(retired));
         state.to_clean.sort_unstable();
         state.to_clean.dedup();
+        lapsed
     }
 
     /// An unfinished migration that the definition lacks is suspended, and goes on when it returns.

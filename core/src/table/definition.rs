@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::audit::Rows;
-use super::entries::Index;
+use super::entries::{Index, IndexEntries, Kind};
 use super::partition::Component;
 use super::schema::Types;
 use super::{Indexing, KeyType, Table, TableKey};
@@ -36,6 +36,8 @@ pub struct Definition {
     pub(super) key_type: Vec<u8>,
     pub(crate) partition: Option<Component>,
     pub(super) types: Types,
+    /// The outline of each earlier type. Its thunks do not depend on them, because logs name those.
+    pub(super) earlier_outlines: Vec<u64>,
     /// Whether the rows' type may change without a change of its outline.
     pub(super) is_opaque: bool,
     pub(super) samples: Vec<Value>,
@@ -89,6 +91,12 @@ where
                 key_fields: fields(table.key_fields),
                 index_keys: table.declared.iter().map(keys).collect(),
             },
+            earlier_outlines: table
+                .older
+                .iter()
+                .flatten()
+                .map(|older| older.row_type.outline())
+                .collect(),
             is_opaque: outline.is_opaque,
             samples: samples(),
             former_samples: {
@@ -204,6 +212,25 @@ impl Definition {
                 .filter(|before| !before.is_empty())?;
             Some((name.as_str(), KeyType(before)))
         })
+    }
+
+    /// The keys that a stored row claims in unique indexes; none if it cannot be read.
+    pub(crate) fn unique_keys(&self, row: (&Key, &Value)) -> Vec<Key> {
+        let entries = catch(|| self.rows.add_entries(row, IndexEntries::default()))
+            .ok()
+            .flatten();
+        let all = entries.unwrap_or_default().all.into_iter();
+        all.filter(|(_, entry)| entry.kind == Kind::Unique)
+            .map(|(key, _)| key)
+            .collect()
+    }
+
+    /// The type of the keys of one of its indexes.
+    pub(crate) fn index_key_type(&self, index: &str) -> Option<KeyType<'_>> {
+        self.types
+            .index_keys
+            .get(index)
+            .map(|(described, _)| KeyType(described))
     }
 
     fn index_named<'a>(&self, name: &'a str) -> Option<&'a str> {

@@ -140,7 +140,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         let lookup = Lookup::new(self.name, entry);
         match lookup.check(catalog::indexes_of(evaluation, self.name).as_deref()) {
             Ok(()) => Ok(lookup),
-            Err(_) if evaluation.is_marked && catalog::is_building(evaluation, self.name, &lookup.index) => {
+            Err(_) if evaluation.is_marked && catalog::is_awaited(evaluation, self.name, &lookup.index) => {
                 Err(Abort::Void {
                     unclaimed: None,
                     index: Some(lookup.index),

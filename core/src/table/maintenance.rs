@@ -54,6 +54,10 @@ impl Maintenance for Definition {
         self.name
     }
 
+    fn indexes(&self) -> Vec<&'static str> {
+        self.declared.iter().map(|index| index.name).collect()
+    }
+
     fn thunks(&self) -> [ThunkId; 2] {
         [self.former_thunk(), self.thunk()]
     }
@@ -218,12 +222,13 @@ impl Definition {
         &self,
         evaluation: &mut Evaluation<'_>,
         row @ (key, value): (&Key, &Value),
-        Entry { state, schema }: &mut Entry,
+        entry: &mut Entry,
     ) -> Result<(), Abort> {
+        let (evidence, Entry { state, schema, .. }) = (entry.evidence(), entry);
         let Some(schema) = schema else {
             return self.rows.repair(evaluation, row, None);
         };
-        let audited = match self.audit(row, schema.is_on_trial, 1) {
+        let audited = match self.audit(row, evidence, 1) {
             Ok(audited) => audited,
             Err(problem) => {
                 note(state, format!("{} {}", self.key_type().show(key), problem.text));
@@ -256,6 +261,13 @@ impl Definition {
         let is_needed = match owner_of(entry) {
             // Another table keeps entries in the same index.
             Some(owner) if name_in(owner.as_bytes()) != Some(self.name) => true,
+            // A table has taken the name of a dropped index.
+            None if codec::is_revised()
+                && name_in(key.as_bytes())
+                    .is_some_and(|name| !is_kept(name) && catalog::is_registered(evaluation, name)) =>
+            {
+                true
+            }
             _ if !name_in(key.as_bytes()).is_some_and(is_kept) => false,
             Some(owner) => evaluation.get(&owner)?.is_some_and(|row| {
                 Annexed::of(row.as_bytes()).is_none_or(|row| row.links().any(|listed| listed == *key))
@@ -293,13 +305,17 @@ impl Definition {
     }
 
     /// A row with a problem has got none of its entries, so no new index is complete then.
-    fn end_pass(&self, Entry { state, schema }: &mut Entry) {
+    fn end_pass(&self, Entry { state, schema, lineage }: &mut Entry) {
         let passed = state.building.take();
         schema.iter_mut().for_each(|schema| schema.is_filling = false);
         if !state.problems.is_empty() {
             return;
         }
         state.indexes.iter_mut().for_each(|index| index.is_ready = true);
+        lineage
+            .lapsed_indexes
+            .retain(|name| state.indexes.iter().all(|index| index.name != *name));
+        lineage.has_present_type = false;
         state.is_described = true;
         if let Some(schema) = schema {
             schema.is_on_trial = false;

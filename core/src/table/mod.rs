@@ -66,6 +66,7 @@
 
 mod audit;
 pub mod catalog;
+mod conversions;
 mod cursor;
 pub(crate) mod declaration;
 mod definition;
@@ -80,6 +81,7 @@ mod named;
 pub mod number;
 mod partition;
 mod remembered;
+mod row_type;
 pub mod rows;
 mod schema;
 pub mod tuple;

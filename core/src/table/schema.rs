@@ -1,17 +1,19 @@
 //! What the catalog knows of a table from level 4 on.
 //!
 //! Clients of 0.2.0 refuse a [`TableState`] with more fields, so this is stored as its first
-//! sample.
+//! sample. Those of 0.3.0 refuse a [`Schema`] with more, so the [`Lineage`] is the second.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::audit::Evidence;
 use super::catalog::{MigrationState, TableState};
 use crate::codec;
 use crate::key::Value;
 
 const MARKER: &[u8] = b"\xffschema\xff";
+const LINEAGE_MARKER: &[u8] = b"\xfflineage\xff";
 
 /// What a definition says of its types.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,12 +69,34 @@ impl Schema {
     }
 }
 
+/// What the catalog knows from level 5 on. It is stored only if it says anything.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Lineage {
+    /// The outline of each earlier type; `None` without any, or if level 4 has declared them.
+    pub(super) conversions: Option<Vec<u64>>,
+    /// Whether the present type had written rows before a conversion into it was added. Until the
+    /// build ends, a row that it may have written must not be changed by the conversion.
+    pub(super) has_present_type: bool,
+    /// The indexes that were ready once, and have been dropped or are built again.
+    pub(super) lapsed_indexes: BTreeSet<String>,
+}
+
+impl Lineage {
+    pub(super) fn of(state: &TableState) -> Option<Self> {
+        let bytes = state.samples.get(1)?.as_bytes().strip_prefix(LINEAGE_MARKER)?;
+        // Fields of later releases are skipped.
+        Some(codec::decode_row(&Value::new(bytes), codec::Unknown::Survey).ok()?.0)
+    }
+}
+
 /// A table's row of the catalog, unpacked.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Entry {
     pub(super) state: TableState,
     /// `None` below level 4.
     pub(super) schema: Option<Schema>,
+    pub(super) lineage: Lineage,
 }
 
 impl Entry {
@@ -80,14 +104,30 @@ impl Entry {
         self.state.building.is_some() && self.schema.as_ref().is_some_and(|schema| schema.is_filling)
     }
 
+    pub(super) fn evidence(&self) -> Evidence {
+        Evidence {
+            is_on_trial: self.schema.as_ref().is_some_and(|schema| schema.is_on_trial),
+            has_present_type: self.lineage.has_present_type,
+        }
+    }
+
     pub(super) fn unpack(mut state: TableState) -> Self {
-        let schema = Schema::of(&state);
-        state.samples.drain(..usize::from(schema.is_some()));
-        Self { state, schema }
+        let (schema, lineage) = (Schema::of(&state), Lineage::of(&state));
+        state
+            .samples
+            .drain(..usize::from(schema.is_some()) + usize::from(lineage.is_some()));
+        let lineage = lineage.unwrap_or_default();
+        Self { state, schema, lineage }
     }
 
     pub(super) fn pack(&self) -> TableState {
         let mut state = self.state.clone();
+        if self.lineage != Lineage::default() {
+            let encoded = codec::encode_row(&self.lineage, &[], 1).expect("a lineage is short");
+            state
+                .samples
+                .insert(0, Value::new([LINEAGE_MARKER, encoded.value.as_bytes()].concat()));
+        }
         if let Some(schema) = &self.schema {
             let encoded = codec::encode_row(schema, &[], 1).expect("a schema is short");
             state

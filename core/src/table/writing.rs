@@ -8,7 +8,7 @@ use super::RowError;
 use super::catalog::{self, IndexState};
 use super::entries::{Entry, Index, IndexEntries, Kind};
 
-use crate::codec::{Annexed, without_annex};
+use crate::codec::{self, Annexed, without_annex};
 use crate::key::{Key, Value};
 use crate::thunk::Evaluation;
 use crate::time::Hlc;
@@ -132,7 +132,10 @@ impl Writer<'_> {
         if let Some(fault) = entries.fault.take() {
             return Err(fault);
         }
-        self.keep_maintained(evaluation, &mut entries, &before)?;
+        let are_ready = self.keep_maintained(evaluation, &mut entries, &before)?;
+        if (!are_ready || evaluation.shared_indexes.is_some()) && !is_repair && codec::is_revised() {
+            self.await_unique(evaluation, &entries, &before, are_ready)?;
+        }
         let has_end = entries.all.values().any(|entry| entry.kind == Kind::End);
         let annexed = value.as_ref().and_then(|value| Annexed::of(value.as_bytes()));
         // A row without an annex cannot say when it expires, and its entries must not go without
@@ -186,14 +189,42 @@ impl Writer<'_> {
         }
     }
 
+    /// Makes the call wait if it claims a new key in a unique index that is built again. The program
+    /// relies on that index, and a row that the build has not reached may hold the key.
+    fn await_unique(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        entries: &IndexEntries,
+        before: &Before,
+        are_ready: bool,
+    ) -> Result<(), Abort> {
+        let awaited = entries.all.iter().find(|(key, entry)| {
+            let shared = evaluation.shared_indexes.as_deref().unwrap_or_default().iter();
+            let others = shared.filter(|(index, table)| *index == entry.index && *table != self.table);
+            let mut tables = others
+                .map(|(_, table)| *table)
+                .chain((!are_ready).then_some(self.table));
+            entry.kind == Kind::Unique
+                && !before.by_rule.all.contains_key(key)
+                && tables.any(|table| catalog::is_being_refilled(evaluation, table, entry.index))
+        });
+        let Some((_, entry)) = awaited else { return Ok(()) };
+        // A thunk may take any error of a write to mean that the key is taken.
+        Err(evaluation.fail(Abort::Void {
+            index: Some(entry.index.to_owned()),
+            unclaimed: None,
+        }))
+    }
+
     /// Keeps the entries of those indexes that the catalog has. So a node whose program adds an
-    /// index writes the same as the others, until all have that program.
+    /// index writes the same as the others, until all have that program. Returns whether those
+    /// indexes are all ready.
     fn keep_maintained(
         &self,
         evaluation: &Evaluation<'_>,
         entries: &mut IndexEntries,
         before: &Before,
-    ) -> Result<(), Abort> {
+    ) -> Result<bool, Abort> {
         let table = self.table;
         let is_declared = |index| self.declared.iter().any(|declared| declared.name == index);
         let undeclared = entries.all.values().find(|entry| !is_declared(entry.index));
@@ -207,10 +238,10 @@ impl Writer<'_> {
         let maintained = match catalog::indexes_of(evaluation, table) {
             Some(maintained) => maintained,
             None if self.rule.is_some() && self.declared.is_empty() || self.rule.is_none() && !has_entries => {
-                return Ok(());
+                return Ok(true);
             }
             None if catalog::is_registered(evaluation, table) => [].into(),
-            None if self.rule.is_some() => return Ok(()),
+            None if self.rule.is_some() => return Ok(true),
             None => {
                 return Err(Abort::Malformed(format!(
                     "a row of table {table} has index entries, which this write would bypass; write through the \
@@ -228,7 +259,7 @@ impl Writer<'_> {
         entries
             .all
             .retain(|_, entry| maintained.iter().any(|state| state.name == entry.index));
-        Ok(())
+        Ok(maintained.iter().all(|state| state.is_ready))
     }
 }
 

@@ -28,6 +28,9 @@ use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MA
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
 
+/// Pairs of an index and a table.
+pub(crate) type SharedIndexes = std::sync::Arc<[(&'static str, &'static str)]>;
+
 /// The context of one evaluation: what the thunk may touch, what it has written so far, and the
 /// time at which it runs.
 ///
@@ -60,6 +63,8 @@ pub struct Evaluation<'a> {
     is_privileged: bool,
     /// What the tables remember during this evaluation.
     pub(crate) tables: Option<Box<dyn Any>>,
+    /// The indexes that several tables of the program share, once with each of those.
+    pub(crate) shared_indexes: Option<SharedIndexes>,
     /// The last table that was found to have no indexes in the catalog.
     pub(crate) unindexed: Cell<&'static str>,
     /// The last stored values that were read. A write looks at the row that it replaces, which is
@@ -102,6 +107,7 @@ impl<'a> Evaluation<'a> {
             near: OnceCell::new(),
             is_privileged: false,
             tables: None,
+            shared_indexes: None,
             unindexed: Cell::new(""),
             last_read: [None, None],
             fault: None,
@@ -628,7 +634,7 @@ impl<'a> Evaluation<'a> {
         })
     }
 
-    fn fail(&mut self, abort: Abort) -> Abort {
+    pub(crate) fn fail(&mut self, abort: Abort) -> Abort {
         self.fault.get_or_insert(abort).clone()
     }
 }

@@ -57,6 +57,7 @@ pub struct Registry {
     /// The registered tables, whose maintenance is among the thunks.
     tables: Vec<Arc<dyn Maintenance>>,
     build: Option<Build>,
+    shared_indexes: Option<super::evaluation::SharedIndexes>,
 }
 
 /// Why a thunk was not registered.
@@ -444,7 +445,7 @@ impl Registry {
             },
         );
         let (mut effects, found) = match self.finds_keys(thunk) {
-            true => evaluate_once(self.code(thunk)?, &invocation, Access::Noted(footprint.clone()), view),
+            true => self.run_code(self.code(thunk)?, &invocation, Access::Noted(footprint.clone()), view),
             false => (
                 self.invoke(&invocation, &Access::Declared(footprint), view)?,
                 Footprint::new(),
@@ -488,11 +489,24 @@ impl Registry {
         view: &dyn View,
     ) -> Result<Effects, UnknownThunk> {
         let code = self.code(invocation.thunk)?;
-        let evaluate = || evaluate_once(code, invocation, access.clone(), view).0;
+        let evaluate = || self.run_code(code, invocation, access.clone(), view).0;
         let effects = evaluate();
         Ok(match self.evaluates_twice {
             false => effects,
             true => twice::agreed(invocation.thunk, effects, evaluate),
+        })
+    }
+
+    fn run_code(
+        &self,
+        code: &dyn Code,
+        invocation: &Invocation<'_>,
+        access: Access<'_>,
+        view: &dyn View,
+    ) -> (Effects, Footprint) {
+        run_once(invocation, access, view, &|evaluation| {
+            evaluation.shared_indexes.clone_from(&self.shared_indexes);
+            code.evaluate(invocation.arguments, evaluation)
         })
     }
 
@@ -522,17 +536,6 @@ fn check_name(name: &str) -> Result<(), RegistryError> {
     }
 }
 
-fn evaluate_once(
-    code: &dyn Code,
-    invocation: &Invocation<'_>,
-    access: Access<'_>,
-    view: &dyn View,
-) -> (Effects, Footprint) {
-    run_once(invocation, access, view, &|evaluation| {
-        code.evaluate(invocation.arguments, evaluation)
-    })
-}
-
 fn run_once(
     invocation: &Invocation<'_>,
     access: Access<'_>,
@@ -541,6 +544,7 @@ fn run_once(
 ) -> (Effects, Footprint) {
     let _dialect = (invocation.rules == Rules::Bare).then(|| Dialect::AnyNan.enter());
     let _inexact = (invocation.rules < Rules::Stamped).then(codec::inexactly);
+    let _unrevised = (invocation.rules < Rules::Level5).then(codec::unrevised);
     let mut evaluation = Evaluation::of(invocation, access, Metered::new(view, invocation.cost));
     let evaluate = || {
         if let Some(run) = invocation.run {

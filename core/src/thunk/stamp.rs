@@ -11,6 +11,9 @@ use crate::transaction::{ThunkId, Transaction};
 /// Stamps a wrapper. A bare record has no room for a stamp, but declares what it writes: if that is
 /// protected, the record is replaced by one that does what the rules demand.
 pub fn stamp(transaction: &mut Transaction, level: Level) {
+    if level >= Level::SECOND_STAMP && is_switch(&transaction.thunk) {
+        transaction.thunk.version = super::build::REVISED_SWITCH;
+    }
     if Wrapped::is(&transaction.thunk) {
         return Wrapped::stamp(&mut transaction.arguments, level);
     }

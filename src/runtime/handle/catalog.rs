@@ -4,7 +4,7 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
-use plimsoll_core::internal::{Administer, OwnTable};
+use plimsoll_core::internal::{Administer, OwnTable, has_failed};
 use tokio::time::sleep;
 
 use super::Compiled;
@@ -28,7 +28,6 @@ const LOOKS_PER_DECLARATION: u64 = 25;
 /// How many rows or entries a check reads from one snapshot, and how many faults it names.
 const CHECKED_AT_ONCE: usize = 500;
 const FAULTS_NAMED: usize = 20;
-const PROBLEMS_NAMED: usize = 3;
 /// So many of the largest rows stay within the cost of a transaction.
 const REMOVED_AT_ONCE: usize = 8;
 
@@ -39,7 +38,8 @@ pub enum TableError {
     /// The catalog has no table of this name. Nothing happened.
     #[error("table {0} is not in the catalog; register it with the builder of the database")]
     NotRegistered(String),
-    /// A build or a migration has failed. It is tried again when the database is next opened.
+    /// A build or a migration has failed. A build is repeated once its rows are corrected, and a
+    /// migration when the database is next opened.
     #[error("table {table} is not ready: {}; correct that, and open the database again", problems.join("; "))]
     Failed {
         /// The table.
@@ -88,6 +88,7 @@ impl Plimsoll {
             let own = registry.tables().find(|own| own.name() == table);
             let mut looks = 0;
             let mut may_check = self.shared.build.get().is_some();
+            let mut may_retry = may_check;
             loop {
                 let snapshot = self.snapshot(ReadMode::Strict).await?;
                 let failed = |problems| TableError::Failed {
@@ -96,15 +97,22 @@ impl Plimsoll {
                 };
                 match (snapshot.row(TABLES, table).await?, own) {
                     (None, None) => return Err(TableError::NotRegistered(table.to_owned())),
-                    (Some(state), own) if own.is_none_or(|own| own.is_entered_as(&state)) => {
+                    (Some(state), own) if own.is_none_or(|own| self.own(own).is_unchanged_in(&state)) => {
                         let failure = snapshot.row(FAILURES, catalog::job_of(table)).await?;
                         if let Some(failure) = failure.filter(|failure| !failure.will_retry) {
                             return Err(failed(vec![failure.error]));
-                        } else if state.building.is_none() && !state.problems.is_empty() {
+                        } else if has_failed(&state) {
+                            if let Some(own) = own
+                                && std::mem::take(&mut may_retry)
+                                && self.is_corrected(own, &state).await?
+                                && self.declare(own, None, true).await == Ok(Ok(()))
+                            {
+                                continue;
+                            }
                             // The catalog lacks the causes, because builds may word them
                             // differently.
                             let found = match own {
-                                Some(own) => self.check_rows(own).await?.err(),
+                                Some(own) => self.check_rows(own, &state).await?.err(),
                                 None => None,
                             };
                             return Err(failed(found.unwrap_or(state.problems)));
@@ -115,7 +123,7 @@ impl Plimsoll {
                             };
                             // Members of a cluster may differ in an opaque type, so only this
                             // process looks.
-                            let is_outdated = self.check_rows(own).await?.map_err(failed)?;
+                            let is_outdated = self.check_rows(own, &state).await?.map_err(failed)?;
                             may_check = false;
                             let rewrites = is_outdated && self.shared.network.is_none();
                             match self.declare(own, Some(rewrites), false).await {
@@ -159,7 +167,8 @@ impl Plimsoll {
     }
 
     /// Removes all rows of a registered table with their index entries, in one transaction of any
-    /// size. If another table keeps entries in one of its indexes, they go in several transactions.
+    /// size. If another table keeps entries in one of its indexes, or the handle's scope hides
+    /// whether one does, they go in several transactions.
     ///
     /// # Errors
     ///
@@ -258,12 +267,14 @@ impl Plimsoll {
             .rows(ReadMode::Strict, TABLES, Scan::forward(TABLES.all(), usize::MAX))
             .await
         {
-            // The scope of a client may hold only the catalog's rows of its own tables.
-            Err(ReadError::Refused(Refusal::OutOfScope { .. })) => Vec::new(),
-            all => all?,
+            // The scope of a client may hold only the catalog's rows of its own tables. Any index
+            // may then be shared.
+            Err(ReadError::Refused(Refusal::OutOfScope { .. })) => None,
+            all => Some(all?),
         };
         let others: Vec<_> = all
             .iter()
+            .flatten()
             .filter(|(name, _)| name != table)
             .flat_map(|(name, state)| state.ranges(name))
             .collect();
@@ -272,7 +283,7 @@ impl Plimsoll {
             .await?
             .ranges(table)
             .into_iter()
-            .partition(|range| others.contains(range));
+            .partition(|range| others.contains(range) || all.is_none() && *range != range_of(table));
         while !shared.is_empty()
             && let rows @ [_, ..] = &self.scan(range_of(table), REMOVED_AT_ONCE).await?[..]
         {
@@ -282,29 +293,6 @@ impl Plimsoll {
             .await?;
         }
         Ok(own)
-    }
-
-    /// Reads all rows with this program's type. Returns whether any needs an alias or a conversion,
-    /// or the first ones that it would misread.
-    pub(super) async fn check_rows(&self, table: &Definition) -> Result<Result<bool, Vec<String>>, ReadError> {
-        let (mut rest, mut is_outdated, mut problems) = (range_of(table.name()), false, Vec::new());
-        while problems.is_empty()
-            && let rows @ [.., (last, _)] = &self.scan(rest.clone(), CHECKED_AT_ONCE).await?[..]
-        {
-            for (key, value) in rows {
-                match self.own(table).check_row(key, value) {
-                    Ok(needs_more) => is_outdated |= needs_more,
-                    Err(problem) => problems.push(problem),
-                }
-            }
-            rest = rest.beyond(last, Direction::Forward);
-        }
-        problems.truncate(PROBLEMS_NAMED);
-        Ok(if problems.is_empty() {
-            Ok(is_outdated)
-        } else {
-            Err(problems)
-        })
     }
 
     pub(crate) fn own<'a>(&self, table: &'a Definition) -> OwnTable<'a> {

@@ -10,6 +10,7 @@ mod internal;
 pub(super) mod key_types;
 mod limited;
 pub(crate) mod live;
+pub(crate) mod obstacles;
 pub(crate) mod plan;
 pub(crate) mod query;
 mod quorum;

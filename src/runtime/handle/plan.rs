@@ -1,6 +1,6 @@
 //! What a deploy of this program would do to a running cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll_core::internal::builds::{self, Active};
 
@@ -10,7 +10,7 @@ use crate::key::Direction;
 use crate::query::{ReadMode, Scan};
 use crate::schedule::JOBS;
 use crate::table::Definition;
-use crate::table::catalog::TABLES;
+use crate::table::catalog::{IndexState, TABLES};
 use crate::thunk::{FootprintError, RESERVED_PREFIX, Registry};
 use crate::transaction::ThunkId;
 
@@ -34,6 +34,7 @@ pub struct DeployPlan {
 impl Plimsoll {
     /// Compares the thunks and tables of this handle with those of the cluster's active build, and
     /// changes nothing. It reads all jobs, and the rows of each table whose definition differs.
+    /// To find duplicates, it holds the keys of new unique indexes in memory.
     ///
     /// # Errors
     /// The catalog, the schedule or a table cannot be read.
@@ -51,9 +52,11 @@ impl Plimsoll {
                 .changes
                 .push("no build is active, so thunks are not compared; edit none in a running cluster".to_owned()),
         }
+        let mut built = BTreeSet::new();
         for table in registry.tables() {
-            self.plan_table(table, &mut plan).await?;
+            self.plan_table(table, &mut plan, &mut built).await?;
         }
+        plan.refusals.extend(self.duplicates_in(&built).await?);
         Ok(plan)
     }
 
@@ -82,9 +85,18 @@ impl Plimsoll {
         Ok(())
     }
 
-    async fn plan_table(&self, table: &Definition, plan: &mut DeployPlan) -> Result<(), ReadError> {
+    /// Adds the indexes that would be built to `built`.
+    async fn plan_table(
+        &self,
+        table: &Definition,
+        plan: &mut DeployPlan,
+        built: &mut BTreeSet<String>,
+    ) -> Result<(), ReadError> {
         let (name, stored) = (table.name(), self.row(ReadMode::Strict, TABLES, table.name()).await?);
-        if stored.as_ref().is_some_and(|stored| table.is_entered_as(stored)) {
+        if stored
+            .as_ref()
+            .is_some_and(|stored| self.own(table).is_unchanged_in(stored))
+        {
             return Ok(());
         }
         plan.changes.push(format!(
@@ -98,19 +110,27 @@ impl Plimsoll {
                 return Ok(());
             }
         };
-        let built = after.indexes.iter().filter(|index| !index.is_ready);
-        plan.changes
-            .extend(built.map(|index| format!("index {} is built, and calls that use it wait until then", index.name)));
+        for index in after.indexes.iter().filter(|index| !index.is_ready) {
+            plan.changes.push(format!(
+                "index {} is built, and calls that use it wait until then",
+                index.name
+            ));
+            built.insert(index.name.clone());
+        }
         let dropped = before
             .indexes
             .iter()
             .filter(|index| after.indexes.iter().all(|kept| kept.name != index.name));
-        plan.changes
-            .extend(dropped.map(|index| format!("index {} is dropped", index.name)));
+        for IndexState { name, .. } in dropped {
+            plan.changes.push(format!("index {name} is dropped"));
+            plan.changes.push(format!(
+                "a rollback must rebuild index {name}: calls that use it wait, and a unique one fails over new duplicates"
+            ));
+        }
         let migrations = after.migrations.iter().filter(|migration| !migration.is_done);
         plan.one_way
             .extend(migrations.map(|migration| format!("migration {} runs over table {name}", migration.name)));
-        match self.check_rows(table).await? {
+        match self.check_rows(table, &after).await? {
             Ok(converts) if converts || self.own(table).is_one_way(&before) => {
                 plan.one_way.push(format!("the rows of table {name} are converted"))
             }

@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub(crate) mod connect;
 mod deploy;
 mod distance;
+mod failed_builds;
 pub(crate) mod failure;
 mod first_format;
 mod folders;

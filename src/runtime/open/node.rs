@@ -376,6 +376,7 @@ impl NodeBuilder {
             database.shutdown().await;
             return Err(error);
         }
+        tasks.spawn(super::failed_builds::retry(Arc::downgrade(&database.shared)));
         tasks.spawn(tables::reconcile(Arc::downgrade(&database.shared)));
         Ok(database)
     }

@@ -1,7 +1,7 @@
 //! Keeps the catalog in line with the registered tables, and wakes the jobs that wait for a new
 //! build.
 
-use std::sync::{PoisonError, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use plimsoll_core::internal::Administer;
@@ -9,7 +9,7 @@ use plimsoll_core::internal::builds::Rollout;
 use tokio::time::{sleep, timeout};
 
 use super::failure::OpenError;
-use super::machine;
+use super::{failed_builds, machine};
 use crate::protocol::{ReadMode, Scan};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::key_types;
@@ -62,6 +62,7 @@ pub(super) async fn enter_now(database: &Plimsoll) -> Result<(), OpenError> {
         }
     }
     wake_jobs(database).await;
+    tokio::spawn(failed_builds::retry(Arc::downgrade(&database.shared)));
     Ok(())
 }
 

@@ -99,6 +99,25 @@ impl<'a> Annexed<'a> {
         self.details().map(|details| details.version)
     }
 
+    /// See [`Details::exclusions`].
+    pub(crate) fn exclusions(&self) -> Option<&'a [[u8; 8]]> {
+        self.details()?.exclusions
+    }
+
+    /// The same row, which has no links yet, with these exclusions.
+    pub(crate) fn excluding(self, exclusions: Option<&[[u8; 8]]>) -> Value {
+        let mut links = Vec::new();
+        self.details()
+            .inspect(|details| Details { exclusions, ..*details }.append_to(&mut links));
+        Annexed { links: &links, ..self }.to_value()
+    }
+
+    /// Whether a reader that does not see its details cannot decode it.
+    pub(crate) fn needs_details(&self) -> bool {
+        self.details()
+            .is_some_and(|details| details.is_textual || details.is_compact)
+    }
+
     /// Whether both have the same parts, whatever their contents.
     pub(crate) fn looks_like(&self, other: &Annexed<'_>) -> bool {
         self.description == other.description && self.details() == other.details()
@@ -182,6 +201,16 @@ pub(crate) fn is_same_row(one: &Value, other: &Value) -> bool {
         Some((one, other)) => one.plain == other.plain && one.looks_like(&other),
         None => one == other,
     }
+}
+
+/// Whether one type may have written both rows from one value, at any version and level.
+pub(crate) fn has_same_parts(one: &Value, other: &Value) -> bool {
+    let both = Annexed::of(one.as_bytes()).zip(Annexed::of(other.as_bytes()));
+    both.is_some_and(|(one, other)| {
+        let details = one.details().zip(other.details());
+        (one.plain, one.description) == (other.plain, other.description)
+            && details.is_none_or(|(one, other)| one.widths == other.widths)
+    })
 }
 
 /// Whether a value with an annex may lie somewhere in these bytes.

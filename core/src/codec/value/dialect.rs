@@ -21,7 +21,30 @@ pub enum Dialect {
 
 thread_local! {
     static SPOKEN: Cell<Dialect> = const { Cell::new(Dialect::Current) };
-static IS_EXACT: Cell<bool> = const { Cell::new(true) }; }
+    static IS_EXACT: Cell<bool> = const { Cell::new(true) };
+    static IS_REVISED: Cell<bool> = const { Cell::new(true) };
+}
+
+/// Restores the thread's earlier rules for tables when it is dropped.
+pub(crate) struct Unrevised(bool);
+
+/// Makes this thread do without the [revised](is_revised) rules, as level 4 does.
+#[must_use]
+pub(crate) fn unrevised() -> Unrevised {
+    Unrevised(IS_REVISED.replace(false))
+}
+
+/// Whether the rules of level 5 apply: a row can say that it needs no conversion, the catalog knows
+/// conversions by their outlines, and calls wait for an index that has failed or is built again.
+pub(crate) fn is_revised() -> bool {
+    IS_REVISED.get()
+}
+
+impl Drop for Unrevised {
+    fn drop(&mut self) {
+        IS_REVISED.set(self.0);
+    }
+}
 
 /// Restores the thread's earlier rules for rows when it is dropped.
 pub(crate) struct Inexact(bool);

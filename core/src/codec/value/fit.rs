@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::DecodeError;
 use super::annex::Annexed;
+use super::description::Tag;
 use super::fault::DUPLICATE_FIELD;
 use super::named::Survey;
 use super::parsed::Parsed;
@@ -74,6 +75,21 @@ impl Fit {
         };
         self.loss() < other.loss() || self.loss() == other.loss() && is_as_close
     }
+}
+
+/// Whether a type has a text where the row has the variant of an enum. It then reads the variant's
+/// name, but cannot have written the row. Unlike an enum, a text accepts that name as bytes too.
+pub(crate) fn reads_variant_as_text(row: &Value, read: Read<'_>) -> bool {
+    let may_have_one = Annexed::of(row.as_bytes()).is_some_and(|row| row.description.contains(&(Tag::Variant as u8)));
+    let Some(parsed) = may_have_one.then(|| Parsed::of(row)).flatten() else {
+        return false;
+    };
+    let mut variants = BTreeMap::new();
+    parsed.tree.unit_variants("", &mut variants);
+    variants.into_iter().take(PROBES_MAX).any(|([_, name], variant)| {
+        let accepts = |other| parsed.passes_with(variant, &other, |row| read(row).is_ok());
+        accepts(Tree::Bytes(name.as_bytes())) && !accepts(Tree::Bool(true))
+    })
 }
 
 impl Survey {

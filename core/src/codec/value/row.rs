@@ -118,7 +118,7 @@ fn describe<T: Serialize + DeserializeOwned>(
     Ok(Encoded { value, is_opaque })
 }
 
-fn check_size(bytes: usize) -> Result<(), EncodeError> {
+pub(crate) fn check_size(bytes: usize) -> Result<(), EncodeError> {
     let limit = VALUE_BYTES_MAX;
     if bytes > limit {
         Err(EncodeError::Oversized { bytes, limit })

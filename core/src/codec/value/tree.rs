@@ -123,6 +123,20 @@ impl<'a> Tree<'a> {
         }
     }
 
+    /// Collects one of each variant without content, by the field that holds it and its name.
+    pub(super) fn unit_variants<'t>(&'t self, field: &'a str, found: &mut BTreeMap<[&'a str; 2], &'t Self>) {
+        match self {
+            Self::Variant(name, _, content) if **content == Self::Unit => found.extend([([field, *name], self)]),
+            Self::Some(content) | Self::Variant(_, _, content) => content.unit_variants(field, found),
+            Self::List(_, elements) => elements.iter().for_each(|element| element.unit_variants(field, found)),
+            Self::Map(tag, entries) => entries.iter().for_each(|(key, value)| {
+                key.unit_variants(field, found);
+                value.unit_variants(key.name().filter(|_| *tag != Tag::Map).unwrap_or(field), found);
+            }),
+            _ => {}
+        }
+    }
+
     /// Sorts each map that has another order in `other`, which is otherwise equal.
     pub(super) fn sort_maps_unlike(&mut self, other: &Tree<'_>) {
         match (self, other) {

@@ -2,7 +2,7 @@
 
 use std::cell::OnceCell;
 
-use super::{Registry, evaluate_once};
+use super::Registry;
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::thunk::access::Access;
@@ -53,7 +53,7 @@ impl Registry {
             is_marked: false,
         };
         if cfg!(panic = "unwind") {
-            evaluate_once(&**code, &invocation, Access::Noted(Footprint::new()), &probe);
+            self.run_code(&**code, &invocation, Access::Noted(Footprint::new()), &probe);
         }
         probe.0.into_inner().map(Destination::Key)
     }

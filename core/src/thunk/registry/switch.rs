@@ -4,7 +4,7 @@ use super::{RESERVED_PREFIX, Registry, run_once};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::THUNKS_MAX;
 use crate::thunk::access::Access;
-use crate::thunk::build::{Active, Build};
+use crate::thunk::build::{Active, Build, REVISED_SWITCH};
 use crate::thunk::cost::Effects;
 use crate::thunk::invocation::{Invocation, Rules};
 use crate::thunk::live::Live;
@@ -59,7 +59,10 @@ impl Registry {
         access: Access<'_>,
         stored: &dyn View,
     ) -> (Effects, Footprint) {
-        let rules = Rules::Stamped;
+        let rules = match transaction.thunk.version {
+            REVISED_SWITCH.. => Rules::Level5,
+            _ => Rules::Stamped,
+        };
         run_once(
             &Invocation::of(transaction, now, rules),
             access,

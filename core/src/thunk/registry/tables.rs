@@ -12,6 +12,7 @@ use crate::transaction::{Abort, Footprint, ThunkId};
 /// The code that maintains one table.
 pub(crate) trait Maintenance: Any + Send + Sync {
     fn table(&self) -> &'static str;
+    fn indexes(&self) -> Vec<&'static str>;
     /// Its thunks of levels 3 and 4, whose versions stand for the table's definition.
     fn thunks(&self) -> [ThunkId; 2];
     /// Whether a raw write to this key would bypass an index.
@@ -33,6 +34,13 @@ impl Registry {
             self.add_code(thunk, Arc::new(Maintaining { table, is_former }))?;
         }
         self.tables.push(table);
+        let pairs = self
+            .maintained()
+            .flat_map(|table| table.indexes().into_iter().map(|index| (index, table.table())));
+        let pairs = Vec::from_iter(pairs);
+        let is_shared = |one: &(&str, &str)| pairs.iter().any(|other| one.0 == other.0 && one.1 != other.1);
+        let shared: Arc<[_]> = pairs.iter().copied().filter(is_shared).collect();
+        self.shared_indexes = (!shared.is_empty()).then_some(shared);
         Ok(self)
     }
 

@@ -1,0 +1,172 @@
+//! Finds the rows that keep a table from getting ready, by reads alone: before a deploy, and after
+//! its build has failed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use plimsoll_core::internal::annex_at;
+
+use super::database::Plimsoll;
+use super::error::ReadError;
+use crate::key::{Direction, Key, KeyRange, Value};
+use crate::protocol::{Query, ReadMode, Scan};
+use crate::table::catalog::TableState;
+use crate::table::{Definition, name_in, range_of};
+
+const ROWS_AT_ONCE: usize = 500;
+const PROBLEMS_NAMED: usize = 3;
+const DUPLICATES_NAMED: usize = 10;
+
+/// A search through a table whose build has failed. It stays at a row until that is corrected, so
+/// to look again costs a few reads.
+pub(crate) struct Search {
+    rest: KeyRange,
+    rows_at_once: usize,
+}
+
+/// Where one step has left a [`Search`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    /// At a row over which the build would fail again.
+    Blocked,
+    Unfinished,
+    /// At the end of the table.
+    Clear,
+}
+
+impl Search {
+    pub(crate) fn new(table: &Definition) -> Self {
+        Self {
+            rest: range_of(table.name()),
+            rows_at_once: ROWS_AT_ONCE,
+        }
+    }
+
+    pub(crate) async fn step(
+        &mut self,
+        database: &Plimsoll,
+        mode: ReadMode,
+        (table, state): (&Definition, &TableState),
+    ) -> Result<Progress, ReadError> {
+        let scan = Scan::forward(self.rest.clone(), self.rows_at_once);
+        let page = database.read(mode, Query::scan(scan)).await?;
+        let (check, mut progress) = (database.own(table).row_check(state), Progress::Clear);
+        for (key, row) in page.answer.ranges.iter().flatten() {
+            if check(key, &row.value).is_err() || database.is_duplicate(mode, table, (key, &row.value)).await? {
+                self.rows_at_once = 1;
+                return Ok(Progress::Blocked);
+            }
+            (self.rest, progress) = (self.rest.beyond(key, Direction::Forward), Progress::Unfinished);
+        }
+        self.rows_at_once = ROWS_AT_ONCE;
+        Ok(progress)
+    }
+}
+
+fn links(key: &Key, value: &Value) -> Vec<Key> {
+    annex_at(key, value).map_or(Vec::new(), |annexed| annexed.links().collect())
+}
+
+impl Plimsoll {
+    /// Whether no row is left over which the failed build of a table would fail again.
+    pub(super) async fn is_corrected(&self, table: &Definition, state: &TableState) -> Result<bool, ReadError> {
+        let mut search = Search::new(table);
+        loop {
+            match search.step(self, ReadMode::Strict, (table, state)).await? {
+                Progress::Unfinished => {}
+                end => return Ok(end == Progress::Clear),
+            }
+        }
+    }
+
+    /// Whether a row lacks a unique entry because another row holds that.
+    async fn is_duplicate(
+        &self,
+        mode: ReadMode,
+        table: &Definition,
+        (key, row): (&Key, &Value),
+    ) -> Result<bool, ReadError> {
+        let (claimed, held) = (self.own(table).unique_keys(key, row), links(key, row));
+        for entry in claimed.into_iter().filter(|entry| !held.contains(entry)) {
+            if let Some(owner) = self.links_at(mode, &entry).await?.pop()
+                && self.links_at(mode, &owner).await?.contains(&entry)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn links_at(&self, mode: ReadMode, key: &Key) -> Result<Vec<Key>, ReadError> {
+        let found = self
+            .read(mode, Query::keys([key.clone()]))
+            .await?
+            .answer
+            .keys
+            .pop()
+            .flatten();
+        Ok(found.map_or(Vec::new(), |found| links(key, &found.value)))
+    }
+
+    /// Reads all rows with this program's type. Returns whether any needs an alias or a conversion,
+    /// or the first ones that it would misread.
+    pub(super) async fn check_rows(
+        &self,
+        table: &Definition,
+        state: &TableState,
+    ) -> Result<Result<bool, Vec<String>>, ReadError> {
+        let (mut rest, mut is_outdated, mut problems) = (range_of(table.name()), false, Vec::new());
+        let check = self.own(table).row_check(state);
+        while problems.is_empty()
+            && let rows @ [.., (last, _)] = &self.scan(rest.clone(), ROWS_AT_ONCE).await?[..]
+        {
+            for (key, value) in rows {
+                match check(key, value) {
+                    Ok(needs_more) => is_outdated |= needs_more,
+                    Err(problem) => problems.push(problem),
+                }
+            }
+            rest = rest.beyond(last, Direction::Forward);
+        }
+        problems.truncate(PROBLEMS_NAMED);
+        Ok(if problems.is_empty() {
+            Ok(is_outdated)
+        } else {
+            Err(problems)
+        })
+    }
+
+    /// The first pairs of rows that would have one unique key in these indexes, among all tables of
+    /// this program that share them. It holds all those keys in memory.
+    pub(super) async fn duplicates_in(&self, indexes: &BTreeSet<String>) -> Result<Vec<String>, ReadError> {
+        let (registry, mut holders, mut duplicates) = (self.registry(), BTreeMap::new(), Vec::new());
+        for table in Vec::from_iter(registry.tables()) {
+            let (own, mut rest) = (self.own(table), range_of(table.name()));
+            while duplicates.len() < DUPLICATES_NAMED
+                && indexes.iter().any(|index| own.index_key_type(index).is_some())
+                && let rows @ [.., (last, _)] = &self.scan(rest.clone(), ROWS_AT_ONCE).await?[..]
+            {
+                for (key, value) in rows {
+                    for entry in own.unique_keys(key, value) {
+                        let index = name_in(entry.as_bytes()).filter(|index| indexes.contains(*index));
+                        // The other row was read from an earlier snapshot, and may have changed.
+                        if let Some(key_type) = index.and_then(|index| own.index_key_type(index))
+                            && let Some((other_table, other)) = holders.insert(entry.clone(), (table, key.clone()))
+                            && duplicates.len() < DUPLICATES_NAMED
+                            && let Some(row) = self.get(other.clone()).await?
+                            && self.own(other_table).unique_keys(&other, &row).contains(&entry)
+                        {
+                            duplicates.push(format!(
+                                "{} and {} both have the unique key {}; correct one of them first",
+                                table.key_type().show(key),
+                                other_table.key_type().show(&other),
+                                key_type.show(&entry)
+                            ));
+                        }
+                    }
+                }
+                rest = rest.beyond(last, Direction::Forward);
+            }
+        }
+        Ok(duplicates)
+    }
+}

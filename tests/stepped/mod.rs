@@ -1,0 +1,133 @@
+//! Rows in memory, over which a test evaluates one transaction at a time by the rules of any level.
+//! It stands for a database of an earlier release, or for one that has stopped between two batches.
+
+#![allow(dead_code, reason = "each test program uses a part of it")]
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use plimsoll::client::admit;
+use plimsoll::codec::encode_value;
+use plimsoll::prelude::*;
+use plimsoll::table::Definition;
+use plimsoll::table::catalog::{TABLES, TableState};
+use plimsoll::thunk::{Portion, Put, Registry, View, Wrapped};
+use plimsoll::time::{Hlc, Timestamp};
+use plimsoll::transaction::{Outcome, ThunkId, Versioned};
+use plimsoll_core::internal::{Administer, OwnTable, is_protected, level, stamp};
+
+#[derive(Clone)]
+pub(crate) struct Stepped {
+    /// 3 for 0.2.0, 4 for 0.3.0 and 5 for 0.4.0.
+    pub(crate) level: u32,
+    pub(crate) rows: BTreeMap<Key, Value>,
+    tables: BTreeMap<&'static str, Definition>,
+}
+
+impl Stepped {
+    pub(crate) fn at(level: u32) -> Self {
+        Self {
+            level,
+            rows: BTreeMap::new(),
+            tables: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn call<T: Thunk>(&mut self, thunk: &T) -> Result<(), String> {
+        let mut registry = Registry::with_builtins();
+        for table in self.tables.values() {
+            registry.table(table.clone()).unwrap();
+        }
+        self.evaluate(
+            registry.register::<T>().unwrap(),
+            ThunkId::of::<T>(),
+            encode_value(thunk).unwrap(),
+        )
+    }
+
+    /// Enters a table into the catalog, with the first batch of its build.
+    pub(crate) fn declare(&mut self, table: &Definition) -> Result<(), String> {
+        self.maintain(table, Value::default())?;
+        self.tables.insert(table.name(), table.clone());
+        Ok(())
+    }
+
+    pub(crate) fn batch(&mut self, table: &Definition) {
+        self.maintain(table, encode_value(&true).unwrap()).unwrap();
+    }
+
+    /// Declares a table, and runs its build and migrations to the end.
+    pub(crate) fn deploy(&mut self, table: &Definition) -> Result<(), String> {
+        self.declare(table)?;
+        while !self.state(table).is_settled() {
+            self.batch(table);
+        }
+        self.state(table).problems.pop().map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn state(&self, table: &Definition) -> TableState {
+        let key = TABLES.key(table.name());
+        TABLES.decode_value(&key, &self.rows[&key]).unwrap()
+    }
+
+    /// Copies the rows and the catalog into a real database.
+    pub(crate) async fn load_into(&self, database: &Plimsoll) {
+        let (own, entries): (Vec<_>, _) = self.rows.clone().into_iter().partition(|(key, _)| is_protected(key));
+        database.submit_raw(database.next_id(), &Put { entries }).await.unwrap();
+        let own = own.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        database.submit(&Administer::Load(own)).await.unwrap();
+    }
+
+    fn maintain(&mut self, table: &Definition, arguments: Value) -> Result<(), String> {
+        let [(present, _), (former, _)] = OwnTable { table, build: 0 }.declarations(None);
+        let thunk = if self.level > 3 { present } else { former };
+        self.evaluate(
+            Registry::with_builtins()
+                .table(table.clone())
+                .map_err(|error| error.to_string())?,
+            thunk,
+            arguments,
+        )
+    }
+
+    fn evaluate(&mut self, registry: &Registry, thunk: ThunkId, arguments: Value) -> Result<(), String> {
+        let wrapped = Wrapped::discovering(thunk, arguments, None).encode();
+        let mut record = admit(registry, Plimsoll::new_id(), Wrapped::id(), wrapped).unwrap();
+        stamp(&mut record, level(self.level));
+        // A real database does not go on with a build before it declares the table again.
+        let now = Timestamp::last_at(Hlc::from_unix_millis(4_102_444_800_000));
+        let (effects, _) = registry.try_out(&record, now, self).unwrap();
+        if let Outcome::Aborted(abort) = effects.outcome {
+            return Err(abort.to_string());
+        }
+        for (key, value) in effects.writes {
+            match value {
+                Some(value) => self.rows.insert(key, value),
+                None => self.rows.remove(&key),
+            };
+        }
+        Ok(())
+    }
+}
+
+impl View for Stepped {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        let (timestamp, value) = (Timestamp::last_at(Hlc::ZERO), self.rows.get(key)?.clone());
+        Some(Versioned { timestamp, value })
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut keys = self
+            .rows
+            .range::<Key, _>((Bound::Included(range.start()), end))
+            .map(|(key, _)| key);
+        let next = || match direction {
+            Direction::Forward => keys.next(),
+            Direction::Backward => keys.next_back(),
+        };
+        let found = std::iter::from_fn(next).take(portion.entries);
+        found.map(|key| (key.clone(), self.get(key).unwrap())).collect()
+    }
+}

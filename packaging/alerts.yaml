@@ -64,6 +64,10 @@ groups:
       - alert: PlimsollBackupGap
         expr: increase(plimsoll_backup_gaps_total[1h]) > 0
         annotations: { summary: "The backup has missed changes, so some moments cannot be restored" }
+      - alert: PlimsollIndexFailed
+        expr: plimsoll_tables_failed > 0
+        for: 1m
+        annotations: { summary: "The build of a table or index has failed: `plimsoll tables` names the rows" }
       - alert: PlimsollJobsStuck
         expr: plimsoll_jobs_failed > 0 or plimsoll_jobs_late_seconds > 60
         for: 10m

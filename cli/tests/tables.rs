@@ -149,3 +149,35 @@ async fn imported_jobs_are_listed_retried_and_cancelled_and_a_row_goes_with_its_
         "0 rows, 0 index entries, 0 faults\n"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_fails_while_an_index_has() {
+    const BY_COUNT: Table<u32, ()> = Table::new("stock.by-count");
+    let mut cluster = Cluster::new(1);
+    let (folder, file) = (cluster.folder().join("shop"), cluster.folder().join("all.jsonl"));
+    let database = Plimsoll::builder().folder(&folder).open().await.unwrap();
+    for item in ["a", "b"] {
+        database.submit(&STOCK.putting(item, &1).unwrap()).await.unwrap();
+    }
+    database.shutdown().await;
+    let unique = STOCK.indexed(|_, count, entries| entries.unique(BY_COUNT, *count, &()));
+    let builder = Plimsoll::builder()
+        .folder(&folder)
+        .table(unique.declaring(const { &[BY_COUNT.index(1)] }));
+    let database = builder.open().await.unwrap();
+    database.table_ready("stock").await.unwrap_err();
+    database.shutdown().await;
+    std::fs::write(
+        &file,
+        succeeded(&plimsoll(&["export", "--folder", folder.to_str().unwrap()])),
+    )
+    .unwrap();
+    cluster.start(1, &[1]).await;
+    cluster.asked(&[1], &["import", file.to_str().unwrap()]).await;
+    let status = cluster.ask(&[1], &["status"]).await;
+    let told = String::from_utf8_lossy(&status.stderr);
+    assert!(
+        status.status.code() == Some(1) && told.contains("table stock has failed"),
+        "{told}"
+    );
+}

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 /// Each failure holds the arguments of its job, so a scrape counts no further.
 const FAILURES_COUNTED: usize = 100;
 /// With groups the schedule may lie on nodes that do not answer, and the other metrics must not wait.
-const READ_WITHIN: Duration = Duration::from_millis(500);
+pub(crate) const READ_WITHIN: Duration = Duration::from_millis(500);
 
 /// The jobs that wait, and the first `limit` failures, counted by thunk.
 pub(crate) async fn read(snapshot: &Snapshot, limit: usize) -> Result<(Summary, BTreeMap<String, usize>), ReadError> {

@@ -47,6 +47,7 @@ mod scan;
 mod schema;
 mod server;
 pub mod shown;
+mod tables;
 mod transport;
 pub mod typed;
 mod watch;

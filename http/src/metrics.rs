@@ -262,6 +262,7 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>) -> impl IntoResponse 
         &mut registry,
         &door.database.builds_of(Vec::from_iter(code.into_keys())).await,
     );
+    crate::tables::register(&mut registry, &door.database).await;
     crate::jobs::register(&mut registry, &door.database).await;
     let text = text(registry, &nodes, &door.requests);
     (

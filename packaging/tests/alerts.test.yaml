@@ -262,6 +262,17 @@ tests:
       - expr: count_over_time(ALERTS{alertname="PlimsollGroupUnavailable",alertstate="firing"}[30m])
         eval_time: 30m
         exp_samples: []
+  - name: IndexFailed fires until the rows are corrected
+    interval: 1m
+    input_series:
+      - { series: plimsoll_tables_failed, values: 1x10 0x20 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollIndexFailed",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ value: 1 }]
+      - expr: count(ALERTS{alertname="PlimsollIndexFailed",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
   - name: JobsStuck fires
     interval: 1m
     input_series:

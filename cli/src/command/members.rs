@@ -39,8 +39,8 @@ removed, damaged files, and the progress of snapshots.
 
 Exit status:
   0  every listed node and every member answers and is healthy
-  1  a node does not answer or is unhealthy, no member runs the active build, or a deploy has left
-     the order of the zones
+  1  a node does not answer or is unhealthy, no member runs the active build, a deploy has left the
+     order of the zones, or the build of a table or index has failed
   2  invalid arguments; nothing was sent";
 
 const MEMBER: &str = "\
@@ -191,6 +191,7 @@ impl Ask for StatusArguments {
                 .for_each(|remark| say(format!("{node}: {remark}")));
         }
         let answer = with_code(report(&asked, &found), &found.answered, &code, &builds);
+        let answer = super::tables::with_failed_builds(answer, database).await;
         let Some(newest) = newest(&found.answered) else {
             return Ok(answer);
         };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::time::Duration;
 
 use clap::Args;
 use plimsoll::Plimsoll;
@@ -13,7 +14,9 @@ use plimsoll::schedule::FAILURES;
 use plimsoll::table::catalog::{self, TABLES, TableState};
 use plimsoll::table::{KeyType, name_in, range_of};
 use plimsoll::thunk::Registry;
+use plimsoll_core::internal::has_failed;
 use serde_json::{Value as Json, json};
+use tokio::time::timeout;
 
 use super::{Answer, Failure};
 use crate::ask::source::Source;
@@ -72,6 +75,29 @@ async fn check(database: &Plimsoll, table: &str) -> Result<Answer, Failure> {
         0 => answer,
         _ => answer.failed("the indexes disagree with the rows; raise their versions to build them again"),
     })
+}
+
+/// With groups the catalog may lie on nodes that do not answer, and `status` must not wait for them.
+const CATALOG_WITHIN: Duration = Duration::from_secs(5);
+
+/// Fails the `status` of healthy nodes if the build of a table has failed, as far as the caller may
+/// read the catalog.
+pub(super) async fn with_failed_builds(mut answer: Answer, database: &Plimsoll) -> Answer {
+    if answer.failure.is_some() {
+        return answer;
+    }
+    let reading = database.rows(ReadMode::Snapshot, TABLES, Scan::forward(TABLES.all(), usize::MAX));
+    let tables = timeout(CATALOG_WITHIN, reading).await.into_iter().flatten().flatten();
+    let failed = Vec::from_iter(tables.filter(|(_, state)| has_failed(state)).map(|(name, _)| name));
+    if failed.is_empty() {
+        return answer;
+    }
+    answer.json["failed_tables"] = json!(failed);
+    answer.failed(format!(
+        "the build of table {} has failed, so its new indexes cannot be used; correct the rows that `plimsoll tables` \
+         names, or roll back",
+        failed.join(", ")
+    ))
 }
 
 async fn list(database: &Plimsoll) -> Result<Answer, ReadError> {

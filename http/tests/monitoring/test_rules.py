@@ -173,6 +173,16 @@ def test_a_cluster_that_sleeps_raises_no_alert(idle):
     Prometheus(idle.directory, idle.urls).stays_silent()
 
 
+def test_a_failed_index_raises_an_alert(cluster, prometheus, tmp_path):
+    # The table `t`, whose index `i` has failed with the problem `p`, without a shape.
+    key = b"~plimsoll.tables\0t\0\0"
+    state = b"\0\x01\x01i\x01\0\0\0\x01\x01p" + bytes(7) + b"\xffformt1\xff"
+    export = tmp_path / "table.jsonl"
+    export.write_text(json.dumps({"key": {"hex": key.hex()}, "value": {"hex": state.hex()}}))
+    run(*cluster.command("import", str(export)))
+    prometheus.fires("IndexFailed")
+
+
 def test_a_job_without_its_thunk_raises_an_alert(cluster, prometheus, tmp_path):
     # A job of the thunk `x` that is long due, in the encoding without a shape.
     key, job = b"~plimsoll.jobs\0" + bytes(16), b"\x01x\x01\0\x01\0\0\xffformt1\xff"

@@ -1,5 +1,6 @@
 //! A unique index stays unique while it is built again, and a failed build is foreseen and repeated.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use plimsoll::Refusal;
@@ -43,6 +44,13 @@ fn invite(tx: &mut Evaluation<'_>, guest: u64, seat: u64) -> Result<(), Abort> {
 #[thunk]
 fn holder(tx: &mut Evaluation<'_>, seat: u64) -> Result<Option<u64>, Abort> {
     Ok(USERS.get_by(tx, SEATS, seat)?.map(|(user, _)| user))
+}
+
+static LAST_SEAT: AtomicU64 = AtomicU64::new(0);
+
+#[thunk(reads(SEATS.key(LAST_SEAT.swap(seat, Ordering::Relaxed))))]
+fn never_called(_: &mut Evaluation<'_>, seat: u64) -> Result<u64, Abort> {
+    Ok(seat)
 }
 
 /// Many users, after a time with the index.
@@ -162,7 +170,12 @@ async fn the_plan_refuses_duplicates_and_calls_of_a_failed_index_keep_their_ids(
 
     let mut opened = None;
     until("the address is free", async || {
-        opened = node().thunks::<(Sit, Holder)>().table(USERS).open().await.ok();
+        opened = node()
+            .thunks::<(Sit, Holder, NeverCalled)>()
+            .table(USERS)
+            .open()
+            .await
+            .ok();
         opened.is_some()
     })
     .await;
@@ -180,7 +193,12 @@ async fn the_plan_refuses_duplicates_and_calls_of_a_failed_index_keep_their_ids(
         database.submit(&sit(user, user)).await.unwrap();
     }
     assert_eq!(database.submit_as(id, &holder(7)).await.unwrap().output, Some(2));
-    let plan = remote().table(PLAIN).open().await.unwrap().deploy_plan().await.unwrap();
+    let client = remote().table(PLAIN).thunk::<NeverCalled>().open().await.unwrap();
+    let plan = client.deploy_plan().await.unwrap();
+    assert!(
+        !plan.stranded.is_empty() && LAST_SEAT.load(Ordering::Relaxed) == 0,
+        "{plan:?}"
+    );
     assert!(
         plan.changes
             .iter()

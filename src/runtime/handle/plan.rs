@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll_core::internal::builds::{self, Active};
+use plimsoll_core::internal::builds::{self, Active, Called};
 
 use super::database::Plimsoll;
 use super::error::ReadError;
@@ -157,8 +157,10 @@ impl DeployPlan {
             if !registry.contains(thunk) {
                 self.changes.push(format!("thunk {thunk} is removed"));
                 self.stranded.push(format!("callers of thunk {thunk} are refused"));
-            } else if let Some(Err(FootprintError::Arguments { error, .. })) =
-                before.sample.as_ref().map(|sample| registry.footprint(thunk, sample))
+            } else if let Some(sample) = &before.sample
+                // A footprint need not expect the extreme values of a sample that it can decode.
+                && Called(registry, thunk, sample).by_position().is_none()
+                && let Err(FootprintError::Arguments { error, .. }) = registry.footprint(thunk, sample)
             {
                 self.stranded
                     .push(format!("callers of thunk {thunk} may be refused: {error}"));

@@ -50,6 +50,11 @@ pub fn raise_level(disk: &dyn Disk, level: Level) -> Result<(), StoreError> {
     Identity::raise_level(disk, level)
 }
 
+/// The table that maintains an index which was registered like a table.
+pub fn index_owner(registry: &Registry, index: &str) -> Option<&'static str> {
+    registry.index_owner(index)
+}
+
 /// Makes a registry stand for the release of `level`, in tests of upgrades.
 pub fn registry_at(registry: Registry, level: Level) -> Registry {
     match level < Level::WRAPPER {

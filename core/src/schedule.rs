@@ -3,7 +3,7 @@
 //! A thunk adds a job with [`schedule`](crate::thunk::Evaluation::schedule) or
 //! [`schedule_every`](crate::thunk::Evaluation::schedule_every), and removes one with
 //! [`cancel`](crate::thunk::Evaluation::cancel). The tables here show the jobs that wait and those
-//! that have failed. Read and watch them like any other, but change them only through those
+//! that have failed. Read and watch them like any other, but change jobs only through those
 //! methods. `guide::scheduling` has examples.
 
 #[doc(hidden)]
@@ -16,7 +16,7 @@ use crate::thunk::job;
 /// The jobs that wait for their time.
 pub const JOBS: Table<JobId, Job> = Table::new(job::JOBS);
 
-/// The last failure of each job that has had one. It stays until the job is
+/// The last failure of each job that has had one. It stays until it is deleted, or the job is
 /// [cancelled](crate::thunk::Evaluation::cancel), or runs after its missing thunk was deployed.
 pub const FAILURES: Table<JobId, Failure> = Table::new(job::FAILURES);
 

@@ -17,6 +17,7 @@ mod laws;
 mod live;
 pub(crate) mod look_alikes;
 mod model;
+mod older_programs;
 mod outside;
 mod queries;
 mod ranges;

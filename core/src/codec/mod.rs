@@ -30,8 +30,8 @@ pub(crate) use value::label::{has_other_label, labelled, split_names, unlabelled
 pub(crate) use value::named::{Survey, Unknown};
 pub(crate) use value::row::{Encoded, check_size, decode_row, empty_row, encode_like, encode_row};
 pub(crate) use value::sample::{Outline, sample};
+pub(crate) use value::{decode_strictly, encode_trusted, encode_value_within};
 pub use value::{decode_value, encode_value};
-pub(crate) use value::{encode_trusted, encode_value_within};
 
 pub use crate::encoding::{Decode, Encode};
 

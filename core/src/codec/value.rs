@@ -101,6 +101,9 @@ pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Va
 
 /// Decodes a user's value that [`encode_value`] encoded, or the row of a table.
 ///
+/// The arguments of a job and the output of a thunk may carry the names of their fields. A struct
+/// then reads them by name, and a tuple in the order that they had in the build that wrote them.
+///
 /// *Cost*: in proportion to the number of bytes, whatever they say. Neither a list nor the room
 /// made for it is longer than the bytes allow.
 ///
@@ -115,6 +118,32 @@ pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Va
 /// - [`DecodeError::Malformed`], [`DecodeError::TrailingBytes`]: the bytes are no encoding of a
 ///   `T`.
 pub fn decode_value<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
+    decode_strictly(value).or_else(|error| decode_by_position(value).ok_or(error))
+}
+
+/// Reads named arguments or outputs as a type that leaves names out. The names that it does have
+/// must match, so a renamed field or a moved variant is never taken for another.
+#[cold]
+fn decode_by_position<'a, T: Deserialize<'a>>(value: &'a Value) -> Option<T> {
+    let call = Annexed::of(value.as_bytes()).filter(|annexed| annexed.key_type.is_empty() && dialect::is_revised())?;
+    // A field that was left out would shift the others.
+    let details = call.details().filter(|details| details.skipped.is_empty())?;
+    let reader = || NamedReader::new(call, Some(details), Unknown::SkipNone).with_structs_as_tuples();
+    if let Ok((decoded, _)) = reader().read::<T>() {
+        return Some(decoded);
+    }
+    if let Ok(((only_field,), _)) = reader().read::<(T,)>() {
+        return Some(only_field);
+    }
+    // A type without any names may also group the parts differently.
+    let mut plain = ValueReader::new(call.plain, true);
+    let decoded = T::deserialize(&mut plain).ok()?;
+    (plain.left() == 0 && plain.is_of_shape() && !plain.has_met_names).then_some(decoded)
+}
+
+/// Like [`decode_value`], but never reads named fields by position. This is for a thunk's own types,
+/// where a mismatch means that another build has changed them.
+pub(crate) fn decode_strictly<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
     let Some(annexed) = Annexed::of(value.as_bytes()) else {
         return decode_plain(value);
     };

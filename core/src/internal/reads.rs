@@ -158,7 +158,7 @@ pub fn detail_of(abort: &Abort) -> Option<Datum> {
     let Abort::Declined { reason, .. } = abort else {
         return None;
     };
-    codec::decode_value(&Value::new(codec::split_names(reason)?.1)).ok()
+    codec::decode_strictly(&Value::new(codec::split_names(reason)?.1)).ok()
 }
 
 /// Takes those out of an outcome, also out of that of a resolve, for a client of 0.2.0.

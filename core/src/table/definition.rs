@@ -30,6 +30,8 @@ pub(super) type ForRow = Arc<dyn Fn(&mut Evaluation<'_>, &Key, &Value) -> Result
 #[derive(Clone)]
 pub struct Definition {
     pub(super) name: &'static str,
+    /// The names of the types of its keys and values.
+    type_names: &'static str,
     pub(crate) declared: &'static [Index],
     pub(super) migrations: Vec<(&'static str, ForRow)>,
     pub(super) rows: Arc<dyn Rows>,
@@ -81,6 +83,7 @@ where
         };
         Self {
             name: table.name,
+            type_names: std::any::type_name::<(K, V)>(),
             declared: table.declared,
             migrations: Vec::new(),
             key_type: table.key_type(),
@@ -233,8 +236,16 @@ impl Definition {
             .map(|(described, _)| KeyType(described))
     }
 
-    fn index_named<'a>(&self, name: &'a str) -> Option<&'a str> {
-        self.types.index_keys.contains_key(name).then_some(name)
+    /// Whether `other` is nothing but one of this table's indexes.
+    fn has_as_index(&self, other: &Self) -> bool {
+        let is_it =
+            |index: &Index| index.name == other.name && !index.is_retired && (index.type_names)() == other.type_names;
+        other.declared.is_empty() && other.migrations.is_empty() && self.declared.iter().any(is_it)
+    }
+
+    /// The name of `other`, if it only shares that with one of this table's indexes.
+    fn clash_with(&self, other: &Self) -> Option<&'static str> {
+        (self.types.index_keys.contains_key(other.name) && !self.has_as_index(other)).then_some(other.name)
     }
 
     fn thunk_of(&self, suffix: &str, definition: &[u8]) -> ThunkId {
@@ -250,6 +261,7 @@ impl Definition {
 impl Registry {
     /// Adds a table. A database that is opened with the registry compares the table with its
     /// catalog, refuses unsafe changes, and builds indexes and runs migrations in the background.
+    /// Adding an index of a registered table has no effect, since that table maintains it.
     ///
     /// # Errors
     ///
@@ -270,11 +282,18 @@ impl Registry {
             "the table and each of its indexes need a name of their own"
         } else if let Some(name) = self
             .tables()
-            .find_map(|other| other.index_named(table.name).or(table.index_named(other.name)))
+            .find_map(|other| other.clash_with(&table).or(table.clash_with(other)))
         {
             &format!("{name} is the name of both a table and an index; rename the index")
         } else {
-            return self.add_table(Arc::new(table));
+            let pairs = self.tables().flat_map(|other| [(other, &table), (&table, other)]);
+            let owned = pairs.filter(|(owner, index)| owner.has_as_index(index));
+            let owned = Vec::from_iter(owned.map(|(owner, index)| (index.name, owner.name)));
+            self.add_table(Arc::new(table))?;
+            for (index, owner) in owned {
+                self.treat_as_index(index, owner);
+            }
+            return Ok(self);
         };
         Err(RegistryError::Table {
             table: table.name,

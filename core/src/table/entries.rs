@@ -26,6 +26,8 @@ pub struct Index {
     pub(super) is_retired: bool,
     pub(super) key_type: fn(&mut Vec<u8>),
     pub(super) key_fields: fn(&mut Vec<&'static str>),
+    /// The names of the types of its keys and values.
+    pub(super) type_names: fn() -> &'static str,
 }
 
 impl PartialEq for Index {

@@ -87,6 +87,7 @@ impl<K, V> Table<K, V> {
             name: self.name,
             version,
             is_retired: false,
+            type_names: std::any::type_name::<(K, V)>,
             key_type: self.key_type,
             key_fields: self.key_fields,
         }

@@ -601,7 +601,8 @@ impl<'a> Evaluation<'a> {
 
     fn write(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         self.check(Touch::Writes(key))?;
-        if marks::is_protected(key) && self.rules >= Rules::Stamped && !self.is_privileged {
+        let deletes_failure = || value.is_none() && self.rules >= Rules::Level5 && super::job::failures().contains(key);
+        if marks::is_protected(key) && self.rules >= Rules::Stamped && !self.is_privileged && !deletes_failure() {
             return Err(self.fail(Abort::Refused(marks::protection(&self.thunk, key))));
         }
         self.write_unchecked(key, value)

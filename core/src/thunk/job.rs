@@ -69,6 +69,11 @@ pub(super) fn is_derived(key: &Key) -> bool {
     matches!(table_in(key.as_bytes()), Some(DUE | NEEDED))
 }
 
+/// The keys of all failures. Nothing else in the schedule depends on them, so programs may delete them.
+pub(super) fn failures() -> KeyRange {
+    KeyRange::prefix(key_in(FAILURES, &[]))
+}
+
 /// Identifies a scheduled transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -125,7 +130,7 @@ pub struct Job {
     pub name: String,
     /// The version of its thunk.
     pub version: u32,
-    /// The encoded thunk, which [`decode_value`] reads.
+    /// The encoded thunk, which [`decode_value`] reads as that type or as a tuple of its fields.
     pub arguments: Value,
     /// The time from which on it may run.
     pub due: Hlc,

@@ -56,6 +56,8 @@ pub struct Registry {
     wraps: bool,
     /// The registered tables, whose maintenance is among the thunks.
     tables: Vec<Arc<dyn Maintenance>>,
+    /// The indexes that were registered like tables, each with the table that maintains it.
+    index_owners: BTreeMap<&'static str, &'static str>,
     build: Option<Build>,
     shared_indexes: Option<super::evaluation::SharedIndexes>,
 }
@@ -380,6 +382,8 @@ impl Registry {
             true => Wrapped::rules(&transaction.arguments),
             false => Rules::Bare,
         };
+        // The program's footprint function may run too, before the thunk.
+        let _unrevised = (rules < Rules::Level5).then(codec::unrevised);
         let view = &Live {
             stored: view,
             now: now.hlc,
@@ -608,7 +612,7 @@ impl<T: Thunk> Code for CodeOf<T> {
     }
 
     fn partitions(&self, arguments: &Value) -> Option<Partitions> {
-        Some(codec::decode_value::<T>(arguments).ok()?.named_partitions())
+        Some(codec::decode_strictly::<T>(arguments).ok()?.named_partitions())
     }
 
     fn arguments(&self) -> Option<&dyn Arguments> {
@@ -616,16 +620,16 @@ impl<T: Thunk> Code for CodeOf<T> {
     }
 
     fn encoded_again(&self, arguments: &Value) -> Option<Value> {
-        codec::encode_trusted(&codec::decode_value::<T>(arguments).ok()?, RECORD_BYTES_MAX).ok()
+        codec::encode_trusted(&codec::decode_strictly::<T>(arguments).ok()?, RECORD_BYTES_MAX).ok()
     }
 
     fn footprint(&self, arguments: &Value) -> Result<Footprint, DecodeError> {
-        Ok(codec::decode_value::<T>(arguments)?.footprint())
+        Ok(codec::decode_strictly::<T>(arguments)?.footprint())
     }
 
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort> {
         let thunk =
-            codec::decode_value::<T>(arguments).map_err(|error| Abort::Malformed(format!("arguments: {error}")))?;
+            codec::decode_strictly::<T>(arguments).map_err(|error| Abort::Malformed(format!("arguments: {error}")))?;
         let typed = thunk.evaluate(evaluation)?;
         if evaluation.is_query()
             && let Some(named) = codec::call::by_name(&typed)

@@ -4,7 +4,8 @@
 //! coordinator writes the rules into the record before it is logged.
 
 use super::build::is_switch;
-use super::{DeleteRange, DeleteRanges, Level, Refuse, Thunk, Wrapped, marks};
+use super::job::failures;
+use super::{Delete, DeleteRange, DeleteRanges, Level, Operation, Operations, Refuse, Thunk, Wrapped, marks};
 use crate::codec::{decode_value, encode_value};
 use crate::transaction::{ThunkId, Transaction};
 
@@ -20,17 +21,34 @@ pub fn stamp(transaction: &mut Transaction, level: Level) {
     if level < Level::SCHEMAS || is_switch(&transaction.thunk) {
         return;
     }
-    if let Some(key) = transaction.footprint.writes.iter().find(|key| marks::is_protected(key)) {
+    let may_delete_failures = level >= Level::SECOND_STAMP;
+    if let Some(key) = transaction.footprint.writes.iter().find(|key| marks::is_protected(key))
+        && !(may_delete_failures && only_deletes_failures(transaction))
+    {
         let reason = marks::protection(&transaction.submitted_thunk(), key);
         replace(transaction, &Refuse { reason });
     } else if transaction.thunk.name == DeleteRange::NAME
         && let Ok(DeleteRange { range }) = decode_value(&transaction.arguments)
+        && !(may_delete_failures && failures().covers(&range))
     {
         let ranges = marks::unprotected(&range.of_users());
         if ranges != [range.of_users()] {
             replace(transaction, &DeleteRanges { ranges });
         }
     }
+}
+
+/// Whether deleting failures of jobs is all that a bare record does to protected keys.
+fn only_deletes_failures(transaction: &Transaction) -> bool {
+    let puts_protected = |one: &Operation| matches!(one, Operation::Write(entry) if marks::is_protected(&entry.key));
+    let only_deletes = match &*transaction.thunk.name {
+        Delete::NAME => true,
+        Operations::NAME => decode_value(&transaction.arguments)
+            .is_ok_and(|Operations { operations }| !operations.iter().any(puts_protected)),
+        _ => false,
+    };
+    let (failures, mut writes) = (failures(), transaction.footprint.writes.iter());
+    only_deletes && writes.all(|key| !marks::is_protected(key) || failures.contains(key))
 }
 
 /// The footprint stays, because it says which group remembers the outcome.

@@ -85,6 +85,7 @@ impl Plimsoll {
     fn awaiting_table<'a>(&'a self, table: &'a str) -> Compiled<'a, Result<TableState, TableError>> {
         Box::pin(async move {
             let registry = self.registry();
+            let table = plimsoll_core::internal::index_owner(&registry, table).unwrap_or(table);
             let own = registry.tables().find(|own| own.name() == table);
             let mut looks = 0;
             let mut may_check = self.shared.build.get().is_some();

@@ -6,7 +6,7 @@ use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::annex::Annexed;
-use super::decode_value;
+use super::decode_strictly;
 use super::description::Tag;
 use super::fault::Fault;
 use super::named::Unknown;
@@ -31,7 +31,7 @@ pub(crate) fn output_by_name<T: Serialize + DeserializeOwned>(value: &T) -> Opti
 
 /// Decodes an output, and skips the fields that a later build has added.
 pub(crate) fn decode_output<T: DeserializeOwned>(output: &Value) -> Result<T, DecodeError> {
-    decode_value(output).or_else(|error| {
+    decode_strictly(output).or_else(|error| {
         decode_row(output, Unknown::Survey)
             .map(|(output, _)| output)
             .map_err(|_| error)

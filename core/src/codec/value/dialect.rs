@@ -36,6 +36,7 @@ pub(crate) fn unrevised() -> Unrevised {
 
 /// Whether the rules of level 5 apply: a row can say that it needs no conversion, the catalog knows
 /// conversions by their outlines, and calls wait for an index that has failed or is built again.
+/// Named arguments and outputs can also be decoded by position.
 pub(crate) fn is_revised() -> bool {
     IS_REVISED.get()
 }

@@ -60,6 +60,7 @@ pub(super) struct NamedReader<'de> {
     tags_left: usize,
     is_textual: bool,
     is_compact: bool,
+    structs_as_tuples: bool,
     unknown: Unknown,
     survey: Survey,
 }
@@ -80,9 +81,16 @@ impl<'de> NamedReader<'de> {
             tags_left: bytes.saturating_mul(TAGS_PER_BYTE_MAX) + 4 * EMPTY_ELEMENTS_MAX as usize,
             is_textual: details.is_some_and(|details| details.is_textual),
             is_compact: details.is_some_and(|details| details.is_compact),
+            structs_as_tuples: false,
             unknown,
             survey: Survey::default(),
         }
+    }
+
+    /// Lets a tuple read the fields of a struct in their stored order.
+    pub(super) fn with_structs_as_tuples(mut self) -> Self {
+        self.structs_as_tuples = true;
+        self
     }
 
     /// Reads the whole value.
@@ -302,6 +310,23 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
         self.deserialize_bytes(visitor)
     }
 
+    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Fault> {
+        if !self.structs_as_tuples || self.peek()? != Tag::Struct {
+            return self.visit(visitor);
+        }
+        let tag = self.tag()?;
+        self.container(tag, |parts| visitor.visit_seq(FieldValues(parts)))
+    }
+
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        length: usize,
+        visitor: V,
+    ) -> Result<V::Value, Fault> {
+        self.deserialize_tuple(length, visitor)
+    }
+
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
@@ -337,8 +362,7 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
         deserialize_u8() 1, deserialize_u16() 2, deserialize_u32() 4, deserialize_u64() 8, deserialize_u128() 16,
         deserialize_i8() 1, deserialize_i16() 2, deserialize_i32() 4, deserialize_i64() 8, deserialize_i128() 16,
         deserialize_bool(), deserialize_char(), deserialize_str(), deserialize_string(), deserialize_identifier(),
-        deserialize_unit(), deserialize_unit_struct(&'static str), deserialize_map(),
-        deserialize_tuple(usize), deserialize_tuple_struct(&'static str, usize)
+        deserialize_unit(), deserialize_unit_struct(&'static str), deserialize_map()
     }
 }
 
@@ -468,6 +492,20 @@ impl<'de> MapAccess<'de> for Parts<'_, 'de> {
 
     fn size_hint(&self) -> Option<usize> {
         self.length
+    }
+}
+
+/// The fields that are left of a struct, without their names.
+struct FieldValues<'p, 'a, 'de>(&'p mut Parts<'a, 'de>);
+
+impl<'de> SeqAccess<'de> for FieldValues<'_, '_, 'de> {
+    type Error = Fault;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Fault> {
+        self.0
+            .next_key::<&str>()?
+            .map(|_| self.0.next_value_seed(seed))
+            .transpose()
     }
 }
 

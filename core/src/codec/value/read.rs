@@ -22,6 +22,8 @@ pub(super) struct ValueReader<'de> {
     depth: usize,
     /// How many elements lists and maps may still have.
     elements_left: u64,
+    /// Whether the type has asked for a struct or an enum.
+    pub(super) has_met_names: bool,
 }
 
 impl<'de> ValueReader<'de> {
@@ -35,6 +37,7 @@ impl<'de> ValueReader<'de> {
             depth: 0,
             // Each element that takes bytes has a first byte of its own.
             elements_left: rest.len() as u64 + EMPTY_ELEMENTS_MAX,
+            has_met_names: false,
         }
     }
 
@@ -319,6 +322,7 @@ impl<'de> Deserializer<'de> for &mut ValueReader<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault> {
+        self.has_met_names = true;
         self.deserialize_tuple(fields.len(), visitor)
     }
 
@@ -328,6 +332,7 @@ impl<'de> Deserializer<'de> for &mut ValueReader<'de> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault> {
+        self.has_met_names = true;
         visitor.visit_enum(self)
     }
 }

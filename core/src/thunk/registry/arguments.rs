@@ -55,11 +55,11 @@ impl<T: Thunk> Arguments for ArgumentsOf<T> {
     }
 
     fn hash(&self, arguments: &Value) -> Option<u64> {
-        call::hash_by_name(&codec::decode_value::<T>(arguments).ok()?)
+        call::hash_by_name(&codec::decode_strictly::<T>(arguments).ok()?)
     }
 
     fn by_name(&self, arguments: &Value) -> Option<Value> {
-        call::by_name(&codec::decode_value::<T>(arguments).ok()?)
+        call::by_name(&codec::decode_strictly::<T>(arguments).ok()?)
     }
 
     fn arranged(&self, plain: &Value, names: &[String]) -> Option<Value> {

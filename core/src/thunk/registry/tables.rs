@@ -24,7 +24,7 @@ pub(crate) trait Maintenance: Any + Send + Sync {
 
 impl Registry {
     pub(crate) fn add_table(&mut self, table: Arc<dyn Maintenance>) -> Result<&mut Self, RegistryError> {
-        if self.tables.iter().any(|known| known.table() == table.table()) {
+        if self.tables.iter().any(|known| known.table() == table.table()) || self.index_owner(table.table()).is_some() {
             let why = "a table of this name is registered already; register only its present definition".to_owned();
             let table = table.table();
             return Err(RegistryError::Table { table, why });
@@ -42,6 +42,17 @@ impl Registry {
         let shared: Arc<[_]> = pairs.iter().copied().filter(is_shared).collect();
         self.shared_indexes = (!shared.is_empty()).then_some(shared);
         Ok(self)
+    }
+
+    /// Leaves a registered table to `owner`, whose index it is. Its thunks stay, because a log of
+    /// level 3 may hold their records.
+    pub(crate) fn treat_as_index(&mut self, index: &'static str, owner: &'static str) {
+        self.tables.retain(|table| table.table() != index);
+        self.index_owners.insert(index, owner);
+    }
+
+    pub(crate) fn index_owner(&self, index: &str) -> Option<&'static str> {
+        self.index_owners.get(index).copied()
     }
 
     pub(crate) fn maintained(&self) -> impl Iterator<Item = &dyn Maintenance> {

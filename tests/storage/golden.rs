@@ -307,13 +307,14 @@ fn the_files_whose_format_is_our_own_are_written_as_they_were() {
 fn an_identity_is_read_and_a_later_one_refused() {
     let disk = disk_of(&["identity"]);
     assert_eq!(Identity::load(&disk).expect("it is sound"), Some(OWN));
+    let known = plimsoll::thunk::Level::CURRENT.number() - 1;
     made_later(&disk, "identity", 8, &|bytes| {
-        bytes[8] = 4;
+        bytes[8] = known as u8 + 1;
         let sum = bytes.len() - 8;
         let sealed = xxh3_64(&bytes[..sum]).to_le_bytes();
         bytes[sum..].copy_from_slice(&sealed);
     });
-    assert_is_later(Identity::load(&disk), "/identity", (4, 3));
+    assert_is_later(Identity::load(&disk), "/identity", (known + 1, known));
 }
 
 #[test]

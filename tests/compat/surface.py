@@ -2,7 +2,8 @@
 """Reads the public API from a directory of rustdoc JSON files, which `.ci/long semver` makes.
 
     surface.py list JSON        prints every public path, method, field and variant
-    surface.py lock JSON OUT    writes Rust that compiles only while all of them are as they were
+    surface.py lock JSON OUT    writes Rust that compiles only while all of them are as they were,
+                                without the lines that the earlier locks beside OUT have
 """
 
 import json
@@ -165,10 +166,12 @@ def shapes(api: Api) -> Iterator[str]:
 def lock(api: Api, out: Path) -> None:
     out.mkdir(exist_ok=True)
     files = {"imports": list(imports(api)), "methods": list(methods(api)), "shapes": list(shapes(api))}
+    earlier = [file for file in out.parent.glob("v*/*.rs") if file.parent != out]
+    locked = {line for file in earlier for line in file.read_text().splitlines() if line.startswith("const")}
     files["mod"] = [f"mod {name};" for name in files]
     head = "//! Generated from the release by `surface.py`. An error here is one in users' programs."
     for name, lines in files.items():
-        (out / f"{name}.rs").write_text("\n".join([head, "", *lines, ""]))
+        (out / f"{name}.rs").write_text("\n".join([head, "", *(line for line in lines if line not in locked), ""]))
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 //! Exercises what commit 8862d8a added to Plimsoll's public interface, and asserts the results. Compile it unchanged against later releases.
-//! `api3` runs everything, on the ports $PORT+1..3. The other forms made the data of that release, and serve open-3.sh:
+//! `api3` runs everything, on the ports $PORT+1..3. The other forms made the data of that release, and serve open-archives.sh:
 //! `api3 write FOLDER` leaves an embedded database, and `api3 read FOLDER` opens it with a newer schema, over an hour later.
 //! `api3 fill PHASE` and `api3 check PHASE` do the like for the cluster in $PLIMSOLL_NODES; `api3 rows PHASE` only reads.
 //! With API3_TOOL set, it is the command-line tool with this program's thunks and tables.

@@ -1,5 +1,5 @@
-//! A node and a client that compile against release 0.1.0 (with `--cfg level_2`), 0.2.0 and this
-//! tree, for `tests/rolling.rs`. Both run until their standard input ends.
+//! A node and a client that compile against release 0.1.0 (with `--cfg level_2`), later ones and
+//! this tree, for `tests/rolling.rs`. Both run until their standard input ends.
 //!
 //! `rolling node DIR N ADDRESS...` serves, and `rolling client DIR N ADDRESS...` prints a line when
 //! a call begins and when it ends. A call appends to one list and reads another, with declared

@@ -12,3 +12,6 @@ mod paths;
 #[rustfmt::skip]
 #[allow(unused_imports, unused_parens, dead_code)]
 mod v0_2;
+#[rustfmt::skip]
+#[allow(unused_imports, unused_parens, dead_code)]
+mod v0_3;

@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
-# Opens the data of release 0.2.0 with $PLIMSOLL, which is compat-api3. That program compares rows and
-# indexes with its model, waits for the overdue jobs, and writes again.
+# open-archives.sh LEVEL: opens data/*-LEVEL.tar.xz with $PLIMSOLL, which is compat-apiLEVEL. That program
+# compares rows and indexes with its model, waits for the overdue jobs, and writes again.
+LEVEL=${1:?the level of a release}
 . "$(dirname "$0")/nodes.sh"
 set -eE
 trap 'echo "failed: $BASH_COMMAND"; tail -n 3 ./*/log-?' ERR
-export API3_TOOL=1
-program() { timeout 300 env -u API3_TOOL "$PLIMSOLL" "$@"; }
-unpack() { mkdir "$1" && tar --no-same-owner -xJf "$HERE/data/$1-3.tar.xz" -C "$1"; }
+# From level 4 on it acts as a later build than the one that wrote them, with other arguments of a job.
+export "API${LEVEL}_TOOL=1" "API${LEVEL}_LATER=1"
+program() { timeout 300 env -u "API${LEVEL}_TOOL" "$PLIMSOLL" "$@"; }
+unpack() { mkdir "$1" && tar --no-same-owner -xJf "$HERE/data/$1-$LEVEL.tar.xz" -C "$1"; }
 
 # serve NAME N: replaces the running nodes by those of this cluster.
 serve() {
@@ -52,4 +54,4 @@ filled earlier restore backup/archive --at "$(cat backup/moment)"
 program check 3
 unpack export
 filled imported import export/export.jsonl
-program rows 4
+if [ "$LEVEL" = 3 ]; then program rows 4; else program check 4; fi

@@ -3,7 +3,7 @@
 target=${CARGO_TARGET_DIR:-target}
 # Nothing is built twice here, so what incremental builds keep would only fill the disk.
 export CARGO_INCREMENTAL=0
-unpublished=(--exclude=plimsoll-{compat,features,load,model,nemesis,schemas} --exclude=tickets)
+unpublished=(--exclude=plimsoll-{compat,cost,features,load,model,nemesis,schemas} --exclude=tickets)
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 

@@ -1,0 +1,78 @@
+#!/usr/bin/env python3
+"""Makes and compares the tables of `run`.
+
+    figures.py print [FIGURE ...]    prints the table of the callgrind profiles in the current directory
+    figures.py compare OLD NEW       fails if the instructions of a figure have risen by 3 % or more
+"""
+
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+ALLOCATORS = "malloc|calloc|realloc|posix_memalign"
+MERGERS = r"[\w:]*::merge_if_there_is_room"
+PROCESSES = {"embedded": ["embedded"], "cluster": ["client", "node1", "node2", "node3"]}
+# Runs repeat within 1 %.
+RISE_PERCENT = 3
+
+
+def calls_of(profile: str, names: str) -> list[tuple[int, int]]:
+    """For each call site of these functions, the number of calls and their instructions."""
+    ids = set(re.findall(rf"^c?fn=\((\d+)\) (?:{names})(?:'|$)", profile, re.MULTILINE))
+    sites = re.findall(r"^cfn=\((\d+)\).*\ncalls=(\d+).*\n\S+ (\d+)", profile, re.MULTILINE)
+    return [(int(times), int(cost)) for callee, times, cost in sites if callee in ids]
+
+
+def print_table(wanted: list[str]) -> None:
+    counts: dict[tuple[str, str], list[int]] = {}
+    sizes: dict[str, int] = {}
+    for path in sorted(Path().glob("counts.*.*"), key=lambda path: int(path.suffix[1:])):
+        profile = path.read_text()
+        who, name, operations, idle, wakes, calls = re.findall(r"Client Request: (.*)", profile)[0].split()
+        merges = sum(cost for _, cost in calls_of(profile, MERGERS))
+        total = int(re.findall(r"^totals: (\d+)", profile, re.MULTILINE)[0])
+        found = [total - merges, sum(times for times, _ in calls_of(profile, ALLOCATORS)), int(wakes), int(calls)]
+        counts[who, name] = [count - off for count, off in zip(found, counts.get((who, idle), [0] * 4))] + [merges]
+        if who == "sqlite" and (name in wanted or not wanted):
+            sizes[name] = int(operations)
+        if keep := os.environ.get("KEEP"):
+            shutil.copy(path, f"{keep}/{who}.{name}")
+    print(f"{'figure':18}instructions  allocations  wake-ups  syscalls   merges  SQLite's   times  of which client, nodes")
+    for part, processes in PROCESSES.items():
+        if (processes[0], "load") in counts:
+            for name, size in sizes.items():
+                each = [[count / size for count in counts[who, name]] for who in processes]
+                print(row(f"{part}.{name}", each, counts["sqlite", name][0] / size))
+
+
+def row(figure: str, processes: list[list[float]], sqlite: float) -> str:
+    instructions, allocations, wakes, calls, merges = (sum(column) for column in zip(*processes))
+    client, *nodes = (process[0] for process in processes)
+    shares = "".join(f"{share:9.0f}" for share in [client, *sorted(nodes, reverse=True)]) if nodes else ""
+    ours = f"{instructions:12.0f}{allocations:13.1f}{wakes:10.2f}{calls:10.2f}{merges:9.0f}"
+    return f"{figure:18}{ours}{sqlite:10.0f}{instructions / sqlite:8.2f}{shares}"
+
+
+def read_instructions(table: str) -> dict[str, int]:
+    return {words[0]: int(words[1]) for words in map(str.split, Path(table).read_text().splitlines()[1:])}
+
+
+def compare(old: dict[str, int], new: dict[str, int]) -> None:
+    if not old or old.keys() != new.keys():
+        sys.exit(f"expected the same figures in both tables, but found {list(old)} and {list(new)}")
+    for figure, before in old.items():
+        print(f"{figure:18}{before:9}{new[figure]:9}{new[figure] / before - 1:+9.1%}")
+    if risen := [figure for figure in old if new[figure] * 100 >= old[figure] * (100 + RISE_PERCENT)]:
+        sys.exit(f"instructions have risen by {RISE_PERCENT} % or more: {', '.join(risen)}")
+
+
+if __name__ == "__main__":
+    match sys.argv[1:]:
+        case ["print", *figures]:
+            print_table(figures)
+        case ["compare", before, after]:
+            compare(read_instructions(before), read_instructions(after))
+        case _:
+            sys.exit(__doc__)

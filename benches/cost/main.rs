@@ -1,0 +1,43 @@
+//! The program that `run` measures, in an empty directory: `cost embedded|cluster|sqlite [FIGURE ...]`.
+//!
+//! It has the users of benches/typed, and default settings. Before and after each figure every process tells callgrind.
+//!
+//! - `load`: a row into the indexed table, 1,000 a transaction.
+//! - `get`, `unique`: a strict read by key and by unique index, one client, from cached files.
+//! - `range`, `scan`: a row, of 20 by the plain index and of 1,000 by key.
+//! - `transfer`: declared keys, two numbers, returns a struct. `update`: open, loads and saves a user.
+//!   `insert`: a user and two entries. These have 64 clients, and SQLite commits 64 at once. `update_1` has one client.
+//! - `index`: a row into a new index. The cost of a restart without one is taken off.
+//!
+//! Writes include the next six seconds, and so their flush. The cost of six seconds after a single write is taken off.
+
+macro_rules! ensure {
+    ($holds:expr, $($why:tt)*) => {
+        if !$holds {
+            return Err(format!($($why)*).into());
+        }
+    };
+}
+
+mod application;
+mod meter;
+mod ours;
+mod sqlite;
+mod workload;
+
+use ours::{Ours, serve};
+use sqlite::sqlite;
+
+type Fallible<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Fallible {
+    let arguments = Vec::from_iter(std::env::args().skip(1));
+    match &Vec::from_iter(arguments.iter().map(String::as_str))[..] {
+        ["node", number] => serve(number.parse()?).await,
+        ["cluster", ..] => Ours::cluster()?.run().await,
+        ["embedded", ..] => Ours(Vec::new()).run().await,
+        ["sqlite", ..] => sqlite(),
+        _ => Err("start this through benches/cost/run".into()),
+    }
+}

@@ -141,8 +141,8 @@ fn decode_by_position<'a, T: Deserialize<'a>>(value: &'a Value) -> Option<T> {
     (plain.left() == 0 && plain.is_of_shape() && !plain.has_met_names).then_some(decoded)
 }
 
-/// Like [`decode_value`], but never reads named fields by position. This is for a thunk's own types,
-/// where a mismatch means that another build has changed them.
+/// Like [`decode_value`], but never reads named fields by position. This is for a thunk's own
+/// types, where a mismatch means that another build has changed them.
 pub(crate) fn decode_strictly<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
     let Some(annexed) = Annexed::of(value.as_bytes()) else {
         return decode_plain(value);

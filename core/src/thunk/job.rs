@@ -69,7 +69,7 @@ pub(super) fn is_derived(key: &Key) -> bool {
     matches!(table_in(key.as_bytes()), Some(DUE | NEEDED))
 }
 
-/// The keys of all failures. Nothing else in the schedule depends on them, so programs may delete them.
+/// The keys of all failures. No job depends on them, so programs may delete them.
 pub(super) fn failures() -> KeyRange {
     KeyRange::prefix(key_in(FAILURES, &[]))
 }

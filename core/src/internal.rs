@@ -7,7 +7,7 @@ use crate::executor::{Computed, Participant, SerialExecutor};
 use crate::id::{GroupId, NodeId};
 use crate::key::{Key, Value};
 use crate::protocol::{Recovered, Refusal};
-use crate::replica::Identity;
+use crate::replica::{DiskState, Identity, ReplicaState};
 use crate::store::disk::Disk;
 use crate::store::{StoreError, Versions};
 use crate::table::Definition;
@@ -202,4 +202,10 @@ pub fn first_hole<'a>(logs: impl Iterator<Item = &'a Recovered>, group: GroupId,
 pub fn fenced_out(transaction: &Transaction, view: &dyn View) -> Option<Effects> {
     let marker = view.catalog(&Restoring::UNFINISHED.into())?;
     (restore::is_fence(&marker) && is_fenced_out(transaction)).then(Effects::void)
+}
+
+/// Gives up all snapshots below the evaluated bound.
+pub fn forget_history(state: &mut DiskState) {
+    let evaluated = state.evaluated();
+    state.versions_mut().collect(evaluated);
 }

@@ -129,3 +129,28 @@ async fn nothing_behind_a_hole_in_the_log_is_replayed() {
         assert_eq!(count(&node(&cluster, 1).await, "row/").await as u64, rebuilt.replayed);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_that_has_seen_a_lost_transaction_does_not_resume() {
+    let cluster = Cluster::new("lost-change", 3);
+    let mut nodes = three(&cluster).await;
+    fill(&nodes[0], "row/", 1, 1).await;
+    nodes.remove(0).shutdown().await;
+    let entries = vec![("lost".into(), "row".into())];
+    let seen = nodes[0].submit(&Put { entries }).await.unwrap().timestamp;
+    drop(nodes);
+    // Timestamps may run ahead of the clock by this much.
+    sleep(plimsoll::Profile::lan().clock_offset_max).await;
+    Plimsoll::recover(&cluster.folder.join("node-1"), Registry::with_builtins(), |_| true).unwrap();
+    let survivor = node(&cluster, 1).await;
+    fill(&survivor, "later/", 1, 1).await;
+    let resumed = survivor
+        .watch(plimsoll::key::KeyRange::prefix("l".into()))
+        .after(seen)
+        .next()
+        .await;
+    assert!(
+        matches!(resumed, Err(plimsoll::runtime::WatchError::Collected { .. })),
+        "{resumed:?}"
+    );
+}

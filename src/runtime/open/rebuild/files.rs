@@ -3,15 +3,17 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use plimsoll_core::internal::{Depth, open_verified};
+use plimsoll_core::internal::{Depth, forget_history, open_verified};
 use std::{fs, io};
 
 use super::super::failure::OpenError;
 use super::super::folders::folder_when_free;
+use crate::handoff::Batch;
 use crate::replica::{DiskState, ReplicaState, StateOptions};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 use crate::thunk::Registry;
+use crate::time::Hlc;
 
 /// Turns an error of the system into one that names the folder.
 pub(in super::super) fn failed(folder: &Path, action: &'static str) -> impl FnOnce(io::Error) -> OpenError {
@@ -77,4 +79,28 @@ pub(super) fn flush(state: &mut DiskState, bytes_min: u64) -> Result<(), StoreEr
     state
         .begin_flush(bytes_min)
         .map_or(Ok(()), |flush| state.end_flush(flush.write()).map(drop))
+}
+
+/// A batch without records.
+pub(super) fn bound(upto: Hlc) -> Batch {
+    let records = Vec::new();
+    Batch { records, upto }
+}
+
+/// Raises the evaluated bound, and flushes from so many bytes on.
+pub(super) fn raise(state: &mut DiskState, upto: Hlc, flush_bytes: u64) -> Result<(), StoreError> {
+    state.finish(state.executor().begin(&bound(upto)))?;
+    flush(state, flush_bytes)
+}
+
+/// Makes `start` the evaluated bound of the versions in `folder`, and their oldest snapshot.
+pub(super) fn begin_history(folder: &Path, start: Hlc, registry: &Arc<Registry>) -> Result<(), OpenError> {
+    let mut state = DiskState::open(
+        Arc::new(folder_when_free(folder)?),
+        Arc::clone(registry),
+        StateOptions::default(),
+    )?;
+    raise(&mut state, start, u64::MAX)?;
+    forget_history(&mut state);
+    Ok(flush(&mut state, 0)?)
 }

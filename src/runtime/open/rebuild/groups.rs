@@ -17,7 +17,7 @@ use plimsoll_core::internal::{is_cut_off, next_by};
 use super::super::failure::OpenError;
 use super::super::group_folders::group_folder;
 use super::Gathered;
-use super::files::{FLUSH_BYTES, failed, flush, open_copy};
+use super::files::{FLUSH_BYTES, bound, failed, open_copy, raise};
 use super::results::{Results, Unreplayed};
 use super::source::{Cut, Source, Sources};
 use crate::executor::Participant;
@@ -27,7 +27,6 @@ use crate::id::GroupId;
 use crate::protocol::Recovered;
 use crate::quorum::majority;
 use crate::replica::{DiskState, ReplicaState};
-use crate::store::StoreError;
 use crate::thunk::{Effects, Registry, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Outcome, Record, Transaction};
@@ -192,16 +191,6 @@ pub(super) fn gather(
         gathered.bounds.insert(id, end);
     }
     Ok(gathered)
-}
-
-fn bound(upto: Hlc) -> Batch {
-    let records = Vec::new();
-    Batch { records, upto }
-}
-
-fn raise(state: &mut DiskState, upto: Hlc, flush_bytes: u64) -> Result<(), StoreError> {
-    state.finish(state.executor().begin(&bound(upto)))?;
-    flush(state, flush_bytes)
 }
 
 /// Applies a record in the groups that have not flushed it. `holders` have it in their logs.

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fs, thread};
 
 use super::failure::OpenError;
@@ -27,6 +28,7 @@ use crate::key::Key;
 use crate::replica::{Genesis, Seed, save_layout};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::threads::replica::EVALUATION_STACK_BYTES;
+use crate::runtime::time::wall;
 use crate::thunk::{Registry, Thunk, ThunkList};
 use crate::time::Hlc;
 use source::Sources;
@@ -81,6 +83,22 @@ struct Gathered {
 }
 
 impl Gathered {
+    /// Lets history begin now, so that no watch resumes which may have seen lost transactions.
+    fn end_watches(&mut self, registry: &Arc<Registry>) -> Result<(), OpenError> {
+        /// A wrong clock here must not move the new database's time far.
+        const STEP_MAX: Duration = Duration::from_secs(300);
+        let at = self.bounds[&GroupId::ROOT];
+        let start = Hlc::from_unix_millis(wall().unix_millis()).clamp(at, at.plus(STEP_MAX));
+        for (group, bound) in &mut self.bounds {
+            *bound = start;
+            match *group {
+                GroupId::ROOT => files::begin_history(&self.folder, start, registry)?,
+                _ => files::begin_history(&group_folder(&self.folder, group.number()), start, registry)?,
+            }
+        }
+        Ok(())
+    }
+
     /// Fills the folder of a replica. Without a layout it holds all groups.
     fn copy_to(&self, folder: &Path, node: NodeId, layout: Option<&Layout>) -> Result<(), OpenError> {
         let mut bounds = self.bounds.clone();
@@ -237,14 +255,18 @@ impl Rebuild {
                 .spawn_scoped(scope, gather)?;
             evaluating.join().unwrap_or_else(|panic| resume_unwind(panic))
         });
-        let copied = gathered.and_then(|gathered| {
+        let copied = gathered.and_then(|mut gathered| {
+            let at = gathered.bounds[&GroupId::ROOT];
+            if !sources.are_majority() || !gathered.without_majority.is_empty() || gathered.cut_short.is_some() {
+                gathered.end_watches(&registry)?;
+            }
             for (folder, node) in folders.iter().zip(&genesis.first.members) {
                 gathered.copy_to(folder, *node, layout.as_ref())?;
             }
-            Ok(gathered)
+            Ok((at, gathered))
         });
         let removed = fs::remove_dir_all(&scratch);
-        let gathered = copied?;
+        let (at, gathered) = copied?;
         removed.map_err(files::failed(&scratch, "remove it"))?;
         outer
             .iter()
@@ -257,7 +279,7 @@ impl Rebuild {
             );
         }
         Ok(Rebuilt {
-            at: gathered.bounds[&GroupId::ROOT],
+            at,
             replayed: gathered.replayed,
             left_out: gathered.left_out,
             cut_short: gathered.cut_short,

@@ -7,13 +7,12 @@ use std::sync::Arc;
 
 use super::super::failure::OpenError;
 use super::super::first_format;
-use super::files::{FLUSH_BYTES, flush, open_copy};
+use super::files::{FLUSH_BYTES, bound, flush, open_copy};
 use super::results::{Results, Unreplayed};
 use super::source::{Cut, Sources};
 use super::{Gathered, groups};
 use crate::codec::Dialect;
 use crate::executor::Computed;
-use crate::handoff::Batch;
 use crate::id::GroupId;
 use crate::key::Key;
 use crate::replica::{DiskState, ReplicaState};
@@ -99,10 +98,7 @@ fn replay(
 ) -> Result<Option<(Timestamp, String)>, OpenError> {
     let mut records = records.iter().peekable();
     while let Some(upto) = records.peek().map(|(at, _)| at.hlc) {
-        let bound = Batch {
-            records: Vec::new(),
-            upto,
-        };
+        let bound = bound(upto);
         let mut run = state.executor().begin(&bound);
         while let Some((&at, record)) = records.next_if(|(at, _)| at.hlc == upto) {
             let (executor, transaction) = (state.executor(), &record.transaction);

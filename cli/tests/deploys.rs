@@ -97,7 +97,7 @@ async fn status_says(cluster: &Cluster, code: i32, part: &str) -> String {
     let began = tokio::time::Instant::now();
     loop {
         let output = cluster.ask(&[1, 2, 3], &["status"]).await;
-        let said = String::from_utf8(output.stderr).unwrap();
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
         if output.status.code() == Some(code) && said.contains(part) {
             return said;
         }

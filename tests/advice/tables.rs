@@ -71,6 +71,7 @@ impl State {
 }
 
 /// Who gives the advice, in these words.
+#[allow(clippy::large_enum_variant, reason = "the table has a few rows")]
 enum Source {
     /// The error of this program, in the remedy's first state.
     Error(Program, &'static str),

@@ -102,7 +102,7 @@ impl Ours {
                 .as_mut()
                 .expect("it is piped")
                 .write_all(format!("{line}\n").as_bytes())?;
-            // So the nodes obey in their order.
+            #[allow(clippy::disallowed_methods, reason = "so the nodes obey in their order")]
             std::thread::sleep(Duration::from_micros(300));
         }
         for node in &mut self.0 {

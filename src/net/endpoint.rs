@@ -315,7 +315,8 @@ impl Endpoint {
     pub async fn close(&self) {
         self.shared.close();
         let quinn = self.shared.quinn.clone();
-        // The caller may have no timer. If the endpoint's runtime has ended, so have its connections.
+        // The caller may have no timer. If the endpoint's runtime has ended, so have its
+        // connections.
         let drained = async move { timeout(DRAIN_TIMEOUT, quinn.wait_idle()).await };
         let _ = self.shared.runtime.spawn(drained).await;
     }

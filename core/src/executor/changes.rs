@@ -445,8 +445,8 @@ impl<V: Versions> SerialExecutor<V> {
         recent.answer(query, evaluated)
     }
 
-    /// Fails for a cursor from before a restore. Its holder may have seen rows that the backup lacks,
-    /// and no change here deletes those. A watch from the very beginning has seen nothing.
+    /// Fails for a cursor from before a restore. Its holder may have seen rows that the backup
+    /// lacks, and no change here deletes those. A watch from the very beginning has seen nothing.
     fn check_behind_restore(&self, after: &Place) -> Result<(), SnapshotError> {
         let at = after.timestamp.hlc;
         match self.restored_at {

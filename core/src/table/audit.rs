@@ -214,7 +214,8 @@ fn check_writer<K, V: DeserializeOwned, I>(
         let text = "was converted from this type, which would misread it; keep the later type, or convert back with `evolved_from`";
         return Err(Problem::new(text.to_owned()));
     }
-    // The number of fields, which decides for a row without details, does not tell look-alikes apart.
+    // The number of fields, which decides for a row without details, does not tell look-alikes
+    // apart.
     if before.version().is_none()
         && after.exclusions().is_some()
         && !has_same_parts(stored, rewritten)

@@ -1,5 +1,5 @@
-//! Compares the conversions of a definition with those in the catalog, so that each row is converted
-//! exactly once. Tests: `tests/table/conversions.rs`, `tests/advice/tables.rs`.
+//! Compares the conversions of a definition with those in the catalog, so that each row is
+//! converted exactly once. Tests: `tests/table/conversions.rs`, `tests/advice/tables.rs`.
 
 use super::catalog::TableState;
 use super::definition::Definition;
@@ -15,14 +15,16 @@ pub(super) struct ConversionChange {
 }
 
 impl Definition {
-    /// Whether the catalog has this very definition, as far as it knows with the same earlier types.
+    /// Whether the catalog has this very definition, as far as it knows with the same earlier
+    /// types.
     pub(crate) fn is_unchanged_in(&self, state: &TableState) -> bool {
         let listed = Lineage::of(state).and_then(|lineage| lineage.conversions);
         self.is_entered_as(state)
             && (!codec::is_revised() || listed.is_none_or(|listed| listed == self.earlier_outlines))
     }
 
-    /// Compares the conversions with those of the schema `before`, and enters them into the lineage.
+    /// Compares the conversions with those of the schema `before`, and enters them into the
+    /// lineage.
     pub(super) fn change_conversions(
         &self,
         (state, before, lineage): (&TableState, &Schema, &mut Lineage),

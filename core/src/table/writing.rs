@@ -189,8 +189,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Makes the call wait if it claims a new key in a unique index that is built again. The program
-    /// relies on that index, and a row that the build has not reached may hold the key.
+    /// Makes the call wait if it claims a new key in a unique index that is built again. The
+    /// program relies on that index, and a row that the build has not reached may hold the key.
     fn await_unique(
         &self,
         evaluation: &mut Evaluation<'_>,

@@ -278,7 +278,8 @@ impl Builder {
                 migration::migrate_embedded(&folder, nodes.len(), &registry)?;
                 let (genesis, mut stores) = storage::open_all(&folder, &nodes, (&map, &implied), &registry, options)?;
                 takeover::of_all(&mut stores, &registry, Former::default())?;
-                // Only now, because a refusal asks for the earlier program, which may have an earlier release.
+                // Only now, because a refusal asks for the earlier program, which may have an
+                // earlier release.
                 stores.iter().try_for_each(|store| store.raise_level(Level::CURRENT))?;
                 Ok::<_, OpenError>((genesis, stores))
             });

@@ -1,7 +1,7 @@
 //! Repeats the failed build of a table once its rows are corrected.
 //!
-//! Until then it only reads snapshots, so the table stays failed for `status` and the alerts, and an
-//! idle cluster sleeps.
+//! Until then it only reads snapshots, so the table stays failed for `status` and the alerts, and
+//! an idle cluster sleeps.
 
 use std::sync::Weak;
 use std::time::Duration;

@@ -211,8 +211,8 @@ impl Session {
         }
     }
 
-    /// Refuses a call that has lost a field which this build has. Otherwise the call keeps the list,
-    /// since this node may relay it.
+    /// Refuses a call that has lost a field which this build has. Otherwise the call keeps the
+    /// list, since this node may relay it.
     fn take_ignoring(
         &self,
         arrival: &Arrival,

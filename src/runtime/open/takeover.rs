@@ -141,7 +141,8 @@ fn without_result<'a>(stores: &'a [Opened], above: &'a Bounds) -> impl Iterator<
     records.filter(|(at, _)| !stores.iter().any(|store| store.notes.journal().has(*at)))
 }
 
-/// Gives each replica the results of all, because one may have answered what the others have not run.
+/// Gives each replica the results of all, because one may have answered what the others have not
+/// run.
 fn pool_journals(stores: &[Opened]) -> Result<(), StoreError> {
     for store in stores {
         let lowest = store.flushed().into_values().min().unwrap_or_default();

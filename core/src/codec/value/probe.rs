@@ -1,7 +1,7 @@
 //! Asks a type, through its `Deserialize`, whether it has a field at some path.
 //!
-//! The probe shows the type only what leads to that field, and ends the reading there. So the answer
-//! covers aliases, and variants that no sample of the type would reach.
+//! The probe shows the type only what leads to that field, and ends the reading there. So the
+//! answer covers aliases, and variants that no sample of the type would reach.
 
 use std::cell::Cell;
 

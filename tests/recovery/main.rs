@@ -13,10 +13,12 @@ mod slices;
 mod stray;
 
 use futures_util::future::join_all;
-use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange, Value};
+use plimsoll::runtime::SubmitError;
 use plimsoll::thunk::Put;
+use plimsoll::{Plimsoll, Refusal};
 
+use crate::deploys::ledger::soon;
 use crate::loopback::{Cluster, PATIENCE};
 
 fn key(prefix: &str, number: usize) -> Key {
@@ -29,7 +31,13 @@ async fn fill(database: &Plimsoll, prefix: &str, count: usize, bytes: usize) {
         .map(|number| (key(prefix, number), Value::new(vec![7; bytes])))
         .collect();
     for entries in rows.chunks(500_000 / (bytes + 100)).map(<[_]>::to_vec) {
-        database.submit(&Put { entries }).await.unwrap();
+        let put = Put { entries };
+        // On a busy machine a flush may take longer than a replica lets transactions wait.
+        let attempt = async || match database.submit(&put).await {
+            Err(SubmitError::Refused(Refusal::Overloaded { .. })) => None,
+            submitted => Some(submitted.unwrap()),
+        };
+        soon(attempt).await;
     }
 }
 

@@ -169,7 +169,8 @@ async fn no_table_removes_what_another_one_owns() {
             .unwrap_err()
             .contains("the name of another table")
     );
-    assert!(builder().table(NAMES).table(named("users")).open().await.is_err());
+    let namesake = Table::<u64, String>::new(NAMES.name());
+    assert!(builder().table(namesake).table(named("users")).open().await.is_err());
 
     let folder = tempfile::tempdir().unwrap();
     deploy(folder.path(), named("users")).await.unwrap().shutdown().await;

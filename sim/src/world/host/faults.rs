@@ -356,6 +356,7 @@ impl Host {
             recovered,
             unsaid,
             installed,
+            covered,
             are_versions_lost,
             is_older,
         } = found;
@@ -397,7 +398,7 @@ impl Host {
             for (group, node) in driver.nodes() {
                 outside.watcher.in_group(group, |watcher| watcher.on_restart(node));
             }
-            for (group, bound) in installed {
+            for (group, bound) in installed.into_iter().chain(covered) {
                 outside
                     .watcher
                     .in_group(group, |watcher| watcher.on_snapshot(self.id, bound));

@@ -22,6 +22,9 @@ use super::{Bounds, POLICY, RUN_BYTES, SEGMENTS, STATE, Storage, Stores};
 /// The name of a repair in the counts of faults.
 const VERSIONS_DROPPED: &str = "disk-versions-dropped";
 
+/// The name of a start after damage in the flushed part of the log.
+const LOG_PASSED: &str = "disk-flushed-log-passed";
+
 /// What was found on a disk.
 pub(in crate::world) struct Found {
     pub(in crate::world) stores: Stores,
@@ -30,6 +33,9 @@ pub(in crate::world) struct Found {
     pub(in crate::world) unsaid: Vec<LogEntry>,
     /// The bound of a snapshot that is installed although that was not reported.
     pub(in crate::world) installed: Bounds,
+    /// Up to where versions stand for the records of a log that was damaged, so that peers get a
+    /// snapshot instead (I-14).
+    pub(in crate::world) covered: Bounds,
     /// Whether the versions were damaged and must be evaluated again.
     pub(in crate::world) are_versions_lost: bool,
     /// Whether the log has taken a flipped bit in its last sync for a torn write. The disk is then
@@ -67,7 +73,7 @@ impl Storage {
                     "the log is damaged, though no bit was flipped".to_owned(),
                 ));
             }
-            *self.happened.entry("disk-flushed-log-passed").or_default() += 1;
+            *self.happened.entry(LOG_PASSED).or_default() += 1;
             let checked = self.logged.pass_damage(log.log(), &self.flushed, &recovered);
             checked.map_err(Trouble::Broken)?;
         }
@@ -99,7 +105,10 @@ impl Storage {
             self.disk.tell_space();
             worker = worker.within(budget);
         }
+        let damaged = self.flushed.iter().filter(|_| self.happened.contains_key(LOG_PASSED));
+        let covered = damaged.map(|(group, flushed)| (*group, recovered.of(*group).highest_covered().min(*flushed)));
         Ok(Found {
+            covered: covered.collect(),
             installed,
             are_versions_lost: std::mem::take(&mut self.are_versions_lost),
             is_older,

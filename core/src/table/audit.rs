@@ -15,15 +15,6 @@ use crate::transaction::Abort;
 pub(super) const REMEDY: &str =
     "give a new field a default, keep an old name as an alias, or convert from the earlier type with `evolved_from`";
 
-/// What the catalog knows of the rows that are checked.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Evidence {
-    /// The type is new, and no rollback.
-    pub(super) is_on_trial: bool,
-    /// See [`Lineage::has_present_type`](super::schema::Lineage::has_present_type).
-    pub(super) has_present_type: bool,
-}
-
 /// A row that the type reads.
 pub(super) struct Audited {
     /// The row in the present type, with all parts that the type does not know.

@@ -7,7 +7,6 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 
 use super::entries::Index;
-use super::schema::Lineage;
 use super::{Table, range_of};
 use crate::codec::{self, decode_value};
 use crate::key::{Key, KeyRange, Value};
@@ -150,7 +149,7 @@ pub(super) fn is_registered(evaluation: &Evaluation<'_>, table: &str) -> bool {
     evaluation.catalog(&TABLES.key(table)).is_some()
 }
 
-fn state_of(evaluation: &Evaluation<'_>, table: &str) -> Option<TableState> {
+pub(super) fn state_of(evaluation: &Evaluation<'_>, table: &str) -> Option<TableState> {
     decode_value(&evaluation.catalog(&TABLES.key(table))?).ok()
 }
 
@@ -160,16 +159,4 @@ pub(super) fn is_awaited(evaluation: &Evaluation<'_>, table: &str, index: &str) 
     state_of(evaluation, table).is_some_and(|state| {
         (state.building.is_some() || codec::is_revised()) && state.indexes.iter().any(|known| known.name == index)
     })
-}
-
-/// Whether an index that was ready before still lacks the entries of some rows.
-pub(super) fn is_being_refilled(evaluation: &Evaluation<'_>, table: &'static str, index: &str) -> bool {
-    if indexes_of(evaluation, table).is_none_or(|all| all.iter().all(|one| one.is_ready || one.name != index)) {
-        return false;
-    }
-    let filling = state_of(evaluation, table).filter(|state| state.building.is_some() && !state.is_cleaning);
-    filling
-        .as_ref()
-        .and_then(Lineage::of)
-        .is_some_and(|lineage| lineage.lapsed_indexes.contains(index))
 }

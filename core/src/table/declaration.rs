@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::audit::{Audited, Evidence, Problem, REMEDY};
+use super::audit::{Audited, Problem, REMEDY};
 use super::catalog::{self, INDEXES, IndexState, MigrationState, TableState};
 use super::conversions::ConversionChange;
 use super::definition::Definition;
 use super::entries::Index;
-use super::schema::{Entry, Lineage, Schema};
+use super::schema::{Entry, Evidence, Lineage, Schema};
 use super::writing::owner_of;
 use super::{KeyType, RowError, range_of};
 use crate::codec::{self, Annexed};

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::audit::Evidence;
-use super::catalog::{MigrationState, TableState};
+use super::catalog::{MigrationState, TableState, indexes_of, state_of};
 use crate::codec;
 use crate::key::Value;
+use crate::thunk::Evaluation;
 
 const MARKER: &[u8] = b"\xffschema\xff";
 const LINEAGE_MARKER: &[u8] = b"\xfflineage\xff";
@@ -88,6 +88,27 @@ impl Lineage {
         // Fields of later releases are skipped.
         Some(codec::decode_row(&Value::new(bytes), codec::Unknown::Survey).ok()?.0)
     }
+}
+
+/// Whether an index that was ready before still lacks the entries of some rows.
+pub(super) fn is_being_refilled(evaluation: &Evaluation<'_>, table: &'static str, index: &str) -> bool {
+    if indexes_of(evaluation, table).is_none_or(|all| all.iter().all(|one| one.is_ready || one.name != index)) {
+        return false;
+    }
+    let filling = state_of(evaluation, table).filter(|state| state.building.is_some() && !state.is_cleaning);
+    filling
+        .as_ref()
+        .and_then(Lineage::of)
+        .is_some_and(|lineage| lineage.lapsed_indexes.contains(index))
+}
+
+/// What the catalog knows of the rows that are checked.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Evidence {
+    /// The type is new, and no rollback.
+    pub(super) is_on_trial: bool,
+    /// See [`Lineage::has_present_type`].
+    pub(super) has_present_type: bool,
 }
 
 /// A table's row of the catalog, unpacked.

@@ -4,9 +4,9 @@
 //! whatever rule made them, and never another row's. Rows of the release before have no such list:
 //! the rule says which entries they may have. See `docs/internals/storage.md#rows`.
 
-use super::RowError;
 use super::catalog::{self, IndexState};
 use super::entries::{Entry, Index, IndexEntries, Kind};
+use super::{RowError, schema};
 
 use crate::codec::{self, Annexed, without_annex};
 use crate::key::{Key, Value};
@@ -206,7 +206,7 @@ impl Writer<'_> {
                 .chain((!are_ready).then_some(self.table));
             entry.kind == Kind::Unique
                 && !before.by_rule.all.contains_key(key)
-                && tables.any(|table| catalog::is_being_refilled(evaluation, table, entry.index))
+                && tables.any(|table| schema::is_being_refilled(evaluation, table, entry.index))
         });
         let Some((_, entry)) = awaited else { return Ok(()) };
         // A thunk may take any error of a write to mean that the key is taken.

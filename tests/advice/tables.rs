@@ -3,29 +3,50 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-use std::rc::Rc;
-use std::time::Duration;
+mod site;
 
-use plimsoll::codec::{encode_value, without_annex};
+use std::hash::{BuildHasher, RandomState};
+use std::rc::Rc;
+
+use plimsoll::codec::encode_value;
 use plimsoll::prelude::*;
-use plimsoll::table::{Definition, IndexedTable, Indexing, range_of};
+use plimsoll::table::{Definition, IndexedTable, Indexing};
+use plimsoll_core::internal::is_protected;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use tempfile::TempDir;
 
 use self::Outcome::{Refuses, Works};
 use self::Source::{Error, Manual};
 use crate::stepped::Stepped;
 use crate::table::look_alikes::{Cents, Date, Euros, Field, Oldest, Role, Text, WideCents, WideEuros, table};
 
-const MANUAL: &str = include_str!("../../docs/guide/tables.md");
-
 type Read = Rc<dyn Fn(&Key, &Value) -> Json>;
 
-/// A definition, and how it shows a row.
+/// A definition, how it shows a row, and what it writes once its table is ready.
 #[derive(Clone)]
-struct Program(Definition, Read);
+struct Program {
+    table: Definition,
+    is_registered: bool,
+    read: Read,
+    write: Option<Write>,
+}
+
+impl Program {
+    fn reading(self, read: Read) -> Self {
+        Self { read, ..self }
+    }
+
+    fn writing(self, edit: Edit) -> Self {
+        let write = Some(write(edit));
+        Self { write, ..self }
+    }
+
+    fn unregistered(self) -> Self {
+        let is_registered = false;
+        Self { is_registered, ..self }
+    }
+}
 
 fn program<K, V, I>(table: Table<K, V, I>) -> Program
 where
@@ -33,10 +54,60 @@ where
     V: Serialize + DeserializeOwned + 'static,
     I: Indexing<K, V> + Send + Sync + 'static,
 {
-    Program(
-        table.into(),
-        Rc::new(move |key, value| json!(table.decode_value(key, value).unwrap())),
-    )
+    Program {
+        table: table.into(),
+        is_registered: true,
+        read: Rc::new(move |key, value| json!(table.decode_value(key, value).unwrap())),
+        write: None,
+    }
+}
+
+const INDEX: Table<u32, ()> = Table::new("index");
+const RULE: IndexedTable<u64, Euros> = table().indexed(|_, row: &Euros, entries| entries.unique(INDEX, row.field, &()));
+const UNIQUE: IndexedTable<u64, Euros> = RULE.declaring(&[INDEX.index(1)]);
+const UNIQUE_2: IndexedTable<u64, Euros> = RULE.declaring(&[INDEX.index(2)]);
+
+/// A later type of `Euros`.
+#[derive(Serialize, Deserialize)]
+struct Defaulted {
+    #[serde(default)]
+    field: u32,
+    #[serde(default)]
+    tax: u32,
+}
+
+const LISTS: Table<u64, Field<Vec<Euros>>> = table();
+const TAXED_LISTS: Table<u64, Field<Vec<Defaulted>>> = table();
+
+/// How a program changes the amount in the first row to 4.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+enum Edit {
+    Plain,
+    Unique,
+    Unique2,
+    List,
+    ListAfterDeleting,
+    TaxedList,
+}
+
+#[thunk]
+fn write(tx: &mut Evaluation<'_>, edit: Edit) -> Result<(), Abort> {
+    let four = Euros { field: 4 };
+    match edit {
+        Edit::Plain => table().put(tx, 1, &four),
+        Edit::Unique => UNIQUE.put(tx, 1, &four),
+        Edit::Unique2 => UNIQUE_2.put(tx, 1, &four),
+        Edit::List => LISTS.put(tx, 1, &Field { field: vec![four] }),
+        Edit::ListAfterDeleting => {
+            LISTS.delete(tx, 1)?;
+            LISTS.put(tx, 1, &Field { field: vec![four] })
+        }
+        Edit::TaxedList => {
+            let mut row = TAXED_LISTS.get(tx, 1)?.unwrap();
+            row.field[0].field = four.field;
+            TAXED_LISTS.put(tx, 1, &row)
+        }
+    }
 }
 
 /// A database with one row, and the program that it runs.
@@ -52,14 +123,14 @@ impl State {
 
     fn then(&self, next: &Program) -> Self {
         let mut rows = self.0.clone();
-        rows.deploy(&next.0).unwrap();
+        rows.deploy(&next.table).unwrap();
         Self(rows, next.clone())
     }
 
     /// It has stopped before any row was rewritten.
     fn begun(&self, next: &Program) -> Self {
         let mut rows = self.0.clone();
-        rows.declare(&next.0).unwrap();
+        rows.declare(&next.table).unwrap();
         Self(rows, next.clone())
     }
 
@@ -80,7 +151,7 @@ enum Source {
 
 #[derive(Debug)]
 enum Outcome {
-    /// The first row then reads so.
+    /// The first row then reads so. After a write, the keys in `INDEX` stand beside it.
     Works(Json),
     /// With these words. No row changes, and the previous program goes on.
     Refuses(&'static str),
@@ -105,7 +176,7 @@ fn conversions(level: u32) -> Vec<Remedy> {
     let upgraded = |state: State| {
         state.edited(|rows| {
             rows.level = level;
-            assert_eq!(rows.deploy(&state.1.0).is_err(), level == 4);
+            assert_eq!(rows.deploy(&state.1.table).is_err(), level == 4);
         })
     };
     let (admin, date) = (
@@ -219,13 +290,6 @@ fn fields() -> Vec<Remedy> {
         field: u32,
         tax: u32,
     }
-    #[derive(Serialize, Deserialize)]
-    struct Defaulted {
-        #[serde(default)]
-        field: u32,
-        #[serde(default)]
-        tax: u32,
-    }
     impl From<Taxed> for WideCents {
         fn from(Taxed { field, tax }: Taxed) -> Self {
             Euros { field: field + tax }.into()
@@ -241,7 +305,7 @@ fn fields() -> Vec<Remedy> {
         let row = |id| (table::<Euros>().key(id), encode_value(&Euros { field: 3 }).unwrap());
         rows.rows = (1..10).map(row).collect();
         rows.rows.insert(row(5).0, "?".into());
-        rows.deploy(&euros.1.0).unwrap_err();
+        rows.deploy(&euros.1.table).unwrap_err();
         rows.rows.extend([row(5)]);
     });
     let copying = table::<Euros>().migrating([("copy", |tx, id, row| COPY.put(tx, id as i64, &row))]);
@@ -285,18 +349,180 @@ fn fields() -> Vec<Remedy> {
                 program(Table::<i64, Euros>::new("t")),
                 "a new key type needs a new table",
             ),
-            Program(copying, euros.1.1.clone()),
+            Program {
+                table: copying,
+                ..euros.1.clone()
+            },
             vec![(euros, works(3))],
         ),
     ]
 }
 
+/// Serde buffers a flattened struct, and drops the fields that it lacks without an error.
+fn hidden_fields() -> Vec<Remedy> {
+    #[derive(Serialize, Deserialize)]
+    struct Flat<T> {
+        #[serde(flatten)]
+        fields: T,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Total {
+        cents: u32,
+    }
+    impl From<Flat<Euros>> for Total {
+        fn from(old: Flat<Euros>) -> Self {
+            let cents = 100 * old.fields.field;
+            Self { cents }
+        }
+    }
+    impl From<Flat<Defaulted>> for Total {
+        fn from(Flat { fields }: Flat<Defaulted>) -> Self {
+            let cents = 100 * (fields.field + fields.tax);
+            Self { cents }
+        }
+    }
+    fn flat<T: Serialize + DeserializeOwned + 'static>(fields: T) -> State {
+        State::of(5, table(), Flat { fields })
+    }
+    let (taxed, untaxed) = (flat(Defaulted { field: 3, tax: 1 }), flat(Euros { field: 3 }));
+    let lacking = program(table::<Total>().evolved_from::<Flat<Euros>>());
+    let cents = |cents: u32| Works(json!({ "cents": cents }));
+    vec![
+        Remedy(
+            Error(lacking.clone(), "`tax`, which the earlier type lacks; add it there"),
+            program(table::<Total>().evolved_from::<Flat<Defaulted>>()),
+            vec![
+                (taxed.clone(), cents(400)),
+                (untaxed.clone(), cents(300)),
+                (untaxed.then(&lacking), cents(300)),
+                (flat(json!({ "field": 3, "tax": 1, "tip": 2 })), Refuses("`tip`")),
+            ],
+        ),
+        Remedy(
+            Error(lacking, "`.version(2).evolved_from_version::<Old>(1)`"),
+            program(table::<Total>().version(2).evolved_from_version::<Flat<Euros>>(1)),
+            vec![(taxed, cents(300)), (untaxed, cents(300))],
+        ),
+    ]
+}
+
+fn varying_defaults() -> Vec<Remedy> {
+    fn random() -> u64 {
+        RandomState::new().hash_one(0)
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Random {
+        field: u32,
+        #[serde(default = "random")]
+        token: u64,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Fixed {
+        field: u32,
+        #[serde(default)]
+        token: u64,
+    }
+    fn set_token(tx: &mut Evaluation<'_>, id: u64, mut row: Fixed) -> Result<(), Abort> {
+        row.token += 7;
+        table().put(tx, id, &row)
+    }
+    let migrating = Program {
+        table: table::<Fixed>().migrating([("t", set_token)]),
+        ..program(table::<Fixed>())
+    };
+    let euros = State::of(5, table(), Euros { field: 3 });
+    let once = || Works(json!({ "field": 3, "token": 7 }));
+    vec![Remedy(
+        Error(program(table::<Random>()), "set such a field in a migration"),
+        migrating.clone(),
+        vec![
+            (euros.clone(), once()),
+            (euros.begun(&migrating), once()),
+            (euros.then(&migrating), once()),
+            (euros.then(&migrating).then(&euros.1), once()),
+            (State::of(5, table(), Defaulted { field: 3, tax: 1 }), Refuses("`tax`")),
+        ],
+    )]
+}
+
+fn writes() -> Vec<Remedy> {
+    let taxed = || Field {
+        field: vec![Defaulted { field: 3, tax: 1 }],
+    };
+    let untaxed = Field {
+        field: vec![Euros { field: 3 }],
+    };
+    // All of these show the tax, also the programs that do not know it.
+    let (later, untaxed) = (program(TAXED_LISTS), State::of(5, LISTS, untaxed));
+    let earlier = program(LISTS).reading(later.read.clone());
+    let rolled_back = untaxed
+        .then(&later)
+        .edited(|rows| rows.rows.extend([TAXED_LISTS.entry(1, &taxed()).unwrap()]))
+        .then(&earlier);
+    let losing = |words| Error(earlier.clone().writing(Edit::List), words);
+    let list = |tax: u32| Works(json!([{ "field": [{ "field": 4, "tax": tax }] }, []]));
+
+    let plain = State::of(5, table(), Euros { field: 3 });
+    let (indexed, unique) = (plain.then(&program(UNIQUE)), program(UNIQUE).writing(Edit::Unique));
+    let mut uncatalogued = State(Stepped::at(5), program(UNIQUE).unregistered());
+    uncatalogued.0.rows.extend(indexed.0.rows.clone());
+    uncatalogued.0.rows.retain(|key, _| !is_protected(key));
+    let bypassing = plain.1.clone().writing(Edit::Plain);
+    let entries = |keys: &[u32]| Works(json!([{ "field": 4 }, keys]));
+    let other_version = "has version 1 of the index index, which this write would bypass";
+    vec![
+        Remedy(
+            losing("this change would lose; use the program that wrote it"),
+            later.writing(Edit::TaxedList),
+            vec![(rolled_back.clone(), list(1)), (untaxed.clone(), list(0))],
+        ),
+        Remedy(
+            losing("would lose; use the program that wrote it, or delete the row first"),
+            earlier.clone().writing(Edit::ListAfterDeleting),
+            vec![(rolled_back, list(0)), (untaxed, list(0))],
+        ),
+        Remedy(
+            Error(
+                bypassing.clone().unregistered(),
+                "would bypass; write through the indexed table",
+            ),
+            unique.clone().unregistered(),
+            vec![
+                (uncatalogued.clone(), entries(&[4])),
+                (indexed.clone(), entries(&[4])),
+                (plain.then(&program(UNIQUE_2)), Refuses("would bypass")),
+            ],
+        ),
+        Remedy(
+            Error(
+                bypassing.clone().unregistered(),
+                "register the table without indexes to drop them",
+            ),
+            bypassing.clone(),
+            vec![(uncatalogued, entries(&[])), (indexed.clone(), entries(&[]))],
+        ),
+        Remedy(
+            Error(program(UNIQUE).writing(Edit::Unique2), other_version),
+            unique.clone(),
+            vec![
+                (indexed.clone(), entries(&[4])),
+                (plain.then(&program(UNIQUE_2)), entries(&[4])),
+            ],
+        ),
+        Remedy(
+            Error(
+                program(UNIQUE).writing(Edit::Plain),
+                "use the definition of the table that is registered",
+            ),
+            unique,
+            vec![(indexed, entries(&[4])), (plain.begun(&program(UNIQUE)), entries(&[4]))],
+        ),
+    ]
+}
+
 fn indexes() -> Vec<Remedy> {
-    const INDEX: Table<u32, ()> = Table::new("index");
     const OTHER: Table<u32, ()> = Table::new("other");
-    const RULE: IndexedTable<u64, Euros> =
-        table().indexed(|_, row: &Euros, entries| entries.unique(INDEX, row.field, &()));
-    let unique = program(RULE.declaring(const { &[INDEX.index(1)] }));
+    let unique = program(UNIQUE);
     let plain = State::of(5, table(), Euros { field: 3 });
     let indexed = plain.then(&unique);
     let twin = |rows: &mut Stepped| rows.rows.extend([table().entry(2, &Euros { field: 3 }).unwrap()]);
@@ -306,7 +532,7 @@ fn indexes() -> Vec<Remedy> {
     vec![
         Remedy(
             Manual("a new version of the index repairs it"),
-            program(RULE.declaring(const { &[INDEX.index(2)] })),
+            program(UNIQUE_2),
             vec![
                 (indexed.edited(|rows| drop(rows.rows.remove(&INDEX.key(3)))), works(3)),
                 (
@@ -348,123 +574,20 @@ fn indexes() -> Vec<Remedy> {
     ]
 }
 
-/// Where programs are deployed.
-enum Site {
-    Memory(Stepped),
-    /// A real database with so many groups.
-    Disk(TempDir, u32),
-}
-
-fn builder(directory: &TempDir, groups: u32) -> plimsoll::runtime::Builder {
-    Plimsoll::builder()
-        .folder(directory.path())
-        .groups(groups)
-        .deadline(Duration::from_secs(120))
-}
-
-/// The rows of a table.
-fn rows_of<'a>(rows: &'a Stepped, table: &str) -> Vec<(&'a Key, &'a Value)> {
-    rows.rows
-        .iter()
-        .filter(|(key, _)| range_of(table).contains(key))
-        .collect()
-}
-
-impl Site {
-    async fn holding(mut rows: Stepped, groups: Option<u32>) -> Self {
-        rows.level = plimsoll::thunk::Level::CURRENT.number();
-        let Some(groups) = groups else {
-            return Self::Memory(rows);
-        };
-        let directory = tempfile::tempdir().unwrap();
-        let database = builder(&directory, groups).open().await.unwrap();
-        rows.load_into(&database).await;
-        database.shutdown().await;
-        Self::Disk(directory, groups)
-    }
-
-    /// Returns the first row as the program reads it once its table is ready.
-    async fn deploy(&mut self, Program(definition, read): &Program) -> Result<Json, String> {
-        match self {
-            Self::Memory(rows) => rows.deploy(definition)?,
-            Self::Disk(directory, groups) => {
-                let opened = builder(directory, *groups).table(definition.clone()).open().await;
-                let database = opened.map_err(|error| error.to_string())?;
-                let ready = database.table_ready("t").await;
-                database.shutdown().await;
-                ready.map_err(|error| error.to_string())?;
-            }
-        }
-        let all = self.contents().await;
-        let (rows, state) = (rows_of(&all, "t"), all.state(definition));
-        // A migration fills the table of its own name.
-        let indexes = state.indexes.iter().map(|index| &index.name);
-        for filled in indexes.chain(state.migrations.iter().map(|migration| &migration.name)) {
-            assert_eq!(rows_of(&all, filled).len(), rows.len(), "{filled}");
-        }
-        Ok(read(rows[0].0, rows[0].1))
-    }
-
-    async fn contents(&self) -> Stepped {
-        match self {
-            Self::Memory(rows) => rows.clone(),
-            Self::Disk(directory, groups) => {
-                let (database, mut all) = (builder(directory, *groups).open().await.unwrap(), Stepped::at(5));
-                all.rows
-                    .extend(database.scan(KeyRange::from(Key::default()), 99).await.unwrap());
-                database.shutdown().await;
-                all
-            }
-        }
-    }
-}
-
-/// Applies a remedy in one of its states, and returns what was not as expected.
-async fn apply(Remedy(source, remedy, states): &Remedy, position: usize, groups: Option<u32>) -> Vec<String> {
-    let (State(before, previous), outcome) = &states[position];
-    let mut site = Site::holding(before.clone(), groups).await;
-    let mut wrong = Vec::new();
-    let mut check = |found: Result<Json, String>, outcome: &Outcome| match (&found, outcome) {
-        (Ok(row), Works(wanted)) if row == wanted => {}
-        (Err(why), Refuses(words)) if why.contains(words) => {}
-        _ => wrong.push(format!("{found:?} instead of {outcome:?}")),
-    };
-    match source {
-        Error(faulty, words) if position == 0 => check(site.deploy(faulty).await, &Refuses(words)),
-        Error(..) => {}
-        Manual(words) => assert!(
-            Vec::from_iter(MANUAL.split_whitespace()).join(" ").contains(words),
-            "{words}"
-        ),
-    }
-    let found = site.deploy(remedy).await;
-    if found.is_err() {
-        let after = site.contents().await;
-        for (key, row) in before.rows.iter().filter(|(key, _)| !key.as_bytes().starts_with(b"~")) {
-            assert_eq!(
-                without_annex(after.rows[key].as_bytes()),
-                without_annex(row.as_bytes()),
-                "{key}"
-            );
-        }
-        let (key, row) = rows_of(before, "t")[0];
-        check(site.deploy(previous).await, &Works(previous.1(key, row)));
-    }
-    check(found, outcome);
-    wrong
-}
-
 async fn apply_all(groups: Option<u32>) {
     let mut wrong = Vec::new();
     for (kind, remedies) in [
         ("conversions", conversions(5)),
         ("conversions of earlier releases", conversions(4)),
         ("fields", fields()),
+        ("hidden fields", hidden_fields()),
+        ("varying defaults", varying_defaults()),
+        ("writes", writes()),
         ("indexes", indexes()),
     ] {
         for (number, remedy) in remedies.iter().enumerate() {
             for position in 0..remedy.2.len() {
-                let found = apply(remedy, position, groups).await;
+                let found = site::apply(remedy, position, groups).await;
                 wrong.extend(
                     found
                         .iter()

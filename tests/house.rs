@@ -97,7 +97,13 @@ const DRIVEN: &[&[&str]] = &[
 const SHELLS: &[&str] = &["src/runtime/", "src/net/", "sim/src/"];
 
 /// Where a shell opens what is driven, and what stands for a whole cluster in tests of clients.
-const OPENS: &[&str] = &["src/runtime/open/", "sim/src/world/storage", "sim/src/client/fake.rs"];
+const OPENS: &[&str] = &[
+    "src/runtime/open/",
+    "src/runtime/setup/",
+    "src/runtime/offline/",
+    "sim/src/world/storage",
+    "sim/src/client/fake.rs",
+];
 
 /// Circles that are left inside rooms. There may be fewer, and none that is not here.
 const CIRCLES_LEFT: &[(&str, &[&str])] = &[

@@ -1,6 +1,6 @@
 //! The roles that certificates give, and the names of clients.
 //!
-//! One place decides what each role may ask of a node: `runtime/elsewhere/allowed.rs`.
+//! One place decides what each role may ask of a node: `runtime/remote/allowed.rs`.
 //! `docs/operate/security.md` shows it as a table.
 
 use std::fmt;

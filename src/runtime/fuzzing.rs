@@ -2,9 +2,9 @@
 //!
 //! This module exists only with the feature `fuzzing`, and is not part of the public interface.
 
-use super::elsewhere::allowed::{check, check_transaction};
-use super::elsewhere::directory::{self, Directory};
-use super::elsewhere::wire::{Request, Response, admit, decode, encode};
+use super::remote::allowed::{check, check_transaction};
+use super::remote::directory::{self, Directory};
+use super::remote::wire::{Request, Response, admit, decode, encode};
 use crate::encoding::{Decode, Encode};
 use crate::id::{GenesisId, NodeId, TransactionId};
 use crate::key::{Key, KeyRange, Value};

@@ -18,15 +18,18 @@
 //! `tests/embedded.rs`, `tests/reads.rs`, `tests/watch.rs`, `tests/nodes.rs`, `tests/table/`,
 //! `tests/staged/`.
 
-mod elsewhere;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
 mod handle;
 mod mail;
+mod offline;
 mod open;
 mod process;
+mod remote;
 mod renamed;
+mod server;
+mod setup;
 mod threads;
 mod time;
 
@@ -46,16 +49,16 @@ pub use handle::snapshot::{Entries, Snapshot, TableRows};
 pub use handle::staged::StagedCommitted;
 pub use handle::standing::Members;
 pub use handle::watch::{Batch, Watch};
+pub use offline::rebuild::{Rebuild, Rebuilt};
+pub use offline::repair::{Compacted, Repaired};
 pub use open::builder::Builder;
 pub use open::cluster::ClusterBuilder;
 pub use open::connect::RemoteBuilder;
-pub use open::failure::OpenError;
 pub use open::node::NodeBuilder;
-pub use open::rebuild::{Rebuild, Rebuilt};
-pub use open::repair::{Compacted, Repaired};
 pub use plimsoll_core::internal::healing::HealingStatus;
 #[doc(hidden)]
 pub use process::ProcessStatus;
+pub use setup::failure::OpenError;
 
 #[allow(deprecated, reason = "programs of the first release name them")]
 pub use renamed::{ChangeFailed, DryRunFailed, ReadFailed, ResolveFailed};

@@ -9,8 +9,8 @@ use tokio::time::{sleep, timeout};
 use super::shared::Shared;
 use crate::driver::{Answer, Call};
 use crate::executor::SnapshotError;
-use crate::runtime::elsewhere::wire::{Request, Response, Written};
 use crate::runtime::mail::calls::Calls;
+use crate::runtime::remote::wire::{Request, Response, Written};
 
 /// A replica answers about once a second, unless it is cut off or hangs.
 const PATIENCE: Duration = Duration::from_millis(3_500);

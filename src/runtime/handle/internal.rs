@@ -9,7 +9,7 @@ use plimsoll_core::internal::handle::Handle;
 
 use super::database::Plimsoll;
 use crate::id::NodeId;
-use crate::runtime::elsewhere::wire::{Request, Response};
+use crate::runtime::remote::wire::{Request, Response};
 
 #[doc(hidden)]
 impl Handle for Plimsoll {

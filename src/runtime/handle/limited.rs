@@ -10,8 +10,8 @@ use crate::key::KeyRange;
 use crate::net::Caller;
 use crate::protocol::{Query, Refusal};
 use crate::role::Client;
-use crate::runtime::elsewhere::allowed;
 use crate::runtime::mail::calls::{Calls, Origin};
+use crate::runtime::remote::allowed;
 use crate::transaction::{Footprint, Settlement, Transaction};
 
 impl Plimsoll {

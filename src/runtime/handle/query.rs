@@ -13,7 +13,7 @@ use super::error::{QueryError, ReadError};
 use super::quorum::Dated;
 use crate::key::Value;
 use crate::protocol::{ReadMode, Refusal};
-use crate::runtime::elsewhere::wire::unknown_query;
+use crate::runtime::remote::wire::unknown_query;
 use crate::thunk::QueryFn;
 use crate::time::Hlc;
 use crate::transaction::{Abort, Transaction};

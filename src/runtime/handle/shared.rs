@@ -21,11 +21,11 @@ use crate::groups::{GroupId, Layout};
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
 use crate::protocol::{ReadMode, Refusal};
-use crate::runtime::elsewhere::remote::Remote;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::ReplicaHandle;
 use crate::runtime::process::Process;
+use crate::runtime::remote::replica::Remote;
 use crate::runtime::time::wall;
 use crate::time::{Hlc, Monotonic, Timestamp};
 

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use super::failure::OpenError;
-use super::storage;
 use crate::groups::{GroupMap, GroupsError, Layout, Rule};
 use crate::id::NodeId;
 use crate::runtime::handle::database::Plimsoll;
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::storage;
 use crate::thunk::Registry;
 use plimsoll_core::internal::groups::implied_rules;
 

@@ -9,20 +9,20 @@ use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
 use super::Opening;
-use super::failure::OpenError;
-use super::thunks::Thunks;
 use crate::driver::Gate;
 use crate::groups::Layout;
 use crate::id::{GroupId, NodeId};
 use crate::net::{self, Address, Bounds, Credentials, Endpoint};
 use crate::protocol::{Query, ReadMode};
-use crate::runtime::elsewhere::common::Common;
-use crate::runtime::elsewhere::directory::Directory;
-use crate::runtime::elsewhere::remote::{Remote, anywhere};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Network, Shared, check_runtime};
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
+use crate::runtime::remote::common::Common;
+use crate::runtime::remote::directory::Directory;
+use crate::runtime::remote::replica::{Remote, anywhere};
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::thunks::Thunks;
 use crate::table::Definition;
 use crate::thunk::{QueryFn, Registry, Thunk, ThunkList};
 

@@ -10,13 +10,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::failure::OpenError;
-use super::neighbours::Neighbours;
-use super::storage;
 use crate::groups::Layout;
 use crate::id::NodeId;
 use crate::replica::Genesis;
-use crate::runtime::elsewhere::wire::{Request, Response};
+use crate::runtime::remote::wire::{Request, Response};
+use crate::runtime::server::neighbours::Neighbours;
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::storage;
 
 /// The pause before the other nodes are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);

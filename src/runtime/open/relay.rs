@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::serving::Served;
 use crate::driver::{Answer, Call};
 use crate::protocol::{Doubt, Refusal, Reply};
 use crate::query::{Query, ReadMode};
-use crate::runtime::elsewhere::wire::Request;
 use crate::runtime::mail::calls::Relay;
+use crate::runtime::remote::wire::Request;
+use crate::runtime::server::serving::Served;
 
 /// How long an outcome waits for this replica, so that its caller's next snapshot read has it.
 const CATCH_UP: Duration = Duration::from_secs(1);

@@ -8,12 +8,13 @@ use plimsoll_core::internal::Administer;
 use plimsoll_core::internal::builds::Rollout;
 use tokio::time::{sleep, timeout};
 
-use super::failure::OpenError;
-use super::{failed_builds, machine};
+use super::failed_builds;
 use crate::protocol::{ReadMode, Scan};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::key_types;
 use crate::runtime::handle::shared::Shared;
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::machine;
 use crate::schedule::FAILURES;
 use crate::table::Definition;
 use crate::table::catalog::{TABLES, TableState};

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll_core::internal::builds::{Build, Program, Provenance, highest_record};
 
-use super::failure::OpenError;
-use super::machine;
-use super::storage::{Opened, unless_full};
 use crate::executor::JournalCursor;
 use crate::id::GroupId;
 use crate::limits::PAGE_BYTES_MAX;
 use crate::replica::{Deployed, skipping, unjournalled};
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::machine;
+use crate::runtime::setup::storage::{Opened, unless_full};
 use crate::store::StoreError;
 use crate::thunk::Registry;
 use crate::time::{Hlc, Timestamp};

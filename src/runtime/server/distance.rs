@@ -10,7 +10,10 @@ use crate::driver::{Distant, ReplicaStatus};
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
 use crate::protocol::Placement;
-use crate::runtime::elsewhere::remote::Remote;
+use crate::runtime::remote::replica::Remote;
+
+/// Log filters know this module by its released path.
+const LOG_TARGET: &str = "plimsoll::runtime::open::distance";
 
 /// How long another node may take to report its status.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -50,7 +53,7 @@ impl Distances {
             all.extend(timeout(PATIENCE, remote.status()).await.ok().flatten());
         }
         if let Some(distant) = Distant::among(&all).iter().find(|distant| distant.node == own) {
-            tracing::warn!(node = %own, %epoch, "this node is a coordinator, but {distant}; choose others with `plimsoll member coordinators`");
+            tracing::warn!(target: LOG_TARGET, node = %own, %epoch, "this node is a coordinator, but {distant}; choose others with `plimsoll member coordinators`");
         }
     }
 }

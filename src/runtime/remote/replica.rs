@@ -28,6 +28,9 @@ use crate::runtime::mail::calls::Caller;
 use crate::thunk::Registry;
 use plimsoll_core::internal::reads::Testimony;
 
+/// Log filters know this module by its released path.
+const LOG_TARGET: &str = "plimsoll::runtime::elsewhere::remote";
+
 /// How many calls go to the connection at once.
 const CALLS_AT_ONCE: usize = 1_024;
 
@@ -200,7 +203,7 @@ impl Remote {
         let unreachable = |reason: String| NoResponse::Refused(Refusal::Unreachable { node, reason });
         match reply {
             Ok(bytes) => decode(&bytes).map_err(|error| {
-                tracing::error!(%node, error, "invalid response from a node; check that the versions match");
+                tracing::error!(target: LOG_TARGET, %node, error, "invalid response from a node; check that the versions match");
                 NoResponse::Unknown
             }),
             Err(RequestError::Overloaded { limit }) => Err(NoResponse::Refused(Refusal::Overloaded {

@@ -7,16 +7,19 @@
 use std::fs;
 use std::path::Path;
 
-use super::failure::OpenError;
 use super::first_format::Log;
-use super::folders::folder_when_free;
 use super::rebuild::files::failed;
-use super::storage::replicas_in;
 use super::swap::Swap;
 use crate::id::NodeId;
 use crate::runtime::handle::database::Plimsoll;
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::folders::folder_when_free;
+use crate::runtime::setup::storage::replicas_in;
 use crate::store::disk::FolderDisk;
 use crate::thunk::Registry;
+
+/// Log filters know this module by its released path.
+const LOG_TARGET: &str = "plimsoll::runtime::open::migration";
 
 const SWAP: Swap = Swap {
     new: "migrated.new",
@@ -30,7 +33,7 @@ const SWAP: Swap = Swap {
 };
 
 /// Migrates the folder of an embedded database of so many replicas, if it has format 1.
-pub(super) fn migrate_embedded(folder: &Path, replicas: usize, registry: &Registry) -> Result<(), OpenError> {
+pub(crate) fn migrate_embedded(folder: &Path, replicas: usize, registry: &Registry) -> Result<(), OpenError> {
     let found = replicas_in(folder);
     in_place(folder, |new| {
         if found.is_empty() || Log::read(&found[0])?.is_none() {
@@ -52,7 +55,7 @@ pub(super) fn migrate_embedded(folder: &Path, replicas: usize, registry: &Regist
 }
 
 /// Migrates the folder of a node, if it has format 1. `is_alone` says that the node has no peers.
-pub(super) fn migrate_node(folder: &Path, own: NodeId, is_alone: bool, registry: &Registry) -> Result<(), OpenError> {
+pub(crate) fn migrate_node(folder: &Path, own: NodeId, is_alone: bool, registry: &Registry) -> Result<(), OpenError> {
     in_place(folder, |new| match Log::read(folder)? {
         None => Ok(()),
         Some(log) if is_alone && log.recovered.members().unwrap_or(&log.members) == [own] => {
@@ -71,7 +74,7 @@ pub(super) fn migrate_node(folder: &Path, own: NodeId, is_alone: bool, registry:
 }
 
 /// Fails if the replica in `folder` has format 1.
-pub(super) fn refuse(folder: &Path) -> Result<(), OpenError> {
+pub(crate) fn refuse(folder: &Path) -> Result<(), OpenError> {
     Log::read(folder)?.map_or(Ok(()), |_| {
         Err(OpenError::FirstFormat {
             folder: folder.to_owned(),
@@ -98,6 +101,6 @@ fn in_place(folder: &Path, migrate: impl FnOnce(&Path) -> Result<(), OpenError>)
         }
     }
     let originals = SWAP.finish(folder, &folder_when_free(folder)?)?;
-    tracing::warn!(originals = %originals.display(), "migrated a data directory of format 1; delete the originals once you have checked the data");
+    tracing::warn!(target: LOG_TARGET, originals = %originals.display(), "migrated a data directory of format 1; delete the originals once you have checked the data");
     Ok(())
 }

@@ -6,9 +6,9 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::failure::OpenError;
-use super::folders::folder_when_free;
 use super::rebuild::files::failed;
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::folders::folder_when_free;
 use crate::store::disk::{Disk, FolderDisk};
 
 /// The folders within a data directory by which its files are replaced.

@@ -28,6 +28,9 @@ use crate::store::segments::{SegmentLog, SegmentOptions};
 use crate::thunk::{Level, Registry};
 use crate::time::Hlc;
 
+/// Log filters know this module by its released path.
+const LOG_TARGET: &str = "plimsoll::runtime::open::storage";
+
 /// A part of a log with this many bytes of records is dropped as a whole.
 pub(crate) const RUN_BYTES: usize = 1 << 20;
 
@@ -75,7 +78,7 @@ impl Opened {
 }
 
 /// Ignores a lack of space, with which a replica must still start.
-pub(super) fn unless_full(result: Result<(), StoreError>) -> Result<(), StoreError> {
+pub(crate) fn unless_full(result: Result<(), StoreError>) -> Result<(), StoreError> {
     match result {
         Err(StoreError::Full { .. }) => Ok(()),
         result => result,
@@ -170,13 +173,13 @@ pub(crate) fn new_genesis(members: impl IntoIterator<Item = NodeId>) -> Result<G
 }
 
 /// The folders of the replicas in that of an embedded database, ascending; none in any other.
-pub(super) fn replicas_in(folder: &Path) -> Vec<PathBuf> {
+pub(crate) fn replicas_in(folder: &Path) -> Vec<PathBuf> {
     let folders = (1..).map(|number| folder_of(folder, NodeId::new(number)));
     folders.take_while(|replica| replica.is_dir()).collect()
 }
 
 /// The folder of the embedded database to which the replica in `folder` belongs, if there is one.
-pub(super) fn embedding(folder: &Path) -> Option<&Path> {
+pub(crate) fn embedding(folder: &Path) -> Option<&Path> {
     let is_replica = folder.file_name()?.to_str()?.starts_with("replica-");
     folder
         .parent()
@@ -241,14 +244,14 @@ pub(crate) fn genesis_of(folder: &Path) -> Result<Option<Genesis>, OpenError> {
 }
 
 /// `disk` is the locked `folder`. No repair can help with this file, so the error says what does.
-pub(super) fn load_genesis(folder: &Path, disk: &dyn Disk) -> Result<Option<Genesis>, OpenError> {
+pub(crate) fn load_genesis(folder: &Path, disk: &dyn Disk) -> Result<Option<Genesis>, OpenError> {
     Genesis::load(disk).map_err(|error| match error {
         StoreError::Damaged { .. } => lost_genesis(folder),
         error => error.into(),
     })
 }
 
-pub(super) fn lost_genesis(folder: &Path) -> OpenError {
+pub(crate) fn lost_genesis(folder: &Path) -> OpenError {
     let why = "its file `genesis` is missing or damaged; this file is the same on every node, so copy it from another \
                one, or else remove it and run `plimsoll rebuild`";
     StoreError::Folder {
@@ -349,7 +352,7 @@ fn open_log(disk: &Arc<dyn Disk>, opening: &Opening, identity: &Identity) -> Res
         (LOG_OPTIONS, RUN_BYTES),
         &mut |entries, of| {
             if entries.is_multiple_of(PROGRESS_ENTRIES) {
-                tracing::info!(%node, entries, of, "replaying the log");
+                tracing::info!(target: LOG_TARGET, %node, entries, of, "replaying the log");
             }
         },
     )

@@ -18,26 +18,26 @@ use crate::thunk::Registry;
 use plimsoll_core::internal::groups::resize_cache;
 
 /// The open folders, by group.
-pub(super) type GroupDisks = BTreeMap<GroupId, Arc<dyn Disk>>;
+pub(crate) type GroupDisks = BTreeMap<GroupId, Arc<dyn Disk>>;
 
 /// The folder in which the replica in `folder` has the versions of a group.
-pub(super) fn group_folder(folder: &Path, group: u32) -> PathBuf {
+pub(crate) fn group_folder(folder: &Path, group: u32) -> PathBuf {
     folder.join(format!("group-{group}"))
 }
 
 /// Opens the folders of these groups. A new replica gets them, and an old one must have them.
-pub(super) fn open(folder: &Path, groups: GroupSet) -> Result<GroupDisks, StoreError> {
+pub(crate) fn open(folder: &Path, groups: GroupSet) -> Result<GroupDisks, StoreError> {
     open_or_create(folder, groups, |_| !has_replica(folder))
 }
 
 /// Opens the folders of all groups of an embedded replica.
-pub(super) fn open_all(folder: &Path, disk: &dyn Disk) -> Result<GroupDisks, StoreError> {
+pub(crate) fn open_all(folder: &Path, disk: &dyn Disk) -> Result<GroupDisks, StoreError> {
     let all = Partition::load(disk)?.map(|partition| (1..=partition.groups).map(GroupId::new).collect());
     open(folder, all.unwrap_or_default())
 }
 
 /// Opens the folders of the groups that `node` holds according to its log.
-pub(super) fn open_held(
+pub(crate) fn open_held(
     folder: &Path,
     (node, first): (NodeId, &Layout),
     recovered: &Recovered,
@@ -61,7 +61,7 @@ fn open_or_create(folder: &Path, groups: GroupSet, is_new: impl Fn(GroupId) -> b
 }
 
 /// The memory of each of so many groups.
-pub(super) fn share(options: StateOptions, groups: usize) -> StateOptions {
+pub(crate) fn share(options: StateOptions, groups: usize) -> StateOptions {
     StateOptions {
         cache_bytes: options.cache_bytes / groups.max(1),
         retained_bytes: options.retained_bytes / groups.max(1) as u64,
@@ -71,14 +71,14 @@ pub(super) fn share(options: StateOptions, groups: usize) -> StateOptions {
 
 /// Makes and removes the folders of a node as groups move.
 #[derive(Debug)]
-pub(super) struct Moving {
-    pub(super) folder: PathBuf,
+pub(crate) struct Moving {
+    pub(crate) folder: PathBuf,
     /// The node's own folder, which is open.
-    pub(super) disk: Arc<dyn Disk>,
+    pub(crate) disk: Arc<dyn Disk>,
     /// For a group that moves here.
-    pub(super) options: StateOptions,
+    pub(crate) options: StateOptions,
     /// The cache of all groups together.
-    pub(super) cache_bytes: usize,
+    pub(crate) cache_bytes: usize,
 }
 
 impl GroupStores<DiskState> for Moving {

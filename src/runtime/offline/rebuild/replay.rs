@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::super::failure::OpenError;
 use super::super::first_format;
 use super::files::{FLUSH_BYTES, bound, flush, open_copy};
 use super::results::{Results, Unreplayed};
@@ -16,6 +15,7 @@ use crate::executor::Computed;
 use crate::id::GroupId;
 use crate::key::Key;
 use crate::replica::{DiskState, ReplicaState};
+use crate::runtime::setup::failure::OpenError;
 use crate::thunk::{Effects, Registry, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Record, Transaction};

@@ -3,6 +3,6 @@
 pub(crate) mod allowed;
 pub(crate) mod common;
 pub(crate) mod directory;
-pub(crate) mod remote;
+pub(crate) mod replica;
 mod typing;
 pub(crate) mod wire;

@@ -22,25 +22,25 @@ const RESULTS_BYTES: usize = 1 << 20;
 const FRAMES_BYTES_MAX: usize = 256 << 20;
 
 /// What the endpoint of a node serves.
-pub(super) struct Served {
-    pub(super) replica: ReplicaHandle,
-    pub(super) code: Arc<Code>,
-    pub(super) neighbours: Arc<Neighbours>,
-    pub(super) process: Arc<Process>,
-    pub(super) clocks: Clocks,
+pub(crate) struct Served {
+    pub(crate) replica: ReplicaHandle,
+    pub(crate) code: Arc<Code>,
+    pub(crate) neighbours: Arc<Neighbours>,
+    pub(crate) process: Arc<Process>,
+    pub(crate) clocks: Clocks,
     /// Bytes of frames that may wait for the replica.
-    pub(super) frames_bytes: u32,
+    pub(crate) frames_bytes: u32,
     /// Set once the replica has started.
-    pub(super) started: OnceLock<(Genesis, WeakJournal)>,
+    pub(crate) started: OnceLock<(Genesis, WeakJournal)>,
     /// The encoded layout, which is set before that if there are groups.
-    pub(super) layout: OnceLock<Value>,
+    pub(crate) layout: OnceLock<Value>,
     /// The first members that the node proposes until then.
-    pub(super) proposed: OnceLock<Vec<NodeId>>,
-    pub(super) serving: Once,
+    pub(crate) proposed: OnceLock<Vec<NodeId>>,
+    pub(crate) serving: Once,
 }
 
 impl Served {
-    pub(super) fn new(
+    pub(crate) fn new(
         replica: ReplicaHandle,
         code: Arc<Code>,
         neighbours: Arc<Neighbours>,
@@ -62,12 +62,12 @@ impl Served {
         })
     }
 
-    pub(super) fn on_started(&self, genesis: Genesis, journal: &Journal) {
+    pub(crate) fn on_started(&self, genesis: Genesis, journal: &Journal) {
         self.started.get_or_init(|| (genesis, journal.downgrade()));
     }
 
     /// The results in the journal. Only members get them, and none of a replica that has diverged.
-    pub(super) async fn results(&self, caller: &Caller, above: Hlc, from: JournalCursor) -> Option<JournalPage> {
+    pub(crate) async fn results(&self, caller: &Caller, above: Hlc, from: JournalCursor) -> Option<JournalPage> {
         let Ok(Answer::Inspected(status)) = self.replica.calls.send(Call::Inspect).ok()?.await else {
             return None;
         };

@@ -17,21 +17,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, thread};
 
-use super::failure::OpenError;
-use super::folders;
-use super::group_folders::group_folder;
-use super::storage;
-use super::thunks::Thunks;
 use crate::groups::Layout;
 use crate::id::{GroupId, NodeId, TransactionId};
 use crate::key::Key;
 use crate::replica::{Genesis, Seed, save_layout};
 use crate::runtime::handle::database::Plimsoll;
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::folders;
+use crate::runtime::setup::group_folders::group_folder;
+use crate::runtime::setup::storage;
+use crate::runtime::setup::thunks::Thunks;
 use crate::runtime::threads::replica::EVALUATION_STACK_BYTES;
 use crate::runtime::time::wall;
 use crate::thunk::{Registry, Thunk, ThunkList};
 use crate::time::Hlc;
 use source::Sources;
+
+/// Log filters know this module by its released path.
+const LOG_TARGET: &str = "plimsoll::runtime::open::rebuild";
 
 /// The folder within the first new one in which the data is put together.
 const SCRATCH: &str = "rebuilding";
@@ -273,6 +276,7 @@ impl Rebuild {
             .try_for_each(|folder| storage::keep_genesis(folder, genesis))?;
         if let Some(why) = &gathered.cut_short {
             tracing::warn!(
+                target: LOG_TARGET,
                 left_out = gathered.left_out,
                 why,
                 "the new database lacks the last transactions"

@@ -14,6 +14,9 @@ use crate::codec::{decode_plain, encode_plain};
 use crate::id::NodeId;
 use crate::net::Address;
 
+/// Log filters know this module by its released path.
+const LOG_TARGET: &str = "plimsoll::runtime::elsewhere::directory";
+
 /// The file in a node's folder that keeps the directory over a restart.
 const NAME: &str = "directory";
 const NEW_NAME: &str = "directory.new";
@@ -101,7 +104,7 @@ impl Directory {
         };
         read(&bytes).unwrap_or_else(|why| {
             let path = path.display();
-            tracing::warn!(%path, why, "ignoring the saved peer addresses and using the configured ones");
+            tracing::warn!(target: LOG_TARGET, %path, why, "ignoring the saved peer addresses and using the configured ones");
             Self::default()
         })
     }

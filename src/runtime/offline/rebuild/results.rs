@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::failure::OpenError;
-use super::super::machine;
 use super::source::{Source, Sources};
 use crate::executor::{Journal, lacking};
 use crate::key::Value;
 use crate::replica::Deployed;
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::machine;
 use crate::store::StoreError;
 use crate::thunk::{Effects, Registry, View};
 use crate::time::{Hlc, Timestamp};

@@ -13,15 +13,15 @@ use crate::store::StoreError;
 use crate::store::disk::Disk;
 
 /// A replica whose identity and log are sound, and whose directories are all there.
-pub(super) struct Inspected {
-    pub(super) log: Inspection,
+pub(crate) struct Inspected {
+    pub(crate) log: Inspection,
     /// Where the versions are, those of the root group too.
-    pub(super) disks: GroupDisks,
+    pub(crate) disks: GroupDisks,
 }
 
 impl Inspected {
     /// `disk` is the locked `folder`. Returns `None` if no replica has run there.
-    pub(super) fn of(folder: &Path, disk: &Arc<dyn Disk>) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn of(folder: &Path, disk: &Arc<dyn Disk>) -> Result<Option<Self>, StoreError> {
         let Some(log) = Inspection::of(disk)? else {
             return Ok(None);
         };
@@ -36,7 +36,7 @@ impl Inspected {
         Ok(Some(Self { log, disks }))
     }
 
-    pub(super) fn check_versions(&self, depth: Depth) -> Result<(), StoreError> {
+    pub(crate) fn check_versions(&self, depth: Depth) -> Result<(), StoreError> {
         self.disks
             .iter()
             .try_for_each(|(group, disk)| self.log.check(*group, disk, depth).map(drop))
@@ -45,7 +45,7 @@ impl Inspected {
 
 /// Checks all that a start reads, before the start writes anything. Damaged versions are no error
 /// if there are other members to fetch them from.
-pub(super) fn check_starts(
+pub(crate) fn check_starts(
     folder: &Path,
     disk: &Arc<dyn Disk>,
     first_members: &[NodeId],
@@ -62,7 +62,7 @@ pub(super) fn check_starts(
 }
 
 /// Without its layout or map, a replica with groups would pass for an empty one without.
-pub(super) fn check_knows_groups(folder: &Path, disk: &dyn Disk) -> Result<(), StoreError> {
+pub(crate) fn check_knows_groups(folder: &Path, disk: &dyn Disk) -> Result<(), StoreError> {
     let has_groups = || (1..=u8::MAX).any(|group| group_folder(folder, group.into()).exists());
     if load_layout(disk)?.is_none() && Partition::load(disk)?.is_none() && has_groups() {
         let name = if folder.join("genesis").exists() {

@@ -8,11 +8,11 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::super::folders::folder_when_free;
 use super::thunks;
 use crate::codec::{Dialect, marked_as_first_format};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::replica::{DiskState, ReplicaState, StateOptions};
+use crate::runtime::setup::folders::folder_when_free;
 use crate::store::versions::{DiskVersions, Settled, Standing};
 use crate::store::{History, Portion, StoreError, Versions};
 use crate::table::is_row;

@@ -7,14 +7,14 @@
 use std::fs;
 use std::path::Path;
 
-use super::failure::OpenError;
-use super::folders::{folder_when_free, has_replica};
 use super::rebuild::Rebuilt;
 use super::rebuild::files::failed;
-use super::storage::genesis_of;
 use super::swap::Swap;
 use crate::replica::Identity;
 use crate::runtime::handle::database::Plimsoll;
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::folders::{folder_when_free, has_replica};
+use crate::runtime::setup::storage::genesis_of;
 use crate::store::disk::Disk;
 use crate::thunk::Registry;
 
@@ -81,7 +81,7 @@ impl Plimsoll {
 }
 
 /// Finishes a recovery that was confirmed and then interrupted.
-pub(super) fn finish(folder: &Path) -> Result<(), OpenError> {
+pub(crate) fn finish(folder: &Path) -> Result<(), OpenError> {
     match SWAP.is_due(folder) {
         true => SWAP.finish(folder, &folder_when_free(folder)?).map(drop),
         false => Ok(()),

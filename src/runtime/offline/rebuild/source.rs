@@ -7,17 +7,18 @@ use std::sync::Arc;
 
 use plimsoll_core::internal::{LogDamage, first_hole, salvage};
 
-use super::super::failure::OpenError;
-use super::super::folders::{folder_when_free, has_replica};
-use super::super::inspection::check_knows_groups;
-use super::super::storage::{embedding, replicas_in};
-use super::super::{first_format, machine};
+use super::super::first_format;
 use crate::groups::Layout;
 use crate::id::{GroupId, NodeId};
 use crate::protocol::Recovered;
 use crate::quorum::majority;
 use crate::replica::load_layout;
 use crate::replica::{Genesis, Identity, Notes, Partition};
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::folders::{folder_when_free, has_replica};
+use crate::runtime::setup::inspection::check_knows_groups;
+use crate::runtime::setup::machine;
+use crate::runtime::setup::storage::{embedding, replicas_in};
 use crate::store::disk::FolderDisk;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Record;

@@ -14,6 +14,9 @@ use crate::limits::MEMORY_BYTES_MIN;
 use crate::replica::StateOptions;
 use plimsoll_core::internal::builds;
 
+/// Log filters know this module by its released path.
+const LOG_TARGET: &str = "plimsoll::runtime::open::machine";
+
 /// The budget where the machine does not report its memory.
 const UNKNOWN_BYTES: usize = 2 << 30;
 
@@ -23,20 +26,20 @@ const THREADS: (usize, usize) = (2, 8);
 
 /// How many threads evaluate transactions of one replica: the number of the machine's processors,
 /// within bounds.
-pub(super) fn evaluation_threads() -> usize {
+pub(crate) fn evaluation_threads() -> usize {
     available_parallelism()
         .map_or(THREADS.0, usize::from)
         .clamp(THREADS.0, THREADS.1)
 }
 
 /// Identifies this boot of the machine. `None` where the system does not tell.
-pub(super) fn boot() -> Option<u64> {
+pub(crate) fn boot() -> Option<u64> {
     let id = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
     Some(xxh3_64(&id))
 }
 
 /// Identifies this build of the program, by the length and the age of its files.
-pub(super) fn build() -> u64 {
+pub(crate) fn build() -> u64 {
     let described = |file: Metadata| format!("{} {:?}", file.len(), file.modified().ok());
     let executable = std::env::current_exe().and_then(std::fs::metadata);
     let hash = xxh3_64(executable.map(described).unwrap_or_default().as_bytes());
@@ -52,7 +55,7 @@ pub(crate) fn program() -> u64 {
         // A deploy may have put another file under its name.
         let executable = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?));
         let hash = executable.and_then(|file| hash_file(&file, 0)).unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot read the executable, so this node may count as a build of its own; name the build");
+            tracing::warn!(target: LOG_TARGET, %error, "cannot read the executable, so this node may count as a build of its own; name the build");
             build()
         });
         with_library(hash, library::own(), hash_file)
@@ -65,6 +68,7 @@ fn with_library(hash: u64, library: Option<&io::Result<File>>, add: impl Fn(&Fil
     /// Code that cannot be read must not pass for that of any other process.
     static UNREADABLE: LazyLock<u64> = LazyLock::new(|| {
         tracing::warn!(
+            target: LOG_TARGET,
             "cannot read the shared library that holds the program, so this process counts as a build of its own, unless the build is named"
         );
         xxh3_64(uuid::Uuid::new_v4().as_bytes())
@@ -88,15 +92,15 @@ fn hash_file(file: &File, mut hash: u64) -> io::Result<u64> {
 
 /// What a program has said about the memory of all its replicas.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Memory {
-    pub(super) bytes: Option<usize>,
-    pub(super) cache_bytes: Option<usize>,
+pub(crate) struct Memory {
+    pub(crate) bytes: Option<usize>,
+    pub(crate) cache_bytes: Option<usize>,
 }
 
 impl Memory {
     /// The budget of each of so many replicas, and the options of its versions. By default they
     /// take half of the machine's memory, or of the process's limit.
-    pub(super) fn of_each(self, replicas: usize) -> Result<(Budget, StateOptions), OpenError> {
+    pub(crate) fn of_each(self, replicas: usize) -> Result<(Budget, StateOptions), OpenError> {
         let of_machine = || memory_bytes().map_or(UNKNOWN_BYTES, |bytes| (bytes / 2) as usize);
         let least = MEMORY_BYTES_MIN * replicas;
         let bytes = self.bytes.unwrap_or_else(|| of_machine().max(least));
@@ -122,7 +126,7 @@ impl Memory {
     unsafe_code,
     reason = "the function takes two numbers, and any thread may call it at any time"
 )]
-pub(super) fn keep_heaps_small(budget: Budget) {
+pub(crate) fn keep_heaps_small(budget: Budget) {
     use std::ffi::c_int;
     unsafe extern "C" {
         safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
@@ -136,7 +140,7 @@ pub(super) fn keep_heaps_small(budget: Budget) {
 }
 
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub(super) fn keep_heaps_small(_: Budget) {}
+pub(crate) fn keep_heaps_small(_: Budget) {}
 
 #[cfg(target_os = "linux")]
 fn memory_bytes() -> Option<u64> {

@@ -14,8 +14,6 @@ use plimsoll_core::internal::builds::Active;
 use plimsoll_core::internal::groups::rests_on_other;
 use plimsoll_core::internal::{is_cut_off, next_by};
 
-use super::super::failure::OpenError;
-use super::super::group_folders::group_folder;
 use super::Gathered;
 use super::files::{FLUSH_BYTES, bound, failed, open_copy, raise};
 use super::results::{Results, Unreplayed};
@@ -27,6 +25,8 @@ use crate::id::GroupId;
 use crate::protocol::Recovered;
 use crate::quorum::majority;
 use crate::replica::{DiskState, ReplicaState};
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::group_folders::group_folder;
 use crate::thunk::{Effects, Registry, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Outcome, Record, Transaction};

@@ -18,6 +18,9 @@ use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transac
 use plimsoll_core::internal::reads::lists_indexes_in;
 use plimsoll_core::internal::restores::{any_data, is_of_restore};
 
+/// Log filters know this module by its released path.
+const LOG_TARGET: &str = "plimsoll::runtime::elsewhere::allowed";
+
 /// The log target of administrative requests, both answered and refused.
 pub(crate) const ADMINISTRATION: &str = "plimsoll::administration";
 
@@ -79,7 +82,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             let (role, name) = (caller.role(), caller.name());
             tracing::warn!(target: ADMINISTRATION, %role, name, ?request, %needed, "refused");
         }
-        _ => tracing::debug!(%caller, %needed, "refused a request"),
+        _ => tracing::debug!(target: LOG_TARGET, %caller, %needed, "refused a request"),
     }
     Err(Refusal::NotAllowed {
         name: caller.name(),

@@ -14,15 +14,18 @@ use super::distance::Distances;
 use crate::driver::{Answer, Call};
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint, Peers};
-use crate::runtime::elsewhere::directory::Directory;
-use crate::runtime::elsewhere::remote::Remote;
-use crate::runtime::elsewhere::wire::{Request, Response};
 use crate::runtime::handle::shared::Network;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::{Event, ReplicaHandle};
+use crate::runtime::remote::directory::Directory;
+use crate::runtime::remote::replica::Remote;
+use crate::runtime::remote::wire::{Request, Response};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::time::wall;
+
+/// Log filters know this module by its released path.
+const LOG_TARGET: &str = "plimsoll::runtime::open::neighbours";
 
 /// How often a node tells each of the others where it is, and asks where others are.
 const TELL_EVERY: Duration = Duration::from_secs(4);
@@ -32,13 +35,13 @@ const WARN_DAYS: u64 = 30;
 const WARN_EVERY: Duration = Duration::from_secs(86_400);
 
 /// What the handle of a node uses of the network. The endpoint and the tasks end with it.
-pub(super) struct Connected {
-    pub(super) endpoint: Arc<Endpoint>,
-    pub(super) neighbours: Arc<Neighbours>,
+pub(crate) struct Connected {
+    pub(crate) endpoint: Arc<Endpoint>,
+    pub(crate) neighbours: Arc<Neighbours>,
     #[expect(dead_code, reason = "it ends the tasks when it is dropped")]
-    pub(super) tasks: Arc<Tasks>,
+    pub(crate) tasks: Arc<Tasks>,
     #[expect(dead_code, reason = "the endpoint runs on it, also after the replica has stopped")]
-    pub(super) event_loop: Arc<EventLoop>,
+    pub(crate) event_loop: Arc<EventLoop>,
 }
 
 impl Network for Connected {
@@ -64,10 +67,10 @@ impl Drop for Connected {
 
 /// Tasks that end when this is dropped.
 #[derive(Default)]
-pub(super) struct Tasks(Mutex<Vec<AbortHandle>>);
+pub(crate) struct Tasks(Mutex<Vec<AbortHandle>>);
 
 impl Tasks {
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         lock(&self.0).push(tokio::spawn(task).abort_handle());
     }
 }
@@ -84,7 +87,7 @@ fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Where nodes are, and the connections to them.
-pub(super) struct Neighbours {
+pub(crate) struct Neighbours {
     own: NodeId,
     folder: PathBuf,
     peers: Arc<Peers>,
@@ -99,7 +102,7 @@ pub(super) struct Neighbours {
 
 impl Neighbours {
     /// The neighbours of `replica`. The pair has its own address, and those that are configured.
-    pub(super) fn new(
+    pub(crate) fn new(
         endpoint: &Arc<Endpoint>,
         folder: &Path,
         (advertise, configured): (Address, &BTreeMap<NodeId, Address>),
@@ -129,12 +132,12 @@ impl Neighbours {
         })
     }
 
-    pub(super) fn own(&self) -> NodeId {
+    pub(crate) fn own(&self) -> NodeId {
         self.own
     }
 
     /// Returns the connections for frames, and tells them where the nodes are.
-    pub(super) fn peers(&self) -> Arc<Peers> {
+    pub(crate) fn peers(&self) -> Arc<Peers> {
         for (node, address) in self
             .directory()
             .addresses()
@@ -148,16 +151,16 @@ impl Neighbours {
         Arc::clone(&self.peers)
     }
 
-    pub(super) fn endpoint(&self) -> Option<Arc<Endpoint>> {
+    pub(crate) fn endpoint(&self) -> Option<Arc<Endpoint>> {
         self.endpoint.upgrade()
     }
 
-    pub(super) fn directory(&self) -> MutexGuard<'_, Directory> {
+    pub(crate) fn directory(&self) -> MutexGuard<'_, Directory> {
         lock(&self.directory)
     }
 
     /// Takes over newer addresses, and sends frames to them from then on.
-    pub(super) fn learn(&self, other: Directory) {
+    pub(crate) fn learn(&self, other: Directory) {
         let mut directory = self.directory();
         let changed = directory.merge(other);
         if changed.is_empty() {
@@ -165,7 +168,7 @@ impl Neighbours {
         }
         for (node, address) in changed {
             if node != self.own {
-                tracing::info!(%node, %address, "learned a node's address");
+                tracing::info!(target: LOG_TARGET, %node, %address, "learned a node's address");
                 self.peers.set_address(node, address);
             }
         }
@@ -175,16 +178,16 @@ impl Neighbours {
     fn save(&self, directory: &Directory) {
         if let Err(error) = directory.save(&self.folder) {
             let folder = self.folder.display();
-            tracing::warn!(%folder, %error, "cannot save the peer addresses, so they will be forgotten at a restart");
+            tracing::warn!(target: LOG_TARGET, %folder, %error, "cannot save the peer addresses, so they will be forgotten at a restart");
         }
     }
 
     /// Asks another node. Returns `None` if it does not answer, or if its address is unknown.
-    pub(super) async fn ask(&self, node: NodeId, request: &Request) -> Option<Response> {
+    pub(crate) async fn ask(&self, node: NodeId, request: &Request) -> Option<Response> {
         self.remote(node)?.request(request).await.ok()
     }
 
-    pub(super) fn remote(&self, node: NodeId) -> Option<Arc<Remote>> {
+    pub(crate) fn remote(&self, node: NodeId) -> Option<Arc<Remote>> {
         let (address, endpoint) = (self.directory().addresses().remove(&node)?, self.endpoint()?);
         let new = || {
             Remote::new(
@@ -201,7 +204,7 @@ impl Neighbours {
 
     /// Exchanges addresses with each of the other nodes, for ever. Also tells the replica which
     /// nodes answer, and the hashes of their thunks.
-    pub(super) async fn tell(self: Arc<Self>, replica: Sender<Event>, code: Arc<Code>) {
+    pub(crate) async fn tell(self: Arc<Self>, replica: Sender<Event>, code: Arc<Code>) {
         loop {
             let (registry, addresses) = (code.current(), self.directory().addresses());
             let has_hashes = registry.ids().any(|thunk| registry.body_hash(thunk).is_some());
@@ -230,7 +233,7 @@ impl Neighbours {
 
     /// Looks after the certificates of the node, for ever: sets the time by which they are judged,
     /// and warns before the node's own ends. Also warns if the node is far from all others.
-    pub(super) async fn tend(self: Arc<Self>, calls: Calls) {
+    pub(crate) async fn tend(self: Arc<Self>, calls: Calls) {
         let Some(endpoint) = self.endpoint() else { return };
         let (own, mut last_warning, mut distances) = (self.own, None::<Instant>, Distances::default());
         loop {
@@ -246,7 +249,7 @@ impl Neighbours {
             if is_due && validity.days_left() < WARN_DAYS {
                 last_warning = Some(Instant::now());
                 let (ends, days_left) = (validity.last_day(), validity.days_left());
-                tracing::warn!(node = %own, %ends, days_left, "this node's certificate expires soon, and peers will then reject it; renew it with `plimsoll certs \
+                tracing::warn!(target: LOG_TARGET, node = %own, %ends, days_left, "this node's certificate expires soon, and peers will then reject it; renew it with `plimsoll certs \
                     renew`");
             }
             sleep(TELL_EVERY).await;

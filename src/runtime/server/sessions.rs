@@ -24,14 +24,14 @@ use crate::protocol::message::Message;
 use crate::protocol::{Refusal, Reply};
 use crate::replica::Genesis;
 use crate::role::{self, Scope};
-use crate::runtime::elsewhere::allowed::{
-    ADMINISTRATION, check, check_confined, check_found, check_restore, check_transaction, confined, may_read,
-};
-use crate::runtime::elsewhere::wire::Typed;
-use crate::runtime::elsewhere::wire::{Answered, Request, Response, admit, decode, encode, unknown_query};
 use crate::runtime::mail::calls::Origin;
 use crate::runtime::mail::calls::{Calls, NotTaken, Respond};
 use crate::runtime::mail::inbox::Event;
+use crate::runtime::remote::allowed::{
+    ADMINISTRATION, check, check_confined, check_found, check_restore, check_transaction, confined, may_read,
+};
+use crate::runtime::remote::wire::Typed;
+use crate::runtime::remote::wire::{Answered, Request, Response, admit, decode, encode, unknown_query};
 use crate::thunk::Registry;
 use crate::time::Now;
 use crate::transaction::{ThunkId, Transaction};
@@ -52,14 +52,14 @@ type Sent = (TransactionId, ThunkId, Value);
 
 impl Served {
     /// Begins to serve before the replica starts, if the node proposes to found a cluster.
-    pub(super) fn serve_unfounded(self: &Arc<Self>, endpoint: &Endpoint, proposed: Vec<NodeId>) {
+    pub(crate) fn serve_unfounded(self: &Arc<Self>, endpoint: &Endpoint, proposed: Vec<NodeId>) {
         if !self.proposed.get_or_init(|| proposed).is_empty() {
             self.serve(endpoint);
         }
     }
 
     /// Begins to serve, unless it has begun already.
-    pub(super) fn serve(self: &Arc<Self>, endpoint: &Endpoint) {
+    pub(crate) fn serve(self: &Arc<Self>, endpoint: &Endpoint) {
         self.serving.call_once(|| endpoint.serve(service(Arc::clone(self))));
     }
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use plimsoll_core::internal::{Depth, forget_history, open_verified};
 use std::{fs, io};
 
-use super::super::failure::OpenError;
-use super::super::folders::folder_when_free;
 use crate::handoff::Batch;
 use crate::replica::{DiskState, ReplicaState, StateOptions};
+use crate::runtime::setup::failure::OpenError;
+use crate::runtime::setup::folders::folder_when_free;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 use crate::thunk::Registry;

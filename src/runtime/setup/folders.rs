@@ -11,13 +11,13 @@ use crate::store::disk::FolderDisk;
 const CLOSING: Duration = Duration::from_secs(2);
 
 /// Whether there is a replica in `folder`, which need not exist.
-pub(super) fn has_replica(folder: &Path) -> bool {
+pub(crate) fn has_replica(folder: &Path) -> bool {
     folder.join("identity").exists() || folder.join(Seed::NAME).exists()
 }
 
 /// Opens a folder. If this process has just closed a store there, this waits until the folder is
 /// free. So call it on a thread that may wait.
-pub(super) fn folder_when_free(path: impl AsRef<Path>) -> Result<FolderDisk, StoreError> {
+pub(crate) fn folder_when_free(path: impl AsRef<Path>) -> Result<FolderDisk, StoreError> {
     const STEP: Duration = Duration::from_millis(10);
     let mut left = CLOSING;
     loop {

@@ -20,6 +20,7 @@ use crate::transaction::{ThunkId, Transaction};
 
 pub mod arguments;
 pub mod builds;
+pub mod client;
 pub mod groups;
 pub mod handle;
 pub mod healing;

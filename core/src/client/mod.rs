@@ -6,6 +6,8 @@
 pub mod failover;
 pub(crate) mod interest;
 pub(crate) mod live;
+pub(crate) mod paging;
+pub(crate) mod quorum_read;
 pub mod staged;
 
 use crate::codec::{self, DecodeError, EncodeError};

@@ -28,7 +28,6 @@ mod subscribed;
 mod tables;
 mod together;
 pub(crate) mod watch;
-mod witnesses;
 
 /// A future that is compiled once, in this crate, if a function that is never inlined makes it. The
 /// body of an `async fn` is compiled in every crate that awaits it, with all that it calls.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use plimsoll_core::internal::client::Dated;
 use plimsoll_core::internal::reads::{self, Queried, query_call, query_id};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
@@ -10,7 +11,6 @@ use tokio::time::{Instant, sleep};
 use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{QueryError, ReadError};
-use super::quorum::Dated;
 use crate::key::Value;
 use crate::protocol::{ReadMode, Refusal};
 use crate::runtime::remote::wire::unknown_query;

@@ -1,31 +1,42 @@
-//! Strict reads without a promise: a snapshot read counts if the testimony of a majority admits it.
+//! Runs [quorum reads](plimsoll_core::internal::client::QuorumRead): sends what an attempt asks for,
+//! and passes the answers back to it.
 //!
 //! Replicas of this process testify through shared memory, and others while the read is under way.
 //! See `docs/internals/protocol.md#quorum-reads`.
 
+use std::collections::VecDeque;
+use std::pin::pin;
 use std::time::Duration;
 
-use plimsoll_core::internal::reads::{Present, note_strict_read};
+use futures_util::future::{Fuse, FusedFuture, FutureExt};
+use plimsoll_core::internal::client::{Candidate, Dated, QuorumRead, Step, Verdict, covering_mode, local_mode};
+use plimsoll_core::internal::reads::{Present, Testimony, note_strict_read};
 
 use super::error::ReadError;
 use super::shared::{Network, Shared, check_runtime};
 use crate::id::NodeId;
 use crate::protocol::ReadMode;
 use crate::runtime::mail::inbox::ReplicaHandle;
-use crate::time::{Hlc, Timestamp};
+use crate::time::Hlc;
 
-/// The result of a read, and for how long it holds unless something is written.
-pub(super) struct Dated<T> {
-    pub(super) found: T,
-    pub(super) at: Hlc,
-    pub(super) until: Hlc,
+/// An attempt that ends when it is dropped, since its caller may go away at any time.
+struct Attempt<'a, T> {
+    shared: &'a Shared,
+    /// `None` only while this is dropped.
+    machine: Option<QuorumRead<T>>,
 }
 
-impl<T> Dated<T> {
-    fn admitted(self, present: Present) -> Option<(T, Hlc)> {
-        present
-            .admits(self.at, self.until)
-            .then_some((self.found, present.horizon))
+impl<T> Attempt<'_, T> {
+    fn machine(&mut self) -> &mut QuorumRead<T> {
+        self.machine.as_mut().expect("it is not being dropped")
+    }
+}
+
+impl<T> Drop for Attempt<'_, T> {
+    fn drop(&mut self) {
+        if let Some(machine) = self.machine.take() {
+            machine.end(&mut self.shared.witnesses());
+        }
     }
 }
 
@@ -78,7 +89,7 @@ impl Shared {
             ReadMode::Strict => check_runtime()
                 .ok()
                 .and(self.present_here())
-                .map(|present| (ReadMode::After(Timestamp::last_at(present.records)), present)),
+                .map(|present| (covering_mode(present), present)),
             ReadMode::Snapshot => Some((self.snapshot_mode(), Present::default())),
             mode => Some((mode, Present::default())),
         }
@@ -93,15 +104,13 @@ impl Shared {
     where
         F: Future<Output = Result<Dated<T>, ReadError>>,
     {
-        let present = present.filter(|present| {
-            self.own
-                .iter()
-                .any(|replica| replica.calls.has_evaluated(present.records))
-        })?;
-        read(ReadMode::After(Timestamp::last_at(present.records)))
-            .await
-            .ok()?
-            .admitted(present)
+        let present = present?;
+        let mode = local_mode(present, |bound| self.has_evaluated_here(bound))?;
+        read(mode).await.ok()?.admitted(present)
+    }
+
+    fn has_evaluated_here(&self, bound: Hlc) -> bool {
+        self.own.iter().any(|replica| replica.calls.has_evaluated(bound))
     }
 
     async fn with_others<T, F>(
@@ -112,59 +121,71 @@ impl Shared {
     where
         F: Future<Output = Result<Dated<T>, ReadError>>,
     {
-        let Some(mut attempt) = self.witnesses.attempt(self.own.len(), || self.others(network)) else {
+        let local = self.own.iter().map(ReplicaHandle::testimony);
+        let Some(machine) = QuorumRead::begin(&mut self.witnesses(), local, || self.candidates(network)) else {
             return Ok(None);
         };
-        let present = self.present(network, &attempt.asked);
-        let admitted = if self.own.is_empty() {
-            let (read, present) = (async { read(ReadMode::Snapshot).await.map_err(Some) }, async {
-                present.await.ok_or(None)
-            });
-            match tokio::try_join!(biased; read, present) {
-                Ok((dated, present)) => dated.admitted(present),
-                Err(Some(error @ ReadError::Deadline(_))) => return Err(error),
-                Err(_) => None,
-            }
-        } else {
-            self.read_own(present.await, read).await
+        let mut attempt = Attempt {
+            shared: self,
+            machine: Some(machine),
         };
-        attempt.has_succeeded = admitted.is_some();
-        Ok(admitted)
-    }
-
-    /// The nodes elsewhere, the nearest first, and otherwise in the order in which calls ask them.
-    fn others(&self, network: &dyn Network) -> Vec<NodeId> {
-        let (mut nodes, replicas) = (Vec::from_iter(network.addresses().into_keys()), self.replicas());
-        nodes.retain(|node| self.own.iter().all(|own| own.node != *node));
-        nodes.sort_by_cached_key(|node| {
-            let round_trip = network.remote(*node).and_then(|remote| remote.round_trip());
-            (
-                round_trip.unwrap_or(Duration::MAX).as_millis(),
-                replicas.iter().position(|replica| replica.node == *node),
-            )
-        });
-        nodes
-    }
-
-    async fn present(&self, network: &dyn Network, asked: &[NodeId]) -> Option<Present> {
-        // A node that cannot testify itself must not answer strict reads.
-        let mut all = self
-            .own
-            .iter()
-            .map(ReplicaHandle::testimony)
-            .collect::<Option<Vec<_>>>()?;
-        let coming = Vec::from_iter(
-            asked
-                .iter()
-                .filter_map(|node| Some((*node, network.remote(*node)?.testimony()))),
-        );
-        for (node, testimony) in coming {
-            let testimony = testimony.await.filter(|testimony| testimony.node == node);
-            let agreeing = testimony.filter(|testimony| all.first().is_none_or(|first| first.view == testimony.view));
-            self.witnesses
-                .on_heard(node, agreeing.map(|testimony| testimony.quorum));
-            all.push(testimony?);
+        // All requests are sent at once. Their answers are taken in turn, since each one is needed.
+        let mut requested = VecDeque::new();
+        let (mut reading, mut hearing) = (pin!(Fuse::terminated()), pin!(Fuse::terminated()));
+        loop {
+            match attempt.machine().step(|bound| self.has_evaluated_here(bound)) {
+                Step::Read(mode) => reading.set(read(mode).fuse()),
+                Step::Ask(node) => requested.push_back(request_testimony(network, node)),
+                Step::Wait => {
+                    if hearing.is_terminated()
+                        && let Some(next) = requested.pop_front()
+                    {
+                        hearing.set(next.fuse());
+                    }
+                    tokio::select! {
+                        biased;
+                        result = &mut reading => match result {
+                            Ok(dated) => attempt.machine().on_result(dated),
+                            Err(ReadError::Deadline(deadline)) => attempt.machine().on_read_timed_out(deadline),
+                            Err(_) => attempt.machine().on_read_failed(),
+                        },
+                        (node, testimony) = &mut hearing => {
+                            attempt.machine().on_testimony(&mut self.witnesses(), node, testimony);
+                        }
+                    }
+                }
+                Step::Done(Verdict::Admitted(found, horizon)) => return Ok(Some((found, horizon))),
+                Step::Done(Verdict::FallBack) => return Ok(None),
+                Step::Done(Verdict::TimedOut(deadline)) => return Err(ReadError::Deadline(deadline)),
+            }
         }
-        Present::of(all.into_iter())
+    }
+
+    /// The nodes in other processes.
+    fn candidates(&self, network: &dyn Network) -> Vec<Candidate> {
+        let replicas = self.replicas();
+        let candidate = |node| Candidate {
+            node,
+            round_trip: network.remote(node).and_then(|remote| remote.round_trip()),
+            rank: replicas.iter().position(|replica| replica.node == node),
+        };
+        let is_remote = |node: &NodeId| self.own.iter().all(|own| own.node != *node);
+        network
+            .addresses()
+            .into_keys()
+            .filter(is_remote)
+            .map(candidate)
+            .collect()
+    }
+}
+
+/// Sends the request now, and returns the future of its answer.
+fn request_testimony(network: &dyn Network, node: NodeId) -> impl Future<Output = (NodeId, Option<Testimony>)> + use<> {
+    let answer = network.remote(node).map(|remote| remote.testimony());
+    async move {
+        match answer {
+            Some(answer) => (node, answer.await),
+            None => (node, None),
+        }
     }
 }

@@ -3,8 +3,7 @@
 //! A replica of this process is read on the caller's thread, without a message, wherever that is
 //! possible: see [`LocalReader`](crate::driver::LocalReader).
 
-use std::borrow::Cow;
-
+use plimsoll_core::internal::client::{Dated, PageCursor, PageRequest, Paged, PartialRead};
 use plimsoll_core::internal::reads::first_expiry;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
@@ -12,7 +11,6 @@ use tokio::task::yield_now;
 use super::Compiled;
 use super::database::{Plimsoll, Rows};
 use super::error::ReadError;
-use super::quorum::Dated;
 use crate::client::failover::Kind;
 use crate::driver::{Answer, Call, Page};
 use crate::executor;
@@ -71,20 +69,25 @@ impl Plimsoll {
     }
 
     pub(super) async fn read_whole(&self, mode: ReadMode, query: &Query) -> Result<Rows, ReadError> {
-        let Page {
-            at,
-            found: mut answer,
-            mut end,
-        } = self.read_page(mode, query).await?;
-        let mut rest = Cow::Borrowed(query);
-        while let Some(last) = end {
-            rest = Cow::Owned(rest.behind(&last));
-            yield_now().await;
-            let page = self.read_page(ReadMode::At(at), &rest).await?;
-            answer.append(page.found, last.within.is_some());
-            end = page.end;
-        }
+        let Page { at, found, end } = self.read_page(mode, query).await?;
+        let answer = match Paged::first(query, at, found, end) {
+            Paged::Whole(answer) => answer,
+            // Few reads have a second page, so the others do not carry the future for it.
+            Paged::Partial(read) => Box::pin(self.read_rest(read)).await?,
+        };
         Ok(Rows { at, answer })
+    }
+
+    async fn read_rest(&self, mut read: PartialRead) -> Result<executor::Answer, ReadError> {
+        loop {
+            yield_now().await;
+            let PageRequest { mode, query } = read.request();
+            let page = self.read_page(*mode, query).await?;
+            read = match read.on_page(page.found, page.end) {
+                Paged::Whole(answer) => return Ok(answer),
+                Paged::Partial(read) => read,
+            };
+        }
     }
 
     /// The mode in which a replica of this process may be able to read without a call.
@@ -145,20 +148,11 @@ impl Plimsoll {
 }
 
 /// A query of which some pages may have been read.
-pub(super) struct Pages {
-    mode: ReadMode,
-    /// What is left to read; `None` at the end.
-    rest: Option<Query>,
-    is_begun: bool,
-}
+pub(super) struct Pages(PageCursor);
 
 impl Pages {
     pub(super) fn new(mode: ReadMode, query: Query) -> Self {
-        Self {
-            mode,
-            rest: Some(query),
-            is_begun: false,
-        }
+        Self(PageCursor::new(mode, query))
     }
 
     /// Returns the next page, or `None` after the last one. The first page decides on the snapshot,
@@ -169,16 +163,14 @@ impl Pages {
     #[inline(never)]
     pub(super) fn next<'a>(&'a mut self, database: &'a Plimsoll) -> Compiled<'a, Result<Option<Page>, ReadError>> {
         Box::pin(async move {
-            let Some(query) = &self.rest else {
+            let Some(PageRequest { mode, query }) = self.0.request() else {
                 return Ok(None);
             };
-            if self.is_begun {
+            if self.0.has_begun() {
                 yield_now().await;
             }
-            let page = database.read_page(self.mode, query).await?;
-            self.mode = ReadMode::At(page.at);
-            self.rest = page.end.as_ref().map(|end| query.behind(end));
-            self.is_begun = true;
+            let page = database.read_page(*mode, query).await?;
+            self.0.on_page(page.at, page.end.as_ref());
             Ok(Some(page))
         })
     }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use plimsoll_core::internal::client::Witnesses;
 use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
@@ -14,7 +15,6 @@ use tokio::time::{Instant, timeout};
 use super::error::{ReadError, Unavailable};
 use super::subscribed::Subscribed;
 use super::together::StrictReads;
-use super::witnesses::Witnesses;
 use crate::client::failover::{Reach, Router};
 use crate::driver::{Budget, LocalReader};
 use crate::groups::{GroupId, Layout};
@@ -110,7 +110,7 @@ pub(crate) struct Shared {
     wrap_at_ms: AtomicU64,
     began: Instant,
     strict_reads: StrictReads,
-    pub(super) witnesses: Witnesses,
+    witnesses: Mutex<Witnesses>,
     pub(super) live: Arc<Subscribed>,
     /// The newest timestamp that any answer has named, in milliseconds since the Unix epoch.
     newest_ms: AtomicU64,
@@ -171,7 +171,7 @@ impl Shared {
             wrap_at_ms: AtomicU64::new(0),
             began: Instant::now(),
             strict_reads: StrictReads::default(),
-            witnesses: Witnesses::default(),
+            witnesses: Mutex::default(),
             live: Arc::default(),
             newest_ms: AtomicU64::new(0),
             ahead_ms: AtomicI64::new(0),
@@ -198,6 +198,10 @@ impl Shared {
     pub(crate) fn router(&self) -> MutexGuard<'_, Router> {
         // Each change is one step, so the data is complete even if a thread has panicked.
         self.router.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn witnesses(&self) -> MutexGuard<'_, Witnesses> {
+        self.witnesses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The time as the router counts it.

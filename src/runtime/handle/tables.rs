@@ -2,13 +2,13 @@
 
 use std::sync::PoisonError;
 
+use plimsoll_core::internal::client::Dated;
 use plimsoll_core::internal::reads::{Filling, Found, Walk, end_of, first_expiry};
 use serde::de::DeserializeOwned;
 
 use super::Compiled;
 use super::database::Plimsoll;
 use super::error::ReadError;
-use super::quorum::Dated;
 use crate::groups::Layout;
 use crate::protocol::{Query, ReadMode, Refusal, Scan};
 use crate::table::{Cursor, Indexing, Page, RowError, Table, TableKey};

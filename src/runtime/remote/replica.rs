@@ -26,6 +26,7 @@ use crate::protocol::{Refusal, Reply};
 
 use crate::runtime::mail::calls::Caller;
 use crate::thunk::Registry;
+use plimsoll_core::internal::client::testimony_timeout;
 use plimsoll_core::internal::reads::Testimony;
 
 /// Log filters know this module by its released path.
@@ -49,9 +50,6 @@ const QUIET_MAX: Duration = Duration::from_millis(200);
 
 /// How long to wait for that sign, in addition to three round trips.
 const SIGN_PATIENCE: Duration = Duration::from_millis(100);
-
-/// How long a strict read waits for a testimony, in addition to two round trips.
-const TESTIMONY_PATIENCE: Duration = Duration::from_millis(10);
 
 /// How long connecting to a node may take while calls wait for it, before the node counts as
 /// silent.
@@ -176,10 +174,10 @@ impl Remote {
 
     /// Asks for the node's testimony now. There is none unless it comes promptly.
     pub(crate) fn testimony(self: Arc<Self>) -> impl Future<Output = Option<Testimony>> {
-        let ((reply, answer), mut patience) = (oneshot::channel(), TESTIMONY_PATIENCE);
+        let ((reply, answer), mut round_trip) = (oneshot::channel(), Duration::ZERO);
         match self.checked() {
             Some(connection) => {
-                patience += 2 * connection.shortest_round_trip();
+                round_trip = connection.shortest_round_trip();
                 connection.request_all([(encode(&Request::Testimony), move |answer| drop(reply.send(answer)))]);
             }
             // This connects for later reads.
@@ -190,7 +188,8 @@ impl Remote {
             })),
         }
         async move {
-            let Ok(Response::Testimony(testimony)) = decode(&timeout(patience, answer).await.ok()?.ok()?.ok()?) else {
+            let answer = timeout(testimony_timeout(round_trip), answer).await;
+            let Ok(Response::Testimony(testimony)) = decode(&answer.ok()?.ok()?.ok()?) else {
                 return None;
             };
             testimony

@@ -1,0 +1,90 @@
+//! Which nodes a handle asks for their testimony, and when that is not worth trying.
+
+use std::time::Duration;
+
+use crate::id::NodeId;
+
+/// Many concurrent reads share a promise at less cost than each pays for its testimonies.
+pub(super) const ATTEMPTS_MAX: usize = 4;
+
+/// Under constant writes nearly every attempt fails, so at most one read in so many makes one.
+pub(super) const BACKOFF_MAX: u32 = 256;
+
+/// The majority of three nodes, which is assumed until a testimony names the real one.
+const QUORUM_ASSUMED: usize = 2;
+
+/// A node in another process that could be asked for its testimony.
+#[derive(Clone, Copy, Debug)]
+pub struct Candidate {
+    /// The node.
+    pub node: NodeId,
+    /// The shortest round trip to it; `None` without a connection.
+    pub round_trip: Option<Duration>,
+    /// Its position among the replicas that the handle calls, if it is one of them. This decides
+    /// between nodes that are equally near.
+    pub rank: Option<usize>,
+}
+
+/// What the quorum reads of one handle share.
+#[derive(Debug, Default)]
+pub struct Witnesses {
+    /// The nodes to ask. They are chosen again after every failure.
+    chosen: Option<Vec<NodeId>>,
+    /// The nodes whose last answer was of no use, the latest last.
+    unhelpful: Vec<NodeId>,
+    /// How many members make a majority, by the latest testimony.
+    quorum: Option<usize>,
+    /// How many attempts are under way.
+    attempts: usize,
+    /// How many of the next reads make no attempt.
+    skips: u32,
+    /// How many reads make none after the next failure.
+    backoff: u32,
+}
+
+impl Witnesses {
+    /// Returns the nodes to ask in addition to `local` replicas, or `None` if this read should take
+    /// a promise at once.
+    pub(super) fn begin_attempt(
+        &mut self,
+        local: usize,
+        others: impl FnOnce() -> Vec<Candidate>,
+    ) -> Option<Vec<NodeId>> {
+        if self.skips > 0 || self.attempts == ATTEMPTS_MAX {
+            self.skips = self.skips.saturating_sub(1);
+            return None;
+        }
+        self.attempts += 1;
+        let chosen = self.chosen.get_or_insert_with(|| {
+            let mut candidates = others();
+            candidates.sort_by_key(|candidate| {
+                let failed = self.unhelpful.iter().position(|node| *node == candidate.node);
+                // Differences below a millisecond are noise.
+                let distance = candidate.round_trip.unwrap_or(Duration::MAX).as_millis();
+                (failed, distance, candidate.rank)
+            });
+            let needed = self.quorum.unwrap_or(QUORUM_ASSUMED).saturating_sub(local);
+            candidates.iter().take(needed).map(|candidate| candidate.node).collect()
+        });
+        Some(chosen.clone())
+    }
+
+    /// Notes the size of a majority by a node's testimony, or that it gave no usable one.
+    pub(super) fn on_answer(&mut self, node: NodeId, quorum: Option<usize>) {
+        self.quorum = quorum.or(self.quorum);
+        self.unhelpful.retain(|other| *other != node);
+        self.unhelpful.extend(quorum.is_none().then_some(node));
+    }
+
+    pub(super) fn end_attempt(&mut self, is_admitted: bool) {
+        assert!(self.attempts > 0, "an attempt ends at the handle where it began");
+        self.attempts -= 1;
+        if is_admitted {
+            self.backoff /= 2;
+        } else {
+            self.chosen = None;
+            self.skips = self.backoff;
+            self.backoff = BACKOFF_MAX.min(2 * self.backoff + 1);
+        }
+    }
+}

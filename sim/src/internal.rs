@@ -21,7 +21,14 @@ pub fn let_rot<C: Clients>(world: &mut World<C>, spread: Spread, seed: u64) {
     world.let_rot(spread, Seed(seed).stream("rot"));
 }
 
+/// Chooses whether clients run the library's machines for quorum reads and paging. Without them,
+/// each read is one request, and a strict one takes a promise.
+pub fn set_read_machines<C: Clients>(world: &mut World<C>, is_enabled: bool) {
+    world.set_read_machines(is_enabled);
+}
+
 /// Makes strict reads quorum reads where that is possible, and adds a client with live queries.
 pub fn add_readers<C: Clients>(world: &mut World<C>, seed: u64) {
+    world.set_read_machines(true);
     world.add_subscriber(Seed(seed).stream("subscriber"));
 }

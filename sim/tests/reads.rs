@@ -1,10 +1,12 @@
-//! Quorum reads, query functions and live queries under all faults of the swarms, wrong clocks too.
+//! Quorum reads, paging, query functions and live queries under all faults of the swarms, wrong
+//! clocks too.
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use plimsoll_sim::report::Report;
 use plimsoll_sim::run::run_prepared;
 use plimsoll_sim::{bundled, internal};
 
@@ -40,7 +42,7 @@ fn sweep(name: &str, seeds: Range<u64>) {
     }
     println!("{name}: {counts:?}");
     assert!(failed.is_empty(), "{name}: {failed:#?}");
-    for kind in ["live-result", "live-vouched"]
+    for kind in ["live-result", "live-vouched", "short-page"]
         .into_iter()
         .chain((name == "swarm").then_some("quorum-read"))
     {
@@ -53,6 +55,51 @@ fn reads_are_strict_and_live_queries_current() {
     for (name, seeds) in chosen_seeds("swarm:1..9,groups-swarm:1..4") {
         sweep(&name, seeds);
     }
+}
+
+/// The report of a run with the library's client, which must pass its checks.
+fn passed(name: &str, settings: &[&str], has_machines: bool) -> Report {
+    let common = ["world.client=\"library\"", "world.warm_up_s=1"];
+    let settings = Vec::from_iter(common.iter().chain(settings).map(ToString::to_string));
+    let scenario = bundled::load(name, &settings).unwrap();
+    let prepare = |world: &mut _| internal::set_read_machines(world, has_machines);
+    let report = run_prepared(name, &scenario, 1, prepare, &mut |_| {}).unwrap().report;
+    assert!(report.violations.is_empty(), "{:#?}", report.violations);
+    report
+}
+
+#[test]
+fn under_few_writes_a_strict_read_takes_one_round_trip_to_the_nearest_majority() {
+    let settings = [
+        "world.load_s=20",
+        "workload.strict_reads=0.98",
+        "workload.snapshot_reads=0",
+    ];
+    let [quorum_ms, promise_ms] = [true, false].map(|has_machines| {
+        let regions = passed("three-regions", &settings, has_machines).regions;
+        let (_, ireland) = regions.iter().find(|(name, _)| name == "eu-west-1").unwrap();
+        ireland.strict_read_ms.p50.unwrap()
+    });
+    println!("the median in Ireland is {quorum_ms} ms, and {promise_ms} ms with promises");
+    // Its nearest other member is 70.5 ms away.
+    assert!((70.0..=80.0).contains(&quorum_ms), "{quorum_ms}");
+    assert!(promise_ms > 90.0, "{promise_ms}");
+}
+
+/// Few keys make it likely that a stale snapshot, or a page of another one, shows in the history.
+#[test]
+fn reads_between_writes_are_strict_and_of_one_snapshot_across_pages_and_a_crash() {
+    let settings = [
+        "world.load_s=12",
+        "workload.keys=4",
+        "workload.strict_reads=0.9",
+        "workload.snapshot_reads=0",
+        "workload.arrivals={closed={think_ms=600.0}}",
+        "faults.crash=[{place=1, at_s=5, restart_after_s=2}]",
+    ];
+    let faults = passed("list-append", &settings, true).faults;
+    println!("{faults:?}");
+    assert!(faults["quorum-read"] > 20 && faults["short-page"] > 20, "{faults:?}");
 }
 
 #[test]

@@ -38,6 +38,8 @@ pub(super) enum Event {
     Timer { node: u16, incarnation: u32, timer: Timer },
     /// The handles of clients look at their requests.
     Look,
+    /// Something happens to a read in its handle, or on its way to a witness.
+    Read { slot: u32 },
 }
 
 /// The threads that have a timer.

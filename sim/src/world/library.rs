@@ -150,6 +150,13 @@ impl Library {
             .extend(body.map(|body| (client, ClientResponse { call, body })));
     }
 
+    /// Ends the race of a call whose result is no longer needed.
+    pub(super) fn abandon(&mut self, call: u64) {
+        if let Some(call) = self.calls.remove(&call) {
+            self.end(call, None);
+        }
+    }
+
     /// A node sends an answer that is no result.
     pub(super) fn expect_miss(&mut self, attempt: u64, miss: Miss) {
         if let Some(attempt) = self.attempts.get_mut(&attempt) {

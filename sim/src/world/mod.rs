@@ -26,6 +26,7 @@ mod observed;
 mod outcome;
 mod outside;
 mod planted;
+mod reads;
 mod requests;
 pub(crate) mod rot;
 mod section;
@@ -113,6 +114,7 @@ pub struct World<C> {
     operator: Option<deploys::Operator>,
     rot: Option<rot::Rot>,
     subscriber: Option<subscriber::Subscriber>,
+    reads: reads::Reads,
 }
 
 /// The phase of the run.
@@ -195,6 +197,7 @@ impl<C: Clients> World<C> {
             operator: None,
             rot: None,
             subscriber: None,
+            reads: reads::Reads::new(scenario, seed),
         })
     }
 
@@ -387,8 +390,7 @@ impl<C: Clients> World<C> {
                 self.look_for_the_end();
             }
             Event::Request { node, slot } => {
-                let mut request = self.outside.requests.take(slot);
-                self.read_by_testimony(node.into(), &mut request.body);
+                let request = self.outside.requests.take(slot);
                 self.note(time_us, EventKind::Request, node.into(), request.call);
                 self.outside.record(|tape| tape.on_request(time_us, request.call));
                 self.hosts[usize::from(node)].on_request(time_us, request, &mut self.outside);
@@ -402,6 +404,7 @@ impl<C: Clients> World<C> {
                 self.on_response(time_us, client, response);
             }
             Event::Look => self.on_look(time_us),
+            Event::Read { slot } => self.on_read_event(time_us, slot),
             Event::Thread { thread } => self.on_thread(time_us, thread),
             Event::Timer {
                 node,
@@ -612,7 +615,7 @@ impl<C: Clients> World<C> {
         let mut actions = std::mem::take(&mut self.actions);
         for action in actions.drain(..) {
             match action {
-                Action::Send { node, request } => self.ask(now_us, node, request),
+                Action::Send { node, request } => self.on_call(now_us, node, request),
                 Action::WakeAt { client, time_us } => {
                     let client = u32::try_from(client).expect("fewer than 2^32 clients");
                     self.outside

@@ -61,7 +61,7 @@ impl<C: Clients> World<C> {
             if let Some((node, request)) = library.sends.pop_front() {
                 self.hand_over(self.last_us, node, request);
             } else if let Some((client, response)) = library.told.pop_front() {
-                self.tell_client(self.last_us, client, response);
+                self.on_answer(self.last_us, client, response);
             } else {
                 break;
             }
@@ -87,11 +87,11 @@ impl<C: Clients> World<C> {
     fn tell(&mut self, time_us: u64, client: usize, response: ClientResponse) {
         match &mut self.outside.library {
             Some(library) => library.on_response(time_us, response),
-            None => self.tell_client(time_us, client, response),
+            None => self.on_answer(time_us, client, response),
         }
     }
 
-    fn tell_client(&mut self, time_us: u64, client: usize, response: ClientResponse) {
+    pub(super) fn tell_client(&mut self, time_us: u64, client: usize, response: ClientResponse) {
         self.answers += 1;
         self.clients.on_response(time_us, client, response, &mut self.actions);
         self.act(time_us);

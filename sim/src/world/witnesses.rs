@@ -1,15 +1,13 @@
-//! Quorum reads: strict reads of the clients take that path, and no majority may testify to less
-//! than a client has seen.
+//! Checks what quorum reads rest on: no majority may testify to less than a client has seen.
 
 use std::collections::BTreeMap;
 
-use plimsoll::protocol::ReadMode;
-use plimsoll::time::{Hlc, Timestamp};
+use plimsoll::time::Hlc;
 use plimsoll_core::internal::reads::{Present, Testimony};
 
 use super::World;
 use super::outcome::Rule;
-use crate::port::{Clients, RequestBody, ResponseBody};
+use crate::port::{Clients, ResponseBody};
 
 impl<C: Clients> World<C> {
     /// The least that a majority would testify to now, whether a client can reach it or not.
@@ -29,24 +27,6 @@ impl<C: Clients> World<C> {
             .into_values()
             .filter_map(|view| Present::of(view.into_iter()))
             .min_by_key(by)
-    }
-
-    /// Lets the replica answer a strict read from any snapshot that a handle would admit.
-    pub(super) fn read_by_testimony(&mut self, node: usize, request: &mut RequestBody) {
-        if let (
-            Some(_),
-            RequestBody::Read {
-                mode: mode @ ReadMode::Strict,
-                ..
-            },
-        ) = (&self.subscriber, request)
-            && let Some(present) = self.least_present(|present| present.records)
-            && self.hosts[node].is_counted_on()
-            && self.hosts[node].evaluated() >= Some(present.records)
-        {
-            *mode = ReadMode::After(Timestamp::last_at(present.records));
-            *self.outside.faults.entry("quorum-read").or_default() += 1;
-        }
     }
 
     pub(super) fn check_testimonies(&mut self, response: &ResponseBody) {

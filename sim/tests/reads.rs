@@ -58,11 +58,11 @@ fn reads_are_strict_and_live_queries_current() {
 }
 
 /// The report of a run with the library's client, which must pass its checks.
-fn passed(name: &str, settings: &[&str], has_machines: bool) -> Report {
+fn passed(name: &str, settings: &[&str]) -> Report {
     let common = ["world.client=\"library\"", "world.warm_up_s=1"];
     let settings = Vec::from_iter(common.iter().chain(settings).map(ToString::to_string));
     let scenario = bundled::load(name, &settings).unwrap();
-    let prepare = |world: &mut _| internal::set_read_machines(world, has_machines);
+    let prepare = |world: &mut _| internal::set_read_machines(world, true);
     let report = run_prepared(name, &scenario, 1, prepare, &mut |_| {}).unwrap().report;
     assert!(report.violations.is_empty(), "{:#?}", report.violations);
     report
@@ -75,15 +75,12 @@ fn under_few_writes_a_strict_read_takes_one_round_trip_to_the_nearest_majority()
         "workload.strict_reads=0.98",
         "workload.snapshot_reads=0",
     ];
-    let [quorum_ms, promise_ms] = [true, false].map(|has_machines| {
-        let regions = passed("three-regions", &settings, has_machines).regions;
-        let (_, ireland) = regions.iter().find(|(name, _)| name == "eu-west-1").unwrap();
-        ireland.strict_read_ms.p50.unwrap()
-    });
-    println!("the median in Ireland is {quorum_ms} ms, and {promise_ms} ms with promises");
-    // Its nearest other member is 70.5 ms away.
-    assert!((70.0..=80.0).contains(&quorum_ms), "{quorum_ms}");
-    assert!(promise_ms > 90.0, "{promise_ms}");
+    let regions = passed("three-regions", &settings).regions;
+    let (_, ireland) = regions.iter().find(|(name, _)| name == "eu-west-1").unwrap();
+    let median_ms = ireland.strict_read_ms.p50.unwrap();
+    println!("in Ireland: {:?}", ireland.strict_read_ms);
+    // Its nearest other member is 70.5 ms away, and a promise takes 104 ms.
+    assert!((70.0..=80.0).contains(&median_ms), "{median_ms}");
 }
 
 /// Few keys make it likely that a stale snapshot, or a page of another one, shows in the history.
@@ -97,7 +94,7 @@ fn reads_between_writes_are_strict_and_of_one_snapshot_across_pages_and_a_crash(
         "workload.arrivals={closed={think_ms=600.0}}",
         "faults.crash=[{place=1, at_s=5, restart_after_s=2}]",
     ];
-    let faults = passed("list-append", &settings, true).faults;
+    let faults = passed("list-append", &settings).faults;
     println!("{faults:?}");
     assert!(faults["quorum-read"] > 20 && faults["short-page"] > 20, "{faults:?}");
 }

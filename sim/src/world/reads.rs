@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use plimsoll::protocol::{Query, ReadMode};
 use plimsoll::query::PageEnd;
-use plimsoll::time::Hlc;
+use plimsoll::time::{Hlc, Monotonic};
 use plimsoll_core::internal::client::{
     Candidate, Dated, PageRequest, Paged, PartialRead, QuorumRead, Step, Verdict, Witnesses, local_mode,
     testimony_timeout,
@@ -192,7 +192,7 @@ impl<C: Clients> World<C> {
         let fronts = nodes.filter(|node| topology.is_front(*node));
         let candidates = fronts.enumerate().map(candidate).collect();
         let witnesses = self.reads.witnesses.entry(handle).or_default();
-        let Some(attempt) = QuorumRead::begin(witnesses, std::iter::empty(), || candidates) else {
+        let Some(attempt) = QuorumRead::begin(witnesses, std::iter::empty(), || candidates, Monotonic(now_us)) else {
             return self.read_from_start(now_us, read, ReadMode::Strict);
         };
         let deadline_us = now_us + self.reads.deadline.as_micros() as u64;

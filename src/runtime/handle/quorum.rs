@@ -55,17 +55,13 @@ impl Shared {
         if mode == ReadMode::Strict {
             check_runtime()?;
         }
-        let began = self.network.as_ref().map(|_| self.now());
         let admitted = match (mode, &self.network) {
             (ReadMode::Strict, Some(network)) => Box::pin(self.with_others(&**network, &read)).await?,
-            (ReadMode::Strict, None) => self.read_own(self.present_here(), &read).await,
+            (ReadMode::Strict, None) => self.read_own(&read).await,
             _ => None,
         };
         match admitted {
-            Some(admitted) => {
-                self.note_strict_read(began.map_or(Duration::ZERO, |began| self.now().since(began)));
-                Ok(admitted)
-            }
+            Some(admitted) => Ok(admitted),
             None => Ok((read(mode).await?.found, Hlc::ZERO)),
         }
     }
@@ -100,13 +96,15 @@ impl Shared {
         Present::of(self.own.iter().filter_map(ReplicaHandle::testimony))
     }
 
-    async fn read_own<T, F>(&self, present: Option<Present>, read: impl Fn(ReadMode) -> F) -> Option<(T, Hlc)>
+    async fn read_own<T, F>(&self, read: impl Fn(ReadMode) -> F) -> Option<(T, Hlc)>
     where
         F: Future<Output = Result<Dated<T>, ReadError>>,
     {
-        let present = present?;
+        let present = self.present_here()?;
         let mode = local_mode(present, |bound| self.has_evaluated_here(bound))?;
-        read(mode).await.ok()?.admitted(present)
+        let admitted = read(mode).await.ok()?.admitted(present)?;
+        self.note_strict_read(Duration::ZERO);
+        Some(admitted)
     }
 
     fn has_evaluated_here(&self, bound: Hlc) -> bool {
@@ -121,8 +119,8 @@ impl Shared {
     where
         F: Future<Output = Result<Dated<T>, ReadError>>,
     {
-        let local = self.own.iter().map(ReplicaHandle::testimony);
-        let Some(machine) = QuorumRead::begin(&mut self.witnesses(), local, || self.candidates(network)) else {
+        let (began, local) = (self.now(), self.own.iter().map(ReplicaHandle::testimony));
+        let Some(machine) = QuorumRead::begin(&mut self.witnesses(), local, || self.candidates(network), began) else {
             return Ok(None);
         };
         let mut attempt = Attempt {
@@ -154,7 +152,10 @@ impl Shared {
                         }
                     }
                 }
-                Step::Done(Verdict::Admitted(found, horizon)) => return Ok(Some((found, horizon))),
+                Step::Done(Verdict::Admitted(found, horizon)) => {
+                    self.note_strict_read(self.now().since(began));
+                    return Ok(Some((found, horizon)));
+                }
                 Step::Done(Verdict::FallBack) => return Ok(None),
                 Step::Done(Verdict::TimedOut(deadline)) => return Err(ReadError::Deadline(deadline)),
             }

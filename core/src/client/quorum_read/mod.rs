@@ -32,7 +32,7 @@ pub use witnesses::{Candidate, Witnesses};
 use crate::id::NodeId;
 use crate::protocol::node::witness::{Present, Testimony};
 use crate::query::ReadMode;
-use crate::time::{Hlc, Timestamp};
+use crate::time::{Hlc, Monotonic, Timestamp};
 
 /// How long a read waits for a testimony, in addition to two round trips.
 const TESTIMONY_TIMEOUT: Duration = Duration::from_millis(10);
@@ -129,15 +129,16 @@ enum Stage<T> {
 
 impl<T> QuorumRead<T> {
     /// Begins an attempt, unless it is unlikely to pay. `local` yields the testimony of each replica
-    /// of the caller's process, and `others` lists the remaining nodes. Both must be evaluated
-    /// lazily or after the caller's read began, since older testimonies prove nothing.
+    /// of the caller's process, as of now, since one from before the read proves nothing. `others`
+    /// lists the remaining nodes.
     pub fn begin(
         witnesses: &mut Witnesses,
         local: impl ExactSizeIterator<Item = Option<Testimony>>,
         others: impl FnOnce() -> Vec<Candidate>,
+        now: Monotonic,
     ) -> Option<Self> {
         let has_local_replica = local.len() > 0;
-        let awaited = witnesses.begin_attempt(local.len(), others)?;
+        let awaited = witnesses.begin_attempt(local.len(), others, now)?;
         let (testimonies, stage) = match local.collect() {
             Some(testimonies) => (testimonies, Stage::Unread),
             // A node that cannot testify itself must not answer strict reads.

@@ -1,11 +1,12 @@
 use std::iter::empty;
 
-use super::witnesses::{ATTEMPTS_MAX, BACKOFF_MAX};
+use super::witnesses::{ATTEMPTS_MAX, AVOIDED_FOR, BACKOFF_MAX};
 use super::*;
 
 type Attempt = QuorumRead<&'static str>;
 type Next = Step<&'static str>;
 
+const START: Monotonic = Monotonic(0);
 const HORIZON: Hlc = Hlc::from_bits(100);
 const FALL_BACK: Next = Step::Done(Verdict::FallBack);
 const ADMITTED: Next = Step::Done(Verdict::Admitted("row", HORIZON));
@@ -58,7 +59,7 @@ fn asked(attempt: &mut Attempt) -> Vec<u32> {
 
 /// An attempt of a remote handle that has sent its read and its requests to these nodes.
 fn remote(witnesses: &mut Witnesses, expected: &[u32]) -> Attempt {
-    let mut attempt = QuorumRead::begin(witnesses, empty(), candidates).unwrap();
+    let mut attempt = QuorumRead::begin(witnesses, empty(), candidates, START).unwrap();
     assert_eq!(step(&mut attempt), Step::Read(ReadMode::Snapshot));
     assert_eq!(asked(&mut attempt), expected);
     attempt
@@ -67,7 +68,7 @@ fn remote(witnesses: &mut Witnesses, expected: &[u32]) -> Attempt {
 /// An attempt in the process of node 9 that has heard node 1.
 fn beside_a_replica(witnesses: &mut Witnesses) -> Attempt {
     let local = [Some(testimony(9, 10))].into_iter();
-    let mut attempt = QuorumRead::begin(witnesses, local, candidates).unwrap();
+    let mut attempt = QuorumRead::begin(witnesses, local, candidates, START).unwrap();
     assert_eq!(asked(&mut attempt), [1]);
     attempt.on_testimony(witnesses, node(1), Some(testimony(1, 20)));
     attempt
@@ -122,6 +123,17 @@ fn a_witness_that_is_silent_or_another_node_or_in_another_view_fails_the_attempt
 }
 
 #[test]
+fn a_near_witness_that_missed_one_testimony_is_asked_again_although_a_distant_one_answers() {
+    let witnesses = &mut Witnesses::default();
+    witnesses.on_answer(node(2), None);
+    for (after, second) in [(Duration::ZERO, 3), (AVOIDED_FOR / 2, 3), (AVOIDED_FOR, 2)] {
+        let asked = witnesses.begin_attempt(0, candidates, START.plus(after));
+        assert_eq!(asked, Some(vec![node(1), node(second)]), "after {after:?}");
+        witnesses.end_attempt(true);
+    }
+}
+
+#[test]
 fn a_larger_majority_than_assumed_fails_one_attempt_and_the_next_asks_enough_nodes() {
     let witnesses = &mut Witnesses::default();
     let mut attempt = remote(witnesses, &[1, 2]);
@@ -152,7 +164,7 @@ fn a_local_replica_is_read_after_the_testimonies_and_only_if_it_has_their_record
 
 #[test]
 fn a_local_replica_that_cannot_testify_fails_the_attempt_before_anybody_is_asked() {
-    let attempt = QuorumRead::begin(&mut Witnesses::default(), [None].into_iter(), candidates);
+    let attempt = QuorumRead::begin(&mut Witnesses::default(), [None].into_iter(), candidates, START);
     assert_eq!(step(&mut attempt.unwrap()), FALL_BACK);
 }
 
@@ -167,7 +179,7 @@ fn a_failed_read_falls_back_unless_remote_replicas_have_used_up_the_deadline() {
     attempt.on_read_timed_out(deadline);
     assert_eq!(step(&mut attempt), Step::Done(Verdict::TimedOut(deadline)));
 
-    let mut attempt = beside_a_replica(witnesses);
+    let mut attempt = beside_a_replica(&mut Witnesses::default());
     assert!(matches!(step(&mut attempt), Step::Read(_)));
     attempt.on_read_timed_out(deadline);
     assert_eq!(step(&mut attempt), FALL_BACK);
@@ -177,7 +189,7 @@ fn a_failed_read_falls_back_unless_remote_replicas_have_used_up_the_deadline() {
 fn only_a_few_attempts_run_at_once() {
     let witnesses = &mut Witnesses::default();
     let mut running = Vec::from_iter((0..ATTEMPTS_MAX).map(|_| remote(witnesses, &[1, 2])));
-    assert!(Attempt::begin(witnesses, empty(), candidates).is_none());
+    assert!(Attempt::begin(witnesses, empty(), candidates, START).is_none());
     running.pop().unwrap().end(witnesses);
     remote(witnesses, &[1, 2]);
 }
@@ -186,7 +198,7 @@ fn only_a_few_attempts_run_at_once() {
 fn failures_double_the_reads_between_attempts_and_successes_halve_them() {
     let witnesses = &mut Witnesses::default();
     let mut skipped_before = |is_admitted| {
-        let skipped = (0..).find(|_| witnesses.begin_attempt(0, candidates).is_some());
+        let skipped = (0..).find(|_| witnesses.begin_attempt(0, candidates, START).is_some());
         witnesses.end_attempt(is_admitted);
         skipped.unwrap()
     };
@@ -211,7 +223,7 @@ fn equally_near_nodes_are_asked_in_the_order_of_calls_and_unconnected_ones_last(
         ]
     };
     assert_eq!(
-        Witnesses::default().begin_attempt(0, others),
+        Witnesses::default().begin_attempt(0, others, START),
         Some(vec![node(3), node(2)])
     );
 }

@@ -3,12 +3,17 @@
 use std::time::Duration;
 
 use crate::id::NodeId;
+use crate::time::Monotonic;
 
 /// Many concurrent reads share a promise at less cost than each pays for its testimonies.
 pub(super) const ATTEMPTS_MAX: usize = 4;
 
 /// Under constant writes nearly every attempt fails, so at most one read in so many makes one.
 pub(super) const BACKOFF_MAX: u32 = 256;
+
+/// How long a node is avoided after a useless answer. Without an end, one missed testimony would
+/// make every later read wait for a more distant node, which can take longer than a promise.
+pub(super) const AVOIDED_FOR: Duration = Duration::from_secs(5);
 
 /// The majority of three nodes, which is assumed until a testimony names the real one.
 const QUORUM_ASSUMED: usize = 2;
@@ -28,10 +33,12 @@ pub struct Candidate {
 /// What the quorum reads of one handle share.
 #[derive(Debug, Default)]
 pub struct Witnesses {
-    /// The nodes to ask. They are chosen again after every failure.
+    /// The nodes to ask. They are chosen again after every failure, and at `retry_at`.
     chosen: Option<Vec<NodeId>>,
     /// The nodes whose last answer was of no use, the latest last.
     unhelpful: Vec<NodeId>,
+    /// When those nodes get another chance, counted from the first attempt that avoids any.
+    retry_at: Option<Monotonic>,
     /// How many members make a majority, by the latest testimony.
     quorum: Option<usize>,
     /// How many attempts are under way.
@@ -49,12 +56,14 @@ impl Witnesses {
         &mut self,
         local: usize,
         others: impl FnOnce() -> Vec<Candidate>,
+        now: Monotonic,
     ) -> Option<Vec<NodeId>> {
         if self.skips > 0 || self.attempts == ATTEMPTS_MAX {
             self.skips = self.skips.saturating_sub(1);
             return None;
         }
         self.attempts += 1;
+        self.retry_unhelpful(now);
         let chosen = self.chosen.get_or_insert_with(|| {
             let mut candidates = others();
             candidates.sort_by_key(|candidate| {
@@ -67,6 +76,15 @@ impl Witnesses {
             candidates.iter().take(needed).map(|candidate| candidate.node).collect()
         });
         Some(chosen.clone())
+    }
+
+    fn retry_unhelpful(&mut self, now: Monotonic) {
+        if self.unhelpful.is_empty() {
+            self.retry_at = None;
+        } else if *self.retry_at.get_or_insert(now.plus(AVOIDED_FOR)) <= now {
+            self.unhelpful.clear();
+            (self.chosen, self.retry_at) = (None, None);
+        }
     }
 
     /// Notes the size of a majority by a node's testimony, or that it gave no usable one.

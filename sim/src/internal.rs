@@ -27,7 +27,8 @@ pub fn set_read_machines<C: Clients>(world: &mut World<C>, is_enabled: bool) {
     world.set_read_machines(is_enabled);
 }
 
-/// Makes strict reads quorum reads where that is possible, and adds a client with live queries.
+/// Turns [the read machines](set_read_machines) on, checks every answer against the testimonies,
+/// and adds a client with live queries.
 pub fn add_readers<C: Clients>(world: &mut World<C>, seed: u64) {
     world.set_read_machines(true);
     world.add_subscriber(Seed(seed).stream("subscriber"));

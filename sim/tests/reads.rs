@@ -12,27 +12,37 @@ use plimsoll_sim::{bundled, internal};
 
 use crate::{chosen_seeds, some_of};
 
-fn sweep(name: &str, seeds: Range<u64>) {
+/// What the clients of a sweep do.
+#[derive(Clone, Copy)]
+enum Load {
+    /// The scenario's own calls, and live queries. Under so many writes, quorum reads fall back.
+    Live,
+    /// Nearly all calls are strict reads, so that quorum reads are admitted.
+    MostlyReads,
+}
+
+/// Runs the seeds, and requires that each of `expected` happens more than once for each.
+fn sweep(name: &str, seeds: Range<u64>, load: Load, expected: &[&str]) {
     let (mut counts, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
     let mut scenario = bundled::load(name, &[]).unwrap();
+    if let Load::MostlyReads = load {
+        scenario.workload.strict_reads = 0.98;
+    }
     for seed in seeds.clone() {
         // Further seeds are shorter, and tick more slowly.
         if seed > 200 {
             (scenario.world.load_s, scenario.swarm.as_mut().unwrap().ticks_ms) = (6.0, Some([10.0, 25.0]));
         }
-        let report = run_prepared(
-            name,
-            &scenario,
-            seed,
-            |world| internal::add_readers(world, seed),
-            &mut |_| {},
-        )
-        .unwrap()
-        .report;
-        report
-            .faults
-            .into_iter()
-            .for_each(|(kind, times)| *counts.entry(kind).or_default() += times);
+        let prepare = |world: &mut _| match load {
+            Load::Live => internal::add_readers(world, seed),
+            Load::MostlyReads => internal::set_read_machines(world, true),
+        };
+        let report = run_prepared(name, &scenario, seed, prepare, &mut |_| {})
+            .unwrap()
+            .report;
+        for (kind, times) in report.faults {
+            *counts.entry(kind).or_default() += times;
+        }
         failed.extend(
             report
                 .violations
@@ -42,18 +52,25 @@ fn sweep(name: &str, seeds: Range<u64>) {
     }
     println!("{name}: {counts:?}");
     assert!(failed.is_empty(), "{name}: {failed:#?}");
-    for kind in ["live-result", "live-vouched", "short-page"]
-        .into_iter()
-        .chain((name == "swarm").then_some("quorum-read"))
-    {
-        assert!(counts[kind] > seeds.end - seeds.start, "{kind}");
+    for kind in expected {
+        assert!(counts.get(*kind) > Some(&(seeds.end - seeds.start)), "{kind}");
     }
 }
+
+const LIVE: &[&str] = &["live-result", "live-vouched"];
+const QUORUM: &[&str] = &["quorum-read", "quorum-read-fallback", "short-page"];
 
 #[test]
 fn reads_are_strict_and_live_queries_current() {
     for (name, seeds) in chosen_seeds("swarm:1..9,groups-swarm:1..4") {
-        sweep(&name, seeds);
+        sweep(&name, seeds, Load::Live, LIVE);
+    }
+}
+
+#[test]
+fn quorum_reads_of_a_swarm_with_few_writes_are_strict() {
+    for (name, seeds) in chosen_seeds("swarm:1..4") {
+        sweep(&name, seeds, Load::MostlyReads, QUORUM);
     }
 }
 
@@ -102,6 +119,7 @@ fn reads_between_writes_are_strict_and_of_one_snapshot_across_pages_and_a_crash(
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn two_thousand_clusters_read_right() {
-    sweep("swarm", some_of(1..1601));
-    sweep("groups-swarm", some_of(101..501));
+    sweep("swarm", some_of(1..1201), Load::Live, LIVE);
+    sweep("swarm", some_of(1201..1601), Load::MostlyReads, QUORUM);
+    sweep("groups-swarm", some_of(101..501), Load::Live, LIVE);
 }

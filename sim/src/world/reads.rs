@@ -226,7 +226,10 @@ impl<C: Clients> World<C> {
         }
         match verdict {
             Verdict::Admitted(rows, _) => self.admit(now_us, &read, rows),
-            Verdict::FallBack => self.read_from_start(now_us, read, ReadMode::Strict),
+            Verdict::FallBack => {
+                self.count_read("quorum-read-fallback");
+                self.read_from_start(now_us, read, ReadMode::Strict);
+            }
             // The client notices its deadline by itself.
             Verdict::TimedOut(_) => {}
         }

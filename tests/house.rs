@@ -22,7 +22,8 @@ const FLOORS: &[&[&str]] = &[
     &["store"],
     &["protocol", "executor"],
     &["client", "replica"],
-    &["driver"],
+    &["engine"],
+    &["compat", "driver"],
     &["internal"],
 ];
 
@@ -91,6 +92,11 @@ const DRIVEN: &[&[&str]] = &[
     &["replica", "ReplicaLog"],
     &["store", "MemoryVersions"],
     &["store", "versions", "DiskVersions"],
+];
+
+/// The types of `driver` that cannot grow, and that the engine has its own versions of.
+const RELEASED_MESSAGES: &[&str] = &[
+    "Driver", "Input", "Effect", "Call", "Work", "Question", "Done", "Report",
 ];
 
 /// The shells around the driver.
@@ -172,6 +178,7 @@ fn violations(path: &str, text: &str) -> Vec<String> {
         }
     }
     found.extend(driven_beside(path, text));
+    found.extend(released_messages(path, text));
     found.extend(named_crates(path, text));
     if path.ends_with(".rs") && text.lines().count() > LINES_MAX {
         found.push(format!("{path}: more than {LINES_MAX} lines: split it by idea"));
@@ -244,6 +251,26 @@ fn driven_beside(path: &str, text: &str) -> Vec<String> {
     let driven = named.filter(|segments| DRIVEN.iter().any(|driven| segments.starts_with(&owned(driven))));
     driven
         .map(|segments| format!("{path}: the shell names `{}` beside the driver", segments.join("::")))
+        .collect()
+}
+
+/// Uses of the adapter, or of the released messages behind it, in the library or the simulator.
+fn released_messages(path: &str, text: &str) -> Vec<String> {
+    let inside = in_library(path).or(path.strip_prefix("sim/src/").filter(|_| path.ends_with(".rs")));
+    let Some(inside) = inside.filter(|inside| *inside != "driver.rs" && !inside.starts_with("compat/")) else {
+        return Vec::new();
+    };
+    let is_released = |pair: &[String]| pair[0] == "driver" && RELEASED_MESSAGES.contains(&pair[1].as_str());
+    let is_adapter = |named: &Named| named.is_own && named.segments.first().is_some_and(|top| top == "compat");
+    named_paths(inside, text)
+        .into_iter()
+        .filter(|named| is_adapter(named) || named.segments.windows(2).any(is_released))
+        .map(|named| {
+            format!(
+                "{path}: names `{}`: use the engine's own types",
+                named.segments.join("::")
+            )
+        })
         .collect()
 }
 
@@ -480,6 +507,17 @@ fn every_rule_finds_a_planted_violation() {
             "use crate::protocol::node::Node;",
             "names `protocol::node::Node` beside the driver",
         ),
+        (
+            "src/runtime/mail/calls.rs",
+            "use crate::driver::{Answer, Call};",
+            "`driver::Call`: use the engine's",
+        ),
+        (
+            "sim/src/world/host.rs",
+            "fn f(work: plimsoll::driver::Work) {}",
+            "use the engine's",
+        ),
+        ("core/src/internal.rs", "use crate::compat::driver;", "use the engine's"),
         (
             "src/net/service.rs",
             "use crate::executor::SerialExecutor;",

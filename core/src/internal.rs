@@ -21,6 +21,7 @@ use crate::transaction::{ThunkId, Transaction};
 pub mod arguments;
 pub mod builds;
 pub mod client;
+pub mod engine;
 pub mod groups;
 pub mod handle;
 pub mod healing;
@@ -67,7 +68,7 @@ pub fn registry_at(registry: Registry, level: Level) -> Registry {
 /// [`Worker::hold`](crate::driver::Worker::hold) in any group.
 #[cfg(feature = "planted")]
 pub fn hold<S: crate::replica::ReplicaState>(
-    worker: &crate::driver::Worker<S>,
+    worker: &crate::engine::Worker<S>,
     group: GroupId,
     batch: &crate::handoff::Batch,
 ) -> bool {

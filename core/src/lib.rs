@@ -34,7 +34,10 @@ pub mod protocol;
 // -- floor 5: clients, and drivers without threads
 pub mod client;
 pub mod replica;
-// -- floor 6: one driver for every process
+// -- floor 6: one engine for every process
+mod engine;
+// -- floor 7: its released interface
+mod compat;
 pub mod driver;
 #[doc(hidden)]
 pub mod internal;

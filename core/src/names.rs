@@ -18,6 +18,10 @@ pub(crate) const fn public_path<const N: usize>(path: &str) -> [u8; N] {
     let (head, tail) = bytes.split_at_mut(PUBLIC.len());
     head.copy_from_slice(PUBLIC.as_bytes());
     tail.copy_from_slice(path.as_bytes().split_at(OWN.len()).1);
+    // The engine is private, and log filters know it by the name of its released interface.
+    if let [b'e', b'n', b'g', b'i', b'n', b'e', ..] = tail {
+        tail.split_at_mut(6).0.copy_from_slice(b"driver");
+    }
     bytes
 }
 
@@ -87,6 +91,8 @@ mod tests {
     #[test]
     fn logs_and_errors_name_modules_and_types_by_their_public_paths() {
         assert_eq!(super::tracing::target!(), "plimsoll::names::tests");
+        let of_engine: [u8; 22] = super::public_path("plimsoll_core::engine::jobs");
+        assert_eq!(&of_engine, b"plimsoll::driver::jobs");
         let name = super::type_name::<(Key, u8, Key)>();
         assert_eq!(name, "(plimsoll::key::Key, u8, plimsoll::key::Key)");
     }

@@ -1,7 +1,7 @@
 //! Real nodes: the machines of [`driver`](crate::driver) with threads, clocks, files and entropy
 //! around them.
 //!
-//! Each replica has six threads. One steps the [`Driver`](crate::driver::Driver) and wakes it in
+//! Each replica has six threads. One steps the engine and wakes it in
 //! time, one writes the log, one evaluates, one flushes, one reads and serves snapshots, and one
 //! makes dry runs. Further threads run query functions, and help to evaluate what takes long.
 //! The threads talk through

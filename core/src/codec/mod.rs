@@ -37,6 +37,7 @@ pub use crate::encoding::{Decode, Encode};
 
 use bincode::enc::write::{SizeWriter, Writer};
 
+use crate::key::Value;
 use crate::limits;
 
 /// The version of the first format of envelopes.
@@ -109,6 +110,13 @@ pub fn encode_plain<T: Encode + ?Sized>(value: &T, out: &mut Vec<u8>) {
     let len_max = usize::MAX;
     bincode::encode_into_writer(value, BoundedWriter { out, len_max }, bincode::config::standard())
         .expect("a vector takes every byte, and Plimsoll's types hold nothing that cannot be encoded");
+}
+
+/// The [plain encoding](encode_plain) of one of Plimsoll's own types, as a value.
+pub(crate) fn plain_value(content: &impl Encode) -> Value {
+    let mut bytes = Vec::new();
+    encode_plain(content, &mut bytes);
+    Value::new(bytes)
 }
 
 /// Decodes a value from `bytes`, which must be its whole encoding without an envelope. The code

@@ -1,19 +1,16 @@
 //! What the shells need for rolling out a program.
 
-use std::sync::{Arc, Mutex};
-
-use crate::driver::{Call, Caller, Driver};
 use crate::handoff::Voiding;
 use crate::id::NodeId;
 use crate::key::Value;
 use crate::protocol::Recovered;
-use crate::protocol::node::{Standing, Stop};
+use crate::protocol::node::Stop;
 use crate::replica::ReplicaState;
 use crate::thunk::{self, Effects, Registry, View};
-use crate::time::{Hlc, Monotonic, Now, Timestamp};
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Content, ThunkId, Transaction};
 
-pub use crate::driver::replica::Rollout;
+pub use crate::engine::Rollout;
 pub use crate::replica::provenance::{Program, Provenance};
 pub use crate::thunk::build::{Active, Build, Described};
 
@@ -68,21 +65,6 @@ impl Called<'_> {
     pub fn content(self) -> Option<Content> {
         self.0.content_by_name(self.1, self.2)
     }
-}
-
-/// Has a driver keep `shown` up to date, and names the build for which it may stand in.
-pub fn show<C: Caller>(driver: &mut Driver<C>, shown: Arc<Mutex<Rollout>>, stand_in: Option<Build>) {
-    driver.show_builds(shown, stand_in);
-}
-
-/// The member to which a call should go, because the driver's node does not run the active build.
-pub fn relay_for<C: Caller>(driver: &Driver<C>, call: &Call, now: Monotonic) -> Option<NodeId> {
-    driver.relay_for(call, now)
-}
-
-/// What an operator sees of a node.
-pub fn inspect<C: Caller>(driver: &Driver<C>, now: Now) -> (Standing, Rollout) {
-    (driver.status(now).standing, driver.rollout(now.monotonic))
 }
 
 /// The build for which a blocked node waits.

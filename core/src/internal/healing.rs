@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 
-use crate::driver::{Gate, Worker};
+use crate::engine::{Gate, Worker};
 use crate::id::{GroupId, StorageId};
 use crate::names::tracing;
 use crate::protocol::{LogEntry, Recovered};
@@ -18,7 +18,7 @@ use crate::store::segments::{SegmentLog, SegmentOptions};
 use crate::thunk::Registry;
 use crate::time::Hlc;
 
-pub use crate::driver::upkeep::HealingStatus;
+pub use crate::engine::HealingStatus;
 #[cfg(any(test, feature = "planted"))]
 pub use crate::store::versions::healing::BlockExtent;
 
@@ -109,7 +109,7 @@ pub fn enable(worker: Worker<DiskState>, log: &NodeLog) -> Worker<DiskState> {
     log.archive.shelf.get_or_init(|| Arc::downgrade(&log.log().shelf));
     worker
         .pipeline()
-        .upkeep
+        .damage
         .stores
         .get_or_init(|| (Arc::clone(&log.archive), alarm));
     worker
@@ -121,7 +121,7 @@ pub fn blocks(state: &DiskState) -> Vec<BlockExtent> {
     state.versions().extents()
 }
 
-/// What the driver behind this gate shows.
+/// What the engine behind this gate shows.
 pub fn status(gate: &Gate) -> HealingStatus {
     let shown = gate.healing.lock().unwrap_or_else(PoisonError::into_inner);
     HealingStatus {
@@ -130,7 +130,7 @@ pub fn status(gate: &Gate) -> HealingStatus {
     }
 }
 
-/// Has that driver begin a scrub at its next step.
+/// Has that engine begin a scrub at its next step.
 pub fn scrub(gate: &Gate) {
     gate.wants_scrub.store(true, Ordering::Release);
 }

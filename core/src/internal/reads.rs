@@ -3,7 +3,7 @@
 use serde::de::DeserializeOwned;
 
 use crate::codec::{self, Datum, DecodeError, EncodeError};
-use crate::driver::{Answer, Caller, LocalReader};
+use crate::engine::{Answer, Caller, LocalReader};
 use crate::executor::DryRun;
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};

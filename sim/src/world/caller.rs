@@ -30,6 +30,8 @@ pub(super) enum Caller {
     Simulator,
     /// The check that a node which is ready answers.
     Probe,
+    /// Another node, which has relayed the call of this number.
+    Peer(u64),
     /// The client with live queries, and whether the call is a watch that waits for a change.
     Subscriber { call: u64, waits: bool },
 }

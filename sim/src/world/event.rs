@@ -40,6 +40,8 @@ pub(super) enum Event {
     Look,
     /// Something happens to a read in its handle, or on its way to a witness.
     Read { slot: u32 },
+    /// A call that one node has relayed to another, or its end, arrives.
+    Relay { slot: u32 },
 }
 
 /// The threads that have a timer.

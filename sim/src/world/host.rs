@@ -1,9 +1,9 @@
-//! One simulated machine: it runs the production driver, and adds the costs of its processors and
+//! One simulated machine: it runs the production engine, and adds the costs of its processors and
 //! disk.
 //!
-//! It decides nothing: it carries out what the machines of [`plimsoll::driver`] want, in virtual
+//! It decides nothing: it carries out what the engine and its machines want, in virtual
 //! time and with faults. The protocol's processor takes inputs one after the other. If it is busy,
-//! the driver still steps through the input at once, but with the clock of the moment at which the
+//! the engine still steps through the input at once, but with the clock of the moment at which the
 //! processor gets to it. That is correct, because nothing else can change the node before. Effects
 //! leave in order, as their cost is worked off. A batch and the reads share the executor's
 //! processor. On a calibrated machine, `threads` decides when each of these things is done.
@@ -14,6 +14,7 @@ mod glance;
 mod log;
 mod poison;
 mod probe;
+mod relay;
 mod replicas;
 mod stores;
 mod threads;
@@ -23,7 +24,7 @@ mod worker;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use plimsoll::driver::{Call, Driver, Effect, Gate, Input, Write};
+use plimsoll::driver::{Gate, Write};
 use plimsoll::id::{GroupId, NodeId};
 use plimsoll::protocol::config::{Membership, NodeConfig};
 use plimsoll::protocol::invariants::Violation;
@@ -31,6 +32,7 @@ use plimsoll::protocol::message::Message;
 use plimsoll::protocol::node::Counters;
 use plimsoll::store::versions::Flush;
 use plimsoll::time::Hlc;
+use plimsoll_core::internal::engine::{Call, Effect, Engine, Input};
 
 pub(crate) use glance::Glance;
 use replicas::Trail;
@@ -100,16 +102,16 @@ pub(super) struct Host {
 
 /// A node during one run of its process.
 struct Running {
-    driver: Driver<Caller>,
+    engine: Engine<Caller>,
     /// Admits transactions.
     gate: Arc<Gate>,
     stores: Stores,
     desk: Desk,
     /// The moment of the only wake in the queue that counts; `u64::MAX` if there is none.
     wake_us: u64,
-    /// What the driver has handed to the log, but the log does not have yet.
+    /// What the engine has handed to the log, but the log does not have yet.
     writes: VecDeque<Write>,
-    /// Whether the driver knows that the log has no space.
+    /// Whether the engine knows that the log has no space.
     is_full: bool,
     /// The versions that are being written.
     flush: Option<Flush>,
@@ -118,7 +120,7 @@ struct Running {
     /// The watermark and the evaluated bound after the last step.
     bounds: (Hlc, Hlc),
     effects: Vec<Effect<Caller>>,
-    /// The calls of handles that the driver takes together, and how many of them a calibrated
+    /// The calls of handles that the engine takes together, and how many of them a calibrated
     /// machine has still to receive.
     calls: Vec<(Caller, Call)>,
     calls_unread: usize,
@@ -127,11 +129,11 @@ struct Running {
 }
 
 impl Running {
-    fn new(mut driver: Driver<Caller>, gate: Arc<Gate>, stores: Stores) -> Self {
-        driver.watch_over(&stores.worker);
+    fn new(mut engine: Engine<Caller>, gate: Arc<Gate>, stores: Stores) -> Self {
+        engine.watch_over(&stores.worker);
         Self {
-            bounds: (driver.node().watermark(), driver.node().evaluated()),
-            driver,
+            bounds: (engine.node().watermark(), engine.node().evaluated()),
+            engine,
             gate,
             stores,
             desk: Desk::default(),
@@ -162,11 +164,11 @@ impl Host {
         let is_fixed = storage.layout().is_some_and(|layout| layout.seating().is_none());
         let running = (genesis.is_member(config.id) || is_fixed).then(|| {
             let gate = Gate::new(config.profile.submissions_max);
-            let driver = Driver::new(config.clone(), storage.shape(&genesis), None, POLICY, Arc::clone(&gate));
+            let engine = Engine::new(config.clone(), storage.shape(&genesis), None, POLICY, Arc::clone(&gate));
             let found = storage
                 .open(Vec::new())
                 .unwrap_or_else(|_| unreachable!("the disk is empty and sound"));
-            Running::new(driver, gate, found.stores)
+            Running::new(engine, gate, found.stores)
         });
         Self {
             place,
@@ -209,7 +211,7 @@ impl Host {
 
     /// The members of the node's epoch; `None` if no node runs.
     pub(super) fn membership(&self) -> Option<&Membership> {
-        self.running.as_ref().map(|running| running.driver.node().membership())
+        self.running.as_ref().map(|running| running.engine.node().membership())
     }
 
     /// Whether a change of the members was requested at the node and not answered.
@@ -245,17 +247,17 @@ impl Host {
         let running = self.running.as_ref().filter(|_| self.is_up(time_us));
         // A node that waits for a core has not seen what has come since its last step.
         let now = self.clock.now(self.protocol.free_at_us().min(time_us)).monotonic;
-        running.map_or_else(Vec::new, |running| running.driver.node().silent(now))
+        running.map_or_else(Vec::new, |running| running.engine.node().silent(now))
     }
 
     /// The state of its node in a group, in words.
     pub(super) fn standing(&self, group: GroupId, time_us: u64) -> String {
-        let Some((_, node)) = self.driver().flat_map(Driver::nodes).find(|(of, _)| *of == group) else {
+        let Some((_, node)) = self.engine().flat_map(Engine::nodes).find(|(of, _)| *of == group) else {
             return "it is not running".to_owned();
         };
         let counters = node.counters();
         let epoch = node.membership().epoch;
-        let root = self.driver().next().map_or(node, Driver::node);
+        let root = self.engine().next().map_or(node, Engine::node);
         let standing = node.standing_beside(root, self.clock.now(time_us).monotonic);
         format!("{standing}; in {epoch}, {} decrees refused", counters.decrees_refused)
     }
@@ -264,15 +266,16 @@ impl Host {
     /// runs, or if the node does not introduce itself yet.
     pub(super) fn forged(&self, time_us: u64) -> Option<Vec<Message>> {
         let running = self.running.as_ref()?;
-        forged(&running.driver, self.clock.now(time_us))
+        forged(&running.engine, self.clock.now(time_us))
     }
 
     /// Makes the first step of a new node.
     pub(super) fn start(&mut self, time_us: u64, outside: &mut Outside) {
         let registry = self.storage.registry();
         if let (Some(bug), Some(running)) = (outside.bug, &mut self.running) {
-            running.driver.plant(bug);
+            running.engine.plant(bug);
         }
+        self.allow_relaying(outside);
         self.start_threads(outside);
         self.step_now(time_us, 0, Input::Load(registry), outside);
     }
@@ -287,10 +290,11 @@ impl Host {
     ) {
         let cost_ns = outside.prices.frame + bytes_ns(packet.bytes.len(), outside.prices.kib);
         if let (Some(planted), Some(running)) = (outside.planted, &self.running) {
-            planted.tell(self.place, running.driver.node().watermark(), &mut messages);
+            planted.tell(self.place, running.engine.node().watermark(), &mut messages);
         }
         let (from, effort) = (packet.from, Effort::frame(packet.bytes.len(), &messages));
-        let input = Input::Frame { from, messages };
+        let frame = messages.into();
+        let input = Input::Frame { from, frame };
         match &mut outside.machines {
             Some(machines) if machines.is_flooded(self.machine) => outside.messages.unreceived += 1,
             Some(machines) => machines.receive(self.machine, effort, input),
@@ -323,7 +327,7 @@ impl Host {
             return false;
         }
         running.wake_us = u64::MAX;
-        let wake_us = self.clock.moment_us(running.driver.wake_at());
+        let wake_us = self.clock.moment_us(running.engine.wake_at());
         if self.take_calls(time_us, outside) {
             return true;
         }
@@ -377,7 +381,7 @@ impl Host {
         }
     }
 
-    /// Steps the driver with an input that arrives at `time_us`, and carries out the effects.
+    /// Steps the engine with an input that arrives at `time_us`, and carries out the effects.
     fn step_now(&mut self, time_us: u64, cost_ns: u64, input: Input<Caller>, outside: &mut Outside) {
         let begin_us = self.protocol.begin(time_us);
         let Some(running) = &mut self.running else {
@@ -386,12 +390,12 @@ impl Host {
         let mut effects = std::mem::take(&mut running.effects);
         let now = self.clock.now(begin_us);
         let mut watcher = (!self.has_lost_disk).then_some(&mut outside.watcher);
-        running.driver.step_before(&mut watcher, now, input, &mut effects);
-        running.driver.write_out(&mut effects);
-        let node = running.driver.node();
+        running.engine.step(&mut watcher, now, input, &mut effects);
+        running.engine.write_out(&mut effects);
+        let node = running.engine.node();
         let bounds = (node.watermark(), node.evaluated());
         let (wake_us, epoch) = (
-            self.clock.moment_us(running.driver.wake_at()),
+            self.clock.moment_us(running.engine.wake_at()),
             node.membership().epoch.number(),
         );
         if epoch as usize > outside.epochs.len() + 1 && !self.has_lost_disk {
@@ -432,7 +436,8 @@ impl Host {
 
     fn carry_out(&mut self, effect: Effect<Caller>, outside: &mut Outside) {
         match effect {
-            Effect::Send { to, messages } => self.send(to, messages, outside),
+            Effect::Send { to, frame } => self.send(to, frame.into(), outside),
+            Effect::Relay(to, caller, call) => self.relay(to, caller, *call, outside),
             Effect::Write(write) => self.write(write, outside),
             Effect::Work(work) => self.work(Task::Work(work), outside),
             Effect::Ask(question) | Effect::Try(question) => self.work(Task::Question(question), outside),
@@ -528,8 +533,8 @@ impl Host {
             time_us,
             node: self.id,
             run: self.incarnation,
-            watermark: running.driver.node().watermark(),
-            evaluated: running.driver.node().evaluated(),
+            watermark: running.engine.node().watermark(),
+            evaluated: running.engine.node().evaluated(),
         })
     }
 
@@ -537,8 +542,8 @@ impl Host {
     pub(super) fn finish(self, time_us: u64, region: usize) -> (NodeSummary, Vec<Breach>) {
         let (counters, divergence) = (
             self.counters(),
-            self.driver()
-                .flat_map(Driver::nodes)
+            self.engine()
+                .flat_map(Engine::nodes)
                 .find_map(|(_, node)| node.quarantine().cloned()),
         );
         let summary = NodeSummary {

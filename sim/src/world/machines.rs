@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use plimsoll::driver::{Input, Question, Work};
 use plimsoll::protocol::SyncMark;
+use plimsoll_core::internal::engine::{Input, Question, Work};
 use plimsoll_workload::random::{Seed, Stream};
 use plimsoll_workload::trial::Thread;
 
@@ -54,7 +54,7 @@ pub(super) enum Job {
     Send(usize, Packet),
     /// Sends an answer to this client.
     Respond(usize, ClientResponse),
-    /// Receives the call of a handle. The driver takes it with those that wait behind it.
+    /// Receives the call of a handle. The engine takes it with those that wait behind it.
     Call,
     Step(Input<Caller>),
     Work(Work),

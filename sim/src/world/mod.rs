@@ -27,6 +27,7 @@ mod outcome;
 mod outside;
 mod planted;
 mod reads;
+mod relays;
 mod requests;
 pub(crate) mod rot;
 mod section;
@@ -405,6 +406,7 @@ impl<C: Clients> World<C> {
             }
             Event::Look => self.on_look(time_us),
             Event::Read { slot } => self.on_read_event(time_us, slot),
+            Event::Relay { slot } => self.on_relay_event(time_us, slot),
             Event::Thread { thread } => self.on_thread(time_us, thread),
             Event::Timer {
                 node,

@@ -129,7 +129,7 @@ pub struct Breach {
 pub enum Rule {
     /// Everything that is answered is on the disks of a majority.
     Durability,
-    /// A node keeps its driver's contract, and its bounds never go back.
+    /// A node keeps its engine's contract, and its bounds never go back.
     Conduct,
     /// What a disk has reported durable is there after a crash, and a disk without faults gives no
     /// errors.

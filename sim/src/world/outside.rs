@@ -27,6 +27,7 @@ use super::faults::FaultCounts;
 use super::library::Library;
 use super::machines::Machines;
 use super::outcome::MessageCounts;
+use super::relays::Relays;
 use super::stranger::STRANGER;
 use super::tape::Tape;
 use crate::cost::{ns, us};
@@ -35,6 +36,8 @@ use crate::port::{ClientRequest, ClientResponse};
 use crate::queue::{Queue, Slab};
 use crate::scenario::{Layout, Planted, Scenario, Transport};
 use crate::topology::Topology;
+#[cfg(test)]
+use plimsoll_core::internal::engine::Report;
 
 #[cfg(test)]
 pub(super) type Distort = Box<dyn Fn(usize, &mut plimsoll::protocol::Evaluated)>;
@@ -55,6 +58,8 @@ pub(super) struct Outside {
     pub(super) prices: Prices,
     /// Calibrated machines, whose costs count in place of the prices.
     pub(super) machines: Option<Machines>,
+    /// `None` unless nodes relay calls.
+    pub(super) relays: Option<Relays>,
     /// The handles of the clients, if they use the library.
     pub(super) library: Option<Library>,
     /// Over QUIC: the last frame of each link, if it was lost. It goes with the next one again.
@@ -136,6 +141,7 @@ impl Outside {
         let mut outside = Self {
             network: Network::new(scenario, &topology, seed),
             machines: Machines::new(scenario, seed),
+            relays: None,
             library: Library::new(scenario, &topology),
             echoes: (scenario.world.network.transport == Transport::Quic).then(BTreeMap::new),
             durability: Durability::new(topology.layout().cloned()),
@@ -202,8 +208,11 @@ impl Outside {
 
     /// Changes the result of an evaluation, if the replica at this place has a fault.
     #[cfg(test)]
-    pub(super) fn distorted(&self, place: usize, mut report: plimsoll::driver::Report) -> plimsoll::driver::Report {
-        if let (Some(distort), plimsoll::driver::Report::Evaluated(evaluated, _)) = (&self.distort, &mut report) {
+    pub(super) fn distorted(&self, place: usize, mut report: Report) -> Report {
+        use plimsoll::protocol::{Input, host::News};
+        if let (Some(distort), Report::News { news, .. }) = (&self.distort, &mut report)
+            && let [(plimsoll::id::GroupId::ROOT, News::Node(Input::Evaluated(evaluated)))] = &mut news[..]
+        {
             distort(place, evaluated);
         }
         report

@@ -8,6 +8,7 @@ use super::event::Event;
 use super::library::LOOK_US;
 use super::machines::{Machines, Owned};
 use super::outside::Outside;
+use super::relays::Delivery;
 use crate::port::{ClientRequest, ClientResponse, Clients};
 use crate::scenario::Layout;
 
@@ -96,6 +97,19 @@ impl<C: Clients> World<C> {
         self.clients.on_response(time_us, client, response, &mut self.actions);
         self.act(time_us);
         self.look_for_the_end();
+    }
+
+    pub(super) fn on_relay_event(&mut self, time_us: u64, slot: u32) {
+        let outside = &mut self.outside;
+        match outside.take_relay_event(slot) {
+            Some(Delivery::Request(to, number, request)) => {
+                self.hosts[to].on_relayed_call(time_us, number, request, outside)
+            }
+            Some(Delivery::End(pending, relayed)) => {
+                self.hosts[pending.origin.0].on_relay_ended(time_us, pending, relayed, outside)
+            }
+            None => {}
+        }
     }
 
     /// Tells the handles which nodes the others call silent.

@@ -12,12 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use plimsoll::codec::encode_plain;
-use plimsoll::driver::{Budget, Done, LogWriter, Policy, Reader, Synced, Work, Worker, Write};
+use plimsoll::driver::{Budget, LogWriter, Policy, Reader, Synced, Worker, Write};
 use plimsoll::groups::{GroupId, Layout};
 use plimsoll::id::{ClusterId, NodeId, StorageId};
+use plimsoll::protocol::LogEntry;
 use plimsoll::protocol::config::NodeConfig;
-use plimsoll::protocol::host::Task;
-use plimsoll::protocol::{Effect, LogEntry};
 use plimsoll::replica::{DiskState, StateOptions};
 use plimsoll::store::disk::{self, Disk as _, Fault, SimulatedDisk};
 use plimsoll::store::segments::{SegmentLog, SegmentOptions};
@@ -25,6 +24,7 @@ use plimsoll::store::versions::Flush;
 use plimsoll::store::{Log, StoreError};
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
+use plimsoll_core::internal::engine::{Done, RunWorker, Task, Work};
 use plimsoll_workload::random::{Seed, Stream};
 
 use super::caller::Caller;
@@ -467,11 +467,11 @@ impl Storage {
             match writing {
                 Writing::Flush(flush) => {
                     self.flushing = Some(stores.flushing(&flush));
-                    let _ = stores.worker.step(Work::EndFlush(flush.write()), &mut done);
+                    let _ = stores.worker.run(Work::EndFlush(flush.write()), &mut done);
                 }
                 Writing::Snapshot(work) => {
                     self.installing = snapshots_in(&work);
-                    let _ = stores.worker.step(work, &mut done);
+                    let _ = stores.worker.run(work, &mut done);
                 }
             }
         }
@@ -526,12 +526,11 @@ pub(super) enum Writing {
 /// The snapshots that some work installs.
 pub(super) fn snapshots_in(work: &Work) -> Bounds {
     let installed = |(group, task): &(GroupId, Task)| match task {
-        Task::Node(Effect::Restore { bound }) => Some((*group, *bound)),
+        Task::Restore(bound) => Some((*group, *bound)),
         _ => None,
     };
     match work {
-        Work::Restore(bound) => Bounds::from([(GroupId::ROOT, *bound)]),
-        Work::Groups { tasks, .. } => tasks.iter().filter_map(installed).collect(),
+        Work::Tasks { tasks, .. } => tasks.iter().filter_map(installed).collect(),
         _ => Bounds::new(),
     }
 }

@@ -4,7 +4,6 @@
 //! Each message would do harm if it were believed: it ends the streams of others, acknowledges in
 //! the name of others, or replaces all coordinators by the stranger.
 
-use plimsoll::driver::Driver;
 use plimsoll::id::{NodeId, StorageId};
 use plimsoll::lattice::Row;
 use plimsoll::protocol::SyncMark;
@@ -12,6 +11,7 @@ use plimsoll::protocol::decree::Decree;
 use plimsoll::protocol::hello::{Hello, Reception, Run};
 use plimsoll::protocol::message::{Append, Decided, Message};
 use plimsoll::time::{Hlc, Now};
+use plimsoll_core::internal::engine::Engine;
 
 use super::caller::Caller;
 
@@ -19,8 +19,8 @@ use super::caller::Caller;
 pub(super) const STRANGER: NodeId = NodeId::new(1_000);
 
 /// What the stranger tells a node. Returns `None` while the node does not introduce itself yet.
-pub(super) fn forged(driver: &Driver<Caller>, now: Now) -> Option<Vec<Message>> {
-    let node = driver.node();
+pub(super) fn forged(engine: &Engine<Caller>, now: Now) -> Option<Vec<Message>> {
+    let node = engine.node();
     if !node.is_introduced() {
         return None;
     }

@@ -6,12 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll::driver::{Answer, Call};
+use plimsoll::driver::Answer;
 use plimsoll::executor::SnapshotError;
 use plimsoll::key::{Direction, Key, KeyRange, Value};
 use plimsoll::thunk::{Delete, Evaluation, Put, QueryFn};
 use plimsoll::time::{Hlc, Monotonic, Timestamp};
 use plimsoll::transaction::Abort;
+use plimsoll_core::internal::engine::Call;
 use plimsoll_core::internal::reads::{self, Due, Interest, Queried, Sieve, Subscriptions};
 use plimsoll_workload::random::Stream;
 use serde::{Deserialize, Serialize};

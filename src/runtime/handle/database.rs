@@ -15,7 +15,7 @@ use super::race::Running;
 use super::shared::{Shared, check_runtime};
 use crate::client;
 use crate::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
-use crate::driver::{Answer, Call};
+use crate::driver::Answer;
 use crate::executor::{self, Known, SnapshotError, Status};
 use crate::id::GroupId;
 use crate::id::{Epoch, NodeId, TransactionId};
@@ -23,6 +23,7 @@ use crate::key::Value;
 use crate::net;
 use crate::protocol::{Change, Refusal, Reply};
 use crate::runtime::mail::calls::{Calls, NotTaken};
+use plimsoll_core::internal::engine::Call;
 
 use crate::runtime::time::wall;
 use crate::thunk::{Registry, Resolution, Resolve, Thunk};

@@ -10,13 +10,14 @@ use super::database::Plimsoll;
 use super::error::{DryRunError, ReadError};
 use crate::client;
 use crate::client::failover::{Kind, lacks_wrapper};
-use crate::driver::{Answer, Call, Tried};
+use crate::driver::{Answer, Tried};
 use crate::key::{Key, Value};
 use crate::protocol::ReadMode;
 use crate::runtime::mail::calls::Calls;
 use crate::thunk::Thunk;
 use crate::time::Hlc;
 use crate::transaction::{Abort, Outcome, ThunkId, Transaction};
+use plimsoll_core::internal::engine::Call;
 
 /// What a transaction would have done at a snapshot. None of it was done.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,10 +7,11 @@ use plimsoll_core::internal::reads::{Interest, Poll, Subscriptions};
 use tokio::time::{sleep, timeout};
 
 use super::shared::Shared;
-use crate::driver::{Answer, Call};
+use crate::driver::Answer;
 use crate::executor::SnapshotError;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::remote::wire::{Request, Response, Written};
+use plimsoll_core::internal::engine::Call;
 
 /// A replica answers about once a second, unless it is cut off or hangs.
 const PATIENCE: Duration = Duration::from_millis(3_500);

@@ -10,11 +10,12 @@ use tokio::time::timeout;
 use super::database::Plimsoll;
 use super::error::ChangeMembersError;
 use super::shared::check_runtime;
-use crate::driver::{Answer, Call, GroupLoad};
+use crate::driver::{Answer, GroupLoad};
 use crate::groups::{Layout, Route};
 use crate::id::{GroupId, NodeId};
 use crate::protocol::{Change, ChangeError, Query, Refusal};
 use crate::transaction::Transaction;
+use plimsoll_core::internal::engine::Call;
 
 /// How long further nodes are waited for once one has answered.
 const OTHERS_WITHIN: Duration = Duration::from_secs(1);

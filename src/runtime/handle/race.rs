@@ -154,7 +154,7 @@ mod tests {
     use super::*;
     use crate::client;
     use crate::client::failover::Kind;
-    use crate::driver::{Call, HeldBytes};
+    use crate::driver::HeldBytes;
     use crate::id::{NodeId, TransactionId};
     use crate::key::Value;
     use crate::protocol::ReadMode;
@@ -165,6 +165,7 @@ mod tests {
     use crate::thunk::{Get, Registry};
     use crate::time::{Hlc, Timestamp};
     use crate::transaction::{Outcome, Settlement, ThunkId};
+    use plimsoll_core::internal::engine::Call;
 
     /// A database of two replicas. The first one takes every transaction and never answers. Returns
     /// also the ids that each replica was given.

@@ -12,7 +12,7 @@ use super::Compiled;
 use super::database::{Plimsoll, Rows};
 use super::error::ReadError;
 use crate::client::failover::Kind;
-use crate::driver::{Answer, Call, Page};
+use crate::driver::{Answer, Page};
 use crate::executor;
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::QUERY_PARTS_MAX;
@@ -20,6 +20,7 @@ use crate::protocol::{Query, ReadMode, Scan};
 use crate::query::PageEnd;
 use crate::runtime::mail::calls::Calls;
 use crate::time::Hlc;
+use plimsoll_core::internal::engine::Call;
 
 impl Plimsoll {
     /// Reads single keys and ranges at one snapshot, however much they hold: a result that is

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::database::Plimsoll;
-use crate::driver::{Call, CodeStatus, Health, ReplicaStatus};
+use crate::driver::{CodeStatus, Health, ReplicaStatus};
 use crate::id::NodeId;
 use crate::protocol::Reply;
 use crate::runtime::mail::calls::NotTaken;
@@ -16,6 +16,7 @@ use crate::runtime::process::ProcessStatus;
 use crate::runtime::remote::wire::{Answered, Request, Response};
 use crate::time::Hlc;
 use plimsoll_core::internal::builds::Rollout;
+use plimsoll_core::internal::engine::Call;
 use plimsoll_core::internal::healing::HealingStatus;
 
 /// How long a node's process may take to answer. It does so without its replica.

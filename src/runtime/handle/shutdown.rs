@@ -9,10 +9,10 @@ use super::Compiled;
 use super::database::Plimsoll;
 use super::error::ChangeMembersError;
 use super::shared::check_runtime;
-use crate::driver::Call;
 use crate::protocol::{Query, ReadMode};
 use crate::runtime::mail::inbox::Event;
 use crate::time::Timestamp;
+use plimsoll_core::internal::engine::Call;
 
 /// How long a shutdown waits for the replicas to give back their holds.
 const RESIGN_PATIENCE: Duration = Duration::from_secs(5);

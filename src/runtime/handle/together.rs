@@ -9,10 +9,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 
-use crate::driver::{Answer, Call};
+use crate::driver::Answer;
 use crate::protocol::{Query, ReadMode};
 use crate::runtime::mail::calls::Calls;
 use crate::time::Hlc;
+use plimsoll_core::internal::engine::Call;
 
 /// The snapshot for strict reads; `None` if the replica has not named one.
 pub(super) type Awaited = Shared<BoxFuture<'static, Option<Hlc>>>;

@@ -17,12 +17,13 @@ use super::error::{ReadError, Unavailable, WatchError};
 use super::shared::check_runtime;
 use super::snapshot::{Entries, Snapshot};
 use crate::client::failover::{PAUSE, is_passing, keep};
-use crate::driver::{Answer, Call};
+use crate::driver::Answer;
 use crate::executor::{Changes, ChangesQuery, KeyChange, Place, SnapshotError};
 use crate::key::{Key, KeyRange};
 use crate::limits::{CHANGES_MAX, VERSION_RETENTION};
 use crate::protocol::{Query, ReadMode, Refusal, Reply, Scan};
 use crate::runtime::mail::calls::{Calls, NotTaken};
+use plimsoll_core::internal::engine::Call;
 
 use crate::time::{Hlc, Timestamp};
 

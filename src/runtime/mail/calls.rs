@@ -6,10 +6,10 @@
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::mpsc::{Permit, Receiver, Sender, channel};
+use tokio::sync::mpsc::{Permit, Receiver, Sender, UnboundedSender, channel};
 use tokio::sync::oneshot;
 
-use crate::driver::{self, Answer, Call, ClientShare, Gate, Intent, LocalReader, NotLetIn, Page, Ticket};
+use crate::driver::{self, Answer, ClientShare, Gate, Intent, LocalReader, NotLetIn, Page, Ticket};
 use crate::executor::Changes;
 use crate::id::NodeId;
 use crate::net;
@@ -19,6 +19,7 @@ use crate::time::Hlc;
 use crate::time::Now;
 use crate::transaction::Transaction;
 use plimsoll_core::internal::arguments::Ignored;
+use plimsoll_core::internal::engine::{Call, Input};
 use plimsoll_core::internal::healing::{self, HealingStatus};
 use plimsoll_core::internal::reads::Sieve;
 
@@ -28,8 +29,8 @@ const CALLS_MAX: usize = 4_096;
 /// Encodes an answer for a client elsewhere.
 pub(crate) type Respond = Arc<dyn Fn(Answer) -> AnswerBytes + Send + Sync>;
 
-/// Passes calls on to another node, and its answers back.
-pub(crate) type Relay = Box<dyn Fn(NodeId, Caller, Call) + Send>;
+/// Makes a call at another node, and gives its end to the engine as an input.
+pub(crate) type Relay = Box<dyn Fn(NodeId, Caller, Call, UnboundedSender<Input<Caller>>) + Send>;
 
 /// For whom a call is made, as far as the node to which it is relayed must know that.
 #[derive(Clone, Default)]

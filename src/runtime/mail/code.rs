@@ -10,7 +10,7 @@ use plimsoll_core::internal::builds::{Build, Rollout};
 /// The registry of the replicas and handles of one database in this process.
 pub(crate) struct Code {
     registry: RwLock<Arc<Registry>>,
-    /// What the node's driver knows of builds.
+    /// What the node's engine knows of builds.
     pub(crate) rollout: Arc<Mutex<Rollout>>,
 }
 

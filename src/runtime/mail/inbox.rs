@@ -9,12 +9,13 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use super::calls::{Caller, Calls, ReaderHere};
-use crate::driver::{Call, Gate};
+use crate::driver::Gate;
 use crate::id::NodeId;
 use crate::protocol::message::Message;
 use crate::runtime::time::ClusterClock;
 use crate::time::Hlc;
 use crate::transaction::ThunkId;
+use plimsoll_core::internal::engine::Call;
 use plimsoll_core::internal::reads::{Testimony, testimony};
 
 /// How many frames may wait for a replica. Further frames are lost.
@@ -79,7 +80,7 @@ impl ReplicaHandle {
 pub(crate) struct Inbox {
     pub(crate) events: Receiver<Event>,
     pub(crate) calls: Receiver<(Caller, Call)>,
-    /// For the driver, which notes there how much waits.
+    /// For the engine, which notes there how much waits.
     pub(crate) gate: Arc<Gate>,
     /// Where the replica puts the reader that reads it without a call.
     pub(crate) reader: ReaderHere,

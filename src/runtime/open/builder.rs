@@ -25,7 +25,7 @@ use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::{Clocks, wall};
 
-use crate::driver::{Driver, LogWriter, Policy, ReplicaStatus, Shape, Worker};
+use crate::driver::{LogWriter, Policy, ReplicaStatus, Shape, Worker};
 use crate::groups::{GroupMap, Layout, Rule};
 use crate::id::{ClusterId, Epoch, GroupId, NodeId, StorageId};
 use crate::limits::MEMBERS_MAX;
@@ -37,6 +37,7 @@ use crate::store::{MemoryLog, StoreError};
 use crate::table::Definition;
 use crate::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
 use crate::time::Hlc;
+use plimsoll_core::internal::engine::Engine;
 use plimsoll_core::internal::groups::implied_rules;
 use plimsoll_core::internal::healing;
 
@@ -340,12 +341,12 @@ impl Builder {
                         flushed,
                         now,
                     };
-                    let mut driver = Driver::new(config, shape.clone(), Some(restart), Policy::default(), gate);
-                    driver.assume_current_level();
+                    let mut engine = Engine::new(config, shape.clone(), Some(restart), Policy::default(), gate);
+                    engine.assume_current_level();
                     let worker = healing::enable(Worker::noting(id, state, Policy::default(), notes), &log);
                     replica::start(Parts {
                         event_loop,
-                        driver,
+                        engine,
                         log: LogWriter::new(log),
                         worker: shaped(worker, &shape, groups)?.within(budget),
                         evaluation_threads: self.evaluation_threads,
@@ -364,7 +365,7 @@ impl Builder {
                     let groups = (1..=self.groups).map(|group| (GroupId::new(group), state()));
                     replica::start(Parts {
                         event_loop,
-                        driver: Driver::new(config, shape.clone(), None, Policy::default(), gate),
+                        engine: Engine::new(config, shape.clone(), None, Policy::default(), gate),
                         log: LogWriter::new(log),
                         worker: shaped(Worker::new(id, state(), Policy::default()), &shape, groups)?.within(budget),
                         evaluation_threads: self.evaluation_threads,

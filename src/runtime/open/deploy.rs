@@ -11,7 +11,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{sleep, timeout};
 
 use super::takeover::{self, Former};
-use crate::driver::{Answer, Call};
+use crate::driver::Answer;
 use crate::executor::{Journal, JournalCursor, WeakJournal};
 use crate::id::NodeId;
 use crate::quorum::majority;
@@ -27,6 +27,7 @@ use crate::thunk::Registry;
 use crate::time::Hlc;
 use crate::transaction::ThunkId;
 use plimsoll_core::internal::builds::{Build, Program, Provenance, has_switched, last_leave};
+use plimsoll_core::internal::engine::Call;
 
 /// How long a node waits for the results of the last members, once a majority has given theirs.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -16,7 +16,7 @@ use super::founding::{Founded, Founders};
 use super::relay;
 use super::tables;
 use super::{Opening, deploy};
-use crate::driver::{Budget, Driver, LogWriter, Policy, Shape, Worker};
+use crate::driver::{Budget, LogWriter, Policy, Shape, Worker};
 use crate::id::{ClusterId, NodeId};
 use crate::net::{self, Address, Bounds, Caller, Credentials, Endpoint};
 use crate::protocol::config::{NodeConfig, Profile, Start};
@@ -41,6 +41,7 @@ use crate::runtime::time::Clocks;
 use crate::table::Definition;
 use crate::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
 use plimsoll_core::internal::builds::{self, Build};
+use plimsoll_core::internal::engine::Engine;
 use plimsoll_core::internal::healing;
 
 /// How long to wait for an address that is in use. A node of this process that was shut down frees
@@ -472,9 +473,9 @@ impl Starting {
             now: served.clocks.now().monotonic,
         };
         let gate = Arc::clone(&inbox.gate);
-        let mut driver = Driver::new(config, shape.clone(), Some(restart), Policy::default(), gate);
-        driver.set_commit(self.commit);
-        builds::show(&mut driver, Arc::clone(&served.code.rollout), stand_in);
+        let mut engine = Engine::new(config, shape.clone(), Some(restart), Policy::default(), gate);
+        engine.set_commit(self.commit);
+        engine.show_builds(Arc::clone(&served.code.rollout), stand_in);
         served.on_started(genesis, opened.notes.journal());
         let moving = Moving {
             folder: self.folder.clone(),
@@ -489,7 +490,7 @@ impl Starting {
         let worker = shaped(worker, &shape, opened.groups)?.moving(Box::new(moving))?;
         shared.add_thread(replica::start(Parts {
             event_loop: self.event_loop,
-            driver,
+            engine,
             log: LogWriter::new(opened.log),
             worker: worker.within(self.budget),
             evaluation_threads: self.evaluation_threads,

@@ -7,7 +7,7 @@
 
 use super::wire::Request;
 use crate::codec::decode_value;
-use crate::driver::{Answer, Call, Tried};
+use crate::driver::{Answer, Tried};
 use crate::key::{Key, KeyRange, Value};
 use crate::net::Caller;
 use crate::protocol::{Query, ReadMode, Refusal, Reply};
@@ -15,6 +15,7 @@ use crate::role::{Role, Scope};
 use crate::runtime::mail::calls::Calls;
 use crate::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Wrapped};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::internal::engine::Call;
 use plimsoll_core::internal::reads::lists_indexes_in;
 use plimsoll_core::internal::restores::{any_data, is_of_restore};
 

@@ -18,11 +18,12 @@ use super::common::Common;
 use super::directory::Directory;
 use super::typing::{Sent, Typing};
 use super::wire::{Request, Response, decode, encode};
-use crate::driver::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
+use crate::driver::{Answer, HeldBytes, ReplicaStatus, Ticket};
 use crate::id::NodeId;
 use crate::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
 use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError};
 use crate::protocol::{Refusal, Reply};
+use plimsoll_core::internal::engine::Call;
 
 use crate::runtime::mail::calls::Caller;
 use crate::thunk::Registry;

@@ -11,7 +11,7 @@ use crate::groups::Layout;
 use super::directory::Directory;
 use crate::client;
 use crate::codec::{decode_plain, decode_value, encode_plain, without_annex};
-use crate::driver::{Answer, Call, CodeStatus, GroupLoad, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
+use crate::driver::{Answer, CodeStatus, GroupLoad, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
 use crate::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, Known, SnapshotError, Status};
 use crate::id::{GenesisId, GroupId, NodeId, TransactionId};
 use crate::key::Key;
@@ -23,6 +23,7 @@ use crate::time::Hlc;
 use crate::transaction::{ThunkId, Transaction};
 use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::builds::{Build, Rollout};
+use plimsoll_core::internal::engine::Call;
 use plimsoll_core::internal::healing::HealingStatus;
 use plimsoll_core::internal::reads::{Poll, Testimony, remove_detail};
 

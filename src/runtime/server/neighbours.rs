@@ -11,7 +11,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
 use super::distance::Distances;
-use crate::driver::{Answer, Call};
+use crate::driver::Answer;
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint, Peers};
 use crate::runtime::handle::shared::Network;
@@ -23,6 +23,7 @@ use crate::runtime::remote::replica::Remote;
 use crate::runtime::remote::wire::{Request, Response};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::time::wall;
+use plimsoll_core::internal::engine::Call;
 
 /// Log filters know this module by its released path.
 const LOG_TARGET: &str = "plimsoll::runtime::open::neighbours";

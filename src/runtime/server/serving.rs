@@ -3,7 +3,7 @@
 use std::sync::{Arc, Once, OnceLock};
 
 use super::neighbours::Neighbours;
-use crate::driver::{Answer, Budget, Call};
+use crate::driver::{Answer, Budget};
 use crate::executor::{Journal, JournalCursor, JournalPage, WeakJournal};
 use crate::id::NodeId;
 use crate::key::Value;
@@ -14,6 +14,7 @@ use crate::runtime::mail::inbox::ReplicaHandle;
 use crate::runtime::process::Process;
 use crate::runtime::time::Clocks;
 use crate::time::Hlc;
+use plimsoll_core::internal::engine::Call;
 
 /// About how many bytes of journalled results go into one answer.
 const RESULTS_BYTES: usize = 1 << 20;

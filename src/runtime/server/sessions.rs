@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::serving::Served;
 use super::shares::{Client, Door, Shares};
-use crate::driver::{Answer, Call, Intent, NotLetIn, Ticket};
+use crate::driver::{Answer, Intent, NotLetIn, Ticket};
 use crate::executor::{Changes, SnapshotError};
 use crate::id::{NodeId, TransactionId};
 use crate::key::Key;
@@ -37,6 +37,7 @@ use crate::time::Now;
 use crate::transaction::{ThunkId, Transaction};
 use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::builds::{Active, Called};
+use plimsoll_core::internal::engine::Call;
 use plimsoll_core::internal::reads::{Interest, Poll, is_query, query_call, query_id};
 use plimsoll_core::internal::restores::{Marking, marking, may_restore};
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
-use crate::driver::{Answer, Call, ClientShare, Intent, NotLetIn, Ticket};
+use crate::driver::{Answer, ClientShare, Intent, NotLetIn, Ticket};
 use crate::executor::{Known, content_of};
 use crate::id::TransactionId;
 use crate::key::Value;
@@ -20,6 +20,7 @@ use crate::thunk::Registry;
 use crate::time::Timestamp;
 use crate::transaction::{Content, Settlement, ThunkId};
 use plimsoll_core::internal::builds::Called;
+use plimsoll_core::internal::engine::Call;
 
 /// How long a transaction waits for admission. After that it is refused: so its caller knows that
 /// nothing has happened, and may ask another node.

@@ -1,5 +1,5 @@
-//! The event loop of a replica: a runtime with one thread. It steps the driver and, in a node, owns
-//! the socket and the QUIC state. So a frame reaches the driver without waking another thread.
+//! The event loop of a replica: a runtime with one thread. It steps the engine and, in a node, owns
+//! the socket and the QUIC state. So a frame reaches the engine without waking another thread.
 //!
 //! Nothing on the loop may block or take long, because a node that is not heard counts as dead.
 

@@ -9,12 +9,13 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::load::Load;
-use crate::driver::{Gate, Input, LogWriter, MayBeFull, Synced, Write};
+use crate::driver::{Gate, LogWriter, MayBeFull, Synced, Write};
 use crate::protocol::LogEntry;
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::time::{Clocks, Threads, processor_time};
 use crate::store::Log;
 use crate::time::Monotonic;
+use plimsoll_core::internal::engine::Input;
 
 /// The pause before a full disk is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
@@ -27,12 +28,12 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// processor time, and more of them would answer no client sooner.
 const SYNC_EVERY: Duration = Duration::from_millis(2);
 
-/// Writes until all senders are gone or the disk fails. After a failure it tells the driver why.
+/// Writes until all senders are gone or the disk fails. After a failure it tells the engine why.
 /// `gate` tells how many transactions wait at the replica.
 pub(crate) fn run<L>(
     writer: LogWriter<L>,
     writes: &Receiver<Write>,
-    driver: &UnboundedSender<Input<Caller>>,
+    engine: &UnboundedSender<Input<Caller>>,
     gate: &Gate,
 ) where
     L: Log<Entry = LogEntry>,
@@ -41,7 +42,7 @@ pub(crate) fn run<L>(
     let thread = LogThread {
         writer,
         writes,
-        driver,
+        engine,
         gate,
         clocks: Clocks::start(),
         looked_at: None,
@@ -49,17 +50,17 @@ pub(crate) fn run<L>(
         began: Monotonic(0),
     };
     if let Err(error) = thread.run() {
-        let _ = driver.send(Input::Failed(format!("the log cannot be written: {error}")));
+        let _ = engine.send(Input::Failed(format!("the log cannot be written: {error}")));
     }
 }
 
 struct LogThread<'a, L> {
     writer: LogWriter<L>,
     writes: &'a Receiver<Write>,
-    driver: &'a UnboundedSender<Input<Caller>>,
+    engine: &'a UnboundedSender<Input<Caller>>,
     gate: &'a Gate,
     clocks: Clocks,
-    /// When the thread last looked for free space; `None` while there is some. The driver knows the
+    /// When the thread last looked for free space; `None` while there is some. The engine knows the
     /// same.
     looked_at: Option<Monotonic>,
     load: Load,
@@ -86,7 +87,7 @@ where
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
-            if self.driver.is_closed() {
+            if self.engine.is_closed() {
                 return Ok(());
             }
             self.look_for_room()?;
@@ -118,16 +119,16 @@ where
             match self.writer.sync()? {
                 Synced::Nothing => break,
                 Synced::Durable(mark) => {
-                    let _ = self.driver.send(Input::Persisted(mark));
+                    let _ = self.engine.send(Input::Persisted(mark));
                     let lasted = self.clocks.now().monotonic.since(began);
-                    let _ = self.driver.send(Input::SyncTook(lasted));
+                    let _ = self.engine.send(Input::SyncTook(lasted));
                     break;
                 }
                 Synced::Full(error) => {
                     self.tell_full(&error);
                     // The replica is ending and waits for this thread, and no caller waits for what
                     // has no space.
-                    if self.driver.is_closed() {
+                    if self.engine.is_closed() {
                         return Ok(());
                     }
                     pause(FULL_PAUSE);
@@ -137,7 +138,7 @@ where
         self.writer.prune()
     }
 
-    /// Tells the driver when the log has no space left, and when there is space again.
+    /// Tells the engine when the log has no space left, and when there is space again.
     fn look_for_room(&mut self) -> Result<(), L::Error> {
         let now = self.clocks.now().monotonic;
         match (self.looked_at, self.writer.shortage()) {
@@ -161,14 +162,14 @@ where
     fn tell_full(&mut self, error: &dyn Display) {
         if self.looked_at.is_none() {
             tracing::warn!(%error, "out of disk space: refusing transactions until space is freed, but still serving reads");
-            let _ = self.driver.send(Input::LogFull);
+            let _ = self.engine.send(Input::LogFull);
         }
         self.looked_at = Some(self.clocks.now().monotonic);
     }
 
     fn tell_room(&mut self) {
         tracing::info!("disk space is available again: accepting transactions");
-        let _ = self.driver.send(Input::LogHasRoom);
+        let _ = self.engine.send(Input::LogHasRoom);
         self.looked_at = None;
     }
 }

@@ -1,4 +1,4 @@
-//! The threads of a replica: its event loop, and one for each other machine of its driver.
+//! The threads of a replica: its event loop, and one for each other machine of its engine.
 
 pub(crate) mod event_loop;
 mod gather;

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use crate::driver::Question;
 use crate::runtime::mail::calls::Caller;
 use crate::thunk::Registry;
+use plimsoll_core::internal::engine::Question;
 
 #[derive(Default)]
 pub(super) struct Pool {

@@ -16,17 +16,17 @@ use super::pool::Pool;
 use super::ticker::Ticker;
 use super::turns::{Inlets, Replica};
 use super::worker::{self, Order, Outlets};
-use crate::driver::{Driver, Input, LocalReader, LogWriter, MayBeFull, Question, Reader, Work, Worker};
+use crate::driver::{LocalReader, LogWriter, MayBeFull, Reader, Worker};
 use crate::protocol::LogEntry;
 use crate::replica::ReplicaState;
-use crate::runtime::mail::calls::Caller;
-use crate::runtime::mail::calls::Relay;
+use crate::runtime::mail::calls::{Caller, Origin, Relay};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Inbox;
 use crate::runtime::mail::transport::Transport;
 use crate::runtime::time::Clocks;
 use crate::store::Log;
 use crate::store::versions::Flush;
+use plimsoll_core::internal::engine::{Engine, Input, Question, Work};
 
 /// How long a thread that runs thunks may take to end. Every thunk within the allowed cost ends
 /// sooner.
@@ -47,7 +47,7 @@ const DRY_RUN_THREADS_MAX: usize = 8;
 /// The parts with which a replica is started.
 pub(crate) struct Parts<L, S, T> {
     pub(crate) event_loop: Arc<EventLoop>,
-    pub(crate) driver: Driver<Caller>,
+    pub(crate) engine: Engine<Caller>,
     pub(crate) log: LogWriter<L>,
     pub(crate) worker: Worker<S>,
     /// How many threads evaluate at most.
@@ -74,7 +74,7 @@ where
     S: ReplicaState + 'static,
     T: Transport,
 {
-    let id = parts.driver.node().id();
+    let id = parts.engine.node().id();
     let ticker = {
         let _in_loop = parts.event_loop.handle().enter();
         Ticker::new()?
@@ -87,7 +87,7 @@ where
     let outlets = Outlets {
         node: id,
         folder: parts.folder,
-        driver: inputs_in.clone(),
+        engine: inputs_in.clone(),
         reader: questions.clone(),
     };
     let name = |part: &str| thread_of(id, part);
@@ -101,8 +101,11 @@ where
     })?;
     let worker = parts.worker;
     let pipeline = worker.pipeline();
-    let mut driver = parts.driver;
-    driver.watch_over(&worker);
+    let mut engine = parts.engine;
+    engine.watch_over(&worker);
+    if parts.relay.is_some() {
+        engine.relay_calls_of(|caller| !matches!(caller.origin, Origin::Peer));
+    }
     let Inbox {
         events,
         calls,
@@ -136,6 +139,7 @@ where
             loud(&inputs, "a helper's thread", || helper.run());
         })?);
     }
+    let relayed = inputs_in.clone();
     let work_thread = evaluating(name("executor")).spawn(move || {
         loud(&inputs_in, "the executor's thread", || {
             worker::evaluate(worker, &orders, &outlets);
@@ -148,12 +152,13 @@ where
         ticks_at: None,
         gate,
         gathering: Gathering::default(),
-        driver,
+        engine,
         effects: Vec::new(),
         clocks: parts.clocks,
         code: parts.code,
         transport: parts.transport,
         relay: parts.relay,
+        inputs: relayed,
         writes,
         work,
         questions,
@@ -168,7 +173,7 @@ where
     };
     let (tell_end, end) = mpsc::channel();
     let last = name("end").spawn(move || {
-        // There is no bound if the driver has panicked.
+        // There is no bound if the engine has panicked.
         let (evaluated, (work, questions, trials)) = (end.recv().ok(), ending);
         // No thread sends to the log any more. The folder is free for another replica when no
         // thread has a file of it open.
@@ -203,7 +208,7 @@ fn start_reader<S: ReplicaState + 'static>(
     asked: impl Iterator<Item = Question<Caller>> + Send + 'static,
     outlets: Outlets,
 ) -> std::io::Result<thread::JoinHandle<()>> {
-    let inputs = outlets.driver.clone();
+    let inputs = outlets.engine.clone();
     evaluating(thread).spawn(move || {
         loud(&inputs, "a reader's thread", || worker::read(reader, asked, &outlets));
     })
@@ -227,11 +232,11 @@ fn evaluating(thread: thread::Builder) -> thread::Builder {
     thread.stack_size(EVALUATION_STACK_BYTES)
 }
 
-/// Runs `part`, and tells the driver if it panics: the replica must not go on without one of its
+/// Runs `part`, and tells the engine if it panics: the replica must not go on without one of its
 /// threads.
-fn loud(driver: &UnboundedSender<Input<Caller>>, what: &str, part: impl FnOnce()) {
+fn loud(engine: &UnboundedSender<Input<Caller>>, what: &str, part: impl FnOnce()) {
     if catch_unwind(AssertUnwindSafe(part)).is_err() {
-        let _ = driver.send(Input::Failed(format!("{what} has panicked")));
+        let _ = engine.send(Input::Failed(format!("{what} has panicked")));
     }
 }
 

@@ -1,17 +1,16 @@
-//! The task that steps a replica's driver, one turn of the event loop after the other.
+//! The task that steps a replica's engine, one turn of the event loop after the other.
 //!
 //! Inputs come through two kinds of channels. Those from outside (frames, calls) are bounded, so
 //! that a sender notices when it sends too much. The one from the replica's own threads is
 //! unbounded, because these must never wait for the loop. A turn takes in all inputs that are
 //! there, and only then hands the resulting writes to the log.
 
-use std::cell::Cell;
 use std::future::poll_fn;
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::sync::mpsc::{Receiver, UnboundedReceiver};
+use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender};
 use tokio::time::timeout;
 
 use super::event_loop::EventLoop;
@@ -19,15 +18,15 @@ use super::gather::Gathering;
 use super::pool::Pool;
 use super::ticker::Ticker;
 use super::worker::{Asked, Order};
-use crate::driver::{Call, Driver, Effect, Gate, Input, Pipeline, Question, Work, Write};
-use crate::runtime::mail::calls::{Caller, Origin, ReaderHere, Relay, turn_away};
+use crate::driver::{Gate, Pipeline, Write};
+use crate::runtime::mail::calls::{Caller, ReaderHere, Relay, turn_away};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Event;
 use crate::runtime::mail::transport::Transport;
 use crate::runtime::time::{Clocks, ClusterClock, idle_time};
 use crate::store::versions::Flush;
 use crate::time::{Hlc, Monotonic};
-use plimsoll_core::internal::builds::relay_for;
+use plimsoll_core::internal::engine::{Call, Effect, Engine, Input, Question, Work};
 use plimsoll_core::internal::reads::answer_at_once;
 
 /// A worker that stays at one record for this long is not asked for the last flush.
@@ -50,12 +49,14 @@ pub(super) struct Replica<T> {
     pub(super) ticker: Ticker,
     /// The time for which the ticker is set.
     pub(super) ticks_at: Option<Monotonic>,
-    pub(super) driver: Driver<Caller>,
+    pub(super) engine: Engine<Caller>,
     pub(super) effects: Vec<Effect<Caller>>,
     pub(super) clocks: Clocks,
     pub(super) code: Arc<Code>,
     pub(super) transport: T,
     pub(super) relay: Option<Relay>,
+    /// Where relayed calls come back.
+    pub(super) inputs: UnboundedSender<Input<Caller>>,
     pub(super) writes: mpsc::Sender<Write>,
     pub(super) work: mpsc::Sender<Order>,
     pub(super) questions: mpsc::Sender<Asked>,
@@ -82,10 +83,10 @@ impl<T: Transport> Replica<T> {
             self.close(&mut inlets.inputs).await;
         }
         // Callers learn of the end when the inlets close, which is after this.
-        self.driver.end();
+        self.engine.end();
         turn_away(inlets.calls).await;
-        tracing::info!(node = %self.driver.node().id(), "replica stopped");
-        self.driver.node().evaluated()
+        tracing::info!(node = %self.engine.node().id(), "replica stopped");
+        self.engine.node().evaluated()
     }
 
     /// Is ready once the replica has halted.
@@ -97,17 +98,17 @@ impl<T: Transport> Replica<T> {
         let gathers_until = self.gathering.until(self.clocks.now().monotonic);
         // While calls gather, a new one does not wake the loop.
         let has_more_calls = gathers_until.is_none() && self.take_calls(&mut inlets.calls, context);
-        let is_due = self.driver.is_in_step() || self.driver.wake_at() <= self.clocks.now().monotonic;
+        let is_due = self.engine.is_in_step() || self.engine.wake_at() <= self.clocks.now().monotonic;
         if is_due && !self.has_halted {
             self.step(Input::Wake);
         }
-        self.driver.write_out(&mut self.effects);
+        self.engine.write_out(&mut self.effects);
         self.carry_out();
 
         if self.has_halted {
             return Poll::Ready(());
         }
-        let wake_at = self.driver.wake_at().min(gathers_until.unwrap_or(Monotonic::NEVER));
+        let wake_at = self.engine.wake_at().min(gathers_until.unwrap_or(Monotonic::NEVER));
         if has_more_inputs || has_more_calls {
             // The network has its turn first.
             context.waker().wake_by_ref();
@@ -143,7 +144,6 @@ impl<T: Transport> Replica<T> {
             }
         }
         let is_full = calls.len() == INPUTS_AT_ONCE;
-        self.relay(&mut calls);
         if !calls.is_empty() {
             self.step(Input::Calls(calls));
             if !is_full {
@@ -154,30 +154,15 @@ impl<T: Transport> Replica<T> {
         is_full
     }
 
-    /// Passes on the calls that need another build than this node's.
-    fn relay(&self, calls: &mut Vec<(Caller, Call)>) {
-        let Some(relay) = self.relay.as_ref().filter(|_| !calls.is_empty()) else {
-            return;
-        };
-        let (now, target) = (self.clocks.now().monotonic, Cell::new(None));
-        let goes = |(caller, call): &mut (Caller, Call)| {
-            target.set(relay_for(&self.driver, call, now));
-            target.get().is_some() && !matches!(caller.origin, Origin::Peer)
-        };
-        for (caller, call) in calls.extract_if(.., goes) {
-            relay(target.get().expect("it was just found"), caller, call);
-        }
-    }
-
     /// Carries out the last flushes. It gives up if a thunk keeps the worker from beginning them.
     async fn close(&mut self, inputs: &mut UnboundedReceiver<Input<Caller>>) {
-        self.driver.close(&mut self.effects);
+        self.engine.close(&mut self.effects);
         loop {
             self.carry_out();
 
             let turn = self.pipeline.turn();
             let goes_on = match timeout(STUCK, inputs.recv()).await {
-                Ok(input) => input.is_some_and(|input| self.driver.step_closing(input, &mut self.effects)),
+                Ok(input) => input.is_some_and(|input| self.engine.step_closing(input, &mut self.effects)),
                 Err(_) => turn.is_none() || turn != self.pipeline.turn(),
             };
             if !goes_on {
@@ -190,7 +175,10 @@ impl<T: Transport> Replica<T> {
         match event {
             Event::Frame { from, messages, held } => {
                 drop(held);
-                self.step(Input::Frame { from, messages })
+                self.step(Input::Frame {
+                    from,
+                    frame: messages.into(),
+                })
             }
             Event::Reachable(node) => self.step(Input::Reachable(node)),
             Event::Gone(node) => self.step(Input::Gone(node)),
@@ -209,8 +197,8 @@ impl<T: Transport> Replica<T> {
 
     fn step(&mut self, input: Input<Caller>) {
         let now = self.clocks.now();
-        self.driver.step(now, input, &mut self.effects);
-        self.clock.set(self.clocks, now.monotonic, self.driver.node().time(now));
+        self.engine.step(&mut (), now, input, &mut self.effects);
+        self.clock.set(self.clocks, now.monotonic, self.engine.node().time(now));
         self.carry_out();
     }
 
@@ -219,7 +207,14 @@ impl<T: Transport> Replica<T> {
     fn carry_out(&mut self) {
         for effect in self.effects.drain(..) {
             match effect {
-                Effect::Send { to, messages } => self.transport.send(to, messages),
+                Effect::Send { to, frame } => self.transport.send(to, frame.into()),
+                Effect::Relay(to, caller, call) => {
+                    let relay = self
+                        .relay
+                        .as_ref()
+                        .expect("only an engine with a relay is allowed to use it");
+                    relay(to, caller, *call, self.inputs.clone())
+                }
                 Effect::Answer(caller, answer) => caller.send(answer),
                 Effect::Write(write) => drop(self.writes.send(write)),
                 Effect::Work(work) => match &mut self.held {
@@ -238,7 +233,7 @@ impl<T: Transport> Replica<T> {
                 Effect::Try(question) => self.trials.ask(question),
                 Effect::Flush(flush) => drop(self.flushes.send(flush)),
                 Effect::Halt(why) => {
-                    tracing::error!(node = %self.driver.node().id(), why, "stopping the replica because a component failed");
+                    tracing::error!(node = %self.engine.node().id(), why, "stopping the replica because a component failed");
                     self.has_halted = true;
                 }
             }

@@ -6,11 +6,12 @@ use std::sync::mpsc::{Receiver, Sender};
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::driver::{Done, Dump, Input, Question, Reader, Work, Worker};
+use crate::driver::{Dump, Reader, Worker};
 use crate::id::NodeId;
 use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::time::{Threads, processor_time};
+use plimsoll_core::internal::engine::{Done, Input, Question, RunReader, RunWorker, Work};
 
 /// How many bytes of a dump go into the program's log if the replica has no folder.
 const LOGGED_BYTES_MAX: usize = 16 << 10;
@@ -27,17 +28,17 @@ pub(crate) struct Outlets {
     pub(crate) node: NodeId,
     /// The folder for dumps; `None` for a replica in memory.
     pub(crate) folder: Option<PathBuf>,
-    pub(crate) driver: UnboundedSender<Input<Caller>>,
+    pub(crate) engine: UnboundedSender<Input<Caller>>,
     pub(crate) reader: Sender<Asked>,
 }
 
-/// Evaluates until the replica stops or the state fails. After a failure it tells the driver why.
+/// Evaluates until the replica stops or the state fails. After a failure it tells the engine why.
 pub(crate) fn evaluate<S: ReplicaState>(mut worker: Worker<S>, orders: &Receiver<Order>, outlets: &Outlets) {
     let pipeline = worker.pipeline();
     let (mut done, mut taken) = (Vec::new(), processor_time(Threads::This));
     while let Ok(Some(work)) = orders.recv() {
-        if let Err(error) = worker.step(work, &mut done) {
-            let _ = outlets.driver.send(Input::Failed(error.to_string()));
+        if let Err(error) = worker.run(work, &mut done) {
+            let _ = outlets.engine.send(Input::Failed(error.to_string()));
             return;
         }
         outlets.pass_on(&mut done);
@@ -45,15 +46,15 @@ pub(crate) fn evaluate<S: ReplicaState>(mut worker: Worker<S>, orders: &Receiver
         if let (Some(before), Some(now)) = (before, taken) {
             pipeline.note_effort(now.saturating_sub(before));
         }
-        worker.follow_up(&mut done);
+        worker.run_deferred(&mut done);
         outlets.pass_on(&mut done);
-        if outlets.driver.is_closed() {
+        if outlets.engine.is_closed() {
             return;
         }
     }
 }
 
-/// Reads until the replica stops or the state fails. After a failure it tells the driver why.
+/// Reads until the replica stops or the state fails. After a failure it tells the engine why.
 pub(crate) fn read<S: ReplicaState>(
     mut reader: Reader<S, Caller>,
     asked: impl Iterator<Item = Question<Caller>>,
@@ -61,12 +62,12 @@ pub(crate) fn read<S: ReplicaState>(
 ) {
     let mut done = Vec::new();
     for question in asked {
-        if let Err(error) = reader.step(question, &mut done) {
-            let _ = outlets.driver.send(Input::Failed(error.to_string()));
+        if let Err(error) = reader.run(question, &mut done) {
+            let _ = outlets.engine.send(Input::Failed(error.to_string()));
             return;
         }
         outlets.pass_on(&mut done);
-        if outlets.driver.is_closed() {
+        if outlets.engine.is_closed() {
             return;
         }
     }
@@ -77,7 +78,7 @@ impl Outlets {
     fn pass_on(&self, done: &mut Vec<Done<Caller>>) {
         for done in done.drain(..) {
             match done {
-                Done::Report(report) => drop(self.driver.send(Input::Report(report))),
+                Done::Report(report) => drop(self.engine.send(Input::Report(report))),
                 Done::Answer(caller, answer) => caller.send(answer),
                 Done::Ask(question) => drop(self.reader.send(Some(question))),
                 Done::Dump(dump) => self.keep(&dump),

@@ -1,8 +1,8 @@
-//! A machine's clients: their requests become calls of the driver, and its answers go back to them.
+//! A machine's clients: their requests become calls of the engine, and its answers go back to them.
 
 use plimsoll::client;
 use plimsoll::client::failover::Miss;
-use plimsoll::driver::{Answer, Call, Done, Input, LocalReader, Page, Question};
+use plimsoll::driver::{Answer, LocalReader, Page};
 use plimsoll::executor::{self, Known};
 use plimsoll::groups::Route;
 use plimsoll::id::NodeId;
@@ -11,6 +11,7 @@ use plimsoll::protocol::{ChangeError, Query, ReadMode, Refusal, Reply};
 use plimsoll::thunk::Thunk;
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::internal::engine::{Call, Done, Input, Question, Relayed, RunReader};
 use plimsoll_workload::trial::Thread;
 
 use super::super::caller::Caller;
@@ -61,10 +62,10 @@ impl Running {
     }
 
     /// Converts a request to a call.
-    fn call_of(&self, body: RequestBody) -> Result<Call, Refusal> {
-        let node = self.driver.node().id();
+    pub(super) fn call_of(&self, body: RequestBody) -> Result<Call, Refusal> {
+        let node = self.engine.node().id();
         let admit = |id, thunk, arguments| {
-            client::admit(self.driver.registry(), id, thunk, arguments).map_err(|error| Refusal::NotAdmitted {
+            client::admit(self.engine.registry(), id, thunk, arguments).map_err(|error| Refusal::NotAdmitted {
                 node,
                 reason: error.to_string(),
             })
@@ -90,7 +91,7 @@ impl Running {
 
     /// The early answer of a planted bug: the result that the transaction would have now.
     fn early_answer(&mut self, transaction: &Transaction) -> Option<Settlement> {
-        let node = self.driver.node();
+        let node = self.engine.node();
         let (at, id) = (node.evaluated(), transaction.id);
         let record = Timestamp {
             hlc: at,
@@ -102,7 +103,7 @@ impl Running {
             caller: Caller::Simulator,
         };
         let mut done = Vec::new();
-        self.stores.reader.step(dry_run, &mut done).ok()?;
+        self.stores.reader.run(dry_run, &mut done).ok()?;
         match done.pop() {
             Some(Done::Answer(_, Answer::Tried(Ok((_, Some(run))), _))) => Some(Settlement {
                 record,
@@ -118,11 +119,11 @@ impl Running {
 impl Host {
     /// The members of the group with a request's data, as a handle learns them from this node.
     pub(in crate::world) fn home_of(&self, body: &RequestBody) -> Option<&[NodeId]> {
-        let driver = &self.running.as_ref()?.driver;
-        let layout = driver.host()?.layout();
+        let engine = &self.running.as_ref()?.engine;
+        let layout = engine.host()?.layout();
         Some(layout.members(match body {
             RequestBody::Submit { id, thunk, arguments } => {
-                let mut transaction = client::admit(driver.registry(), *id, thunk.clone(), arguments.clone()).ok()?;
+                let mut transaction = client::admit(engine.registry(), *id, thunk.clone(), arguments.clone()).ok()?;
                 layout.mark(&mut transaction);
                 Route::of(&transaction, layout.map()).home
             }
@@ -243,7 +244,7 @@ impl Host {
     }
 
     /// Handles ask no node of another cluster.
-    fn is_of_cluster(&self, outside: &Outside) -> bool {
+    pub(super) fn is_of_cluster(&self, outside: &Outside) -> bool {
         self.config.genesis == outside.genesis()
     }
 
@@ -253,7 +254,7 @@ impl Host {
         testimony(&LocalReader::beside(&self.running.as_ref()?.stores.worker))
     }
 
-    /// Steps the driver with the calls of handles that have arrived. Returns whether there were any.
+    /// Steps the engine with the calls of handles that have arrived. Returns whether there were any.
     pub(super) fn take_calls(&mut self, time_us: u64, outside: &mut Outside) -> bool {
         let running = self
             .running
@@ -303,6 +304,7 @@ impl Host {
                 }
             }
             Caller::Answered | Caller::Simulator => {}
+            Caller::Peer(relayed) => outside.answer_relayed(at_us, relayed, Relayed::Answered(Box::new(answer))),
             Caller::Subscriber { call, .. } => outside.for_subscriber.push((call, answer)),
             Caller::Probe => self.on_probed(at_us, &answer),
             Caller::Change => {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use plimsoll::driver::{Budget, Call, Driver, Gate, Input};
+use plimsoll::driver::{Budget, Gate};
 use plimsoll::groups::Layout;
 use plimsoll::id::{Epoch, GenesisId, GroupId, NodeId, StorageId};
 use plimsoll::protocol::config::{Membership, NodeConfig};
@@ -12,6 +12,7 @@ use plimsoll::protocol::node::Counters;
 use plimsoll::protocol::{Change, LogEntry};
 use plimsoll::thunk::Registry;
 use plimsoll::transaction::Record;
+use plimsoll_core::internal::engine::{Call, Engine, Input};
 
 use super::super::caller::Caller;
 use super::super::crash::Crash;
@@ -75,7 +76,7 @@ impl Host {
 
     /// The state of the node at its crash.
     fn crash_of(&self, running: &Running, time_us: u64, outside: &Outside) -> Crash {
-        let (evaluated, flushed) = (running.driver.node().evaluated(), self.storage.flushed(GroupId::ROOT));
+        let (evaluated, flushed) = (running.engine.node().evaluated(), self.storage.flushed(GroupId::ROOT));
         let (own, others): (Vec<_>, Vec<_>) = records(self.storage.logged())
             .chain(records(self.unsynced(running)))
             .filter(|(_, _, record)| record.hlc > evaluated)
@@ -91,8 +92,8 @@ impl Host {
         Crash {
             time_us,
             node: self.id,
-            is_coordinator: running.driver.node().membership().is_coordinator(self.id),
-            calls_open: running.driver.calls_open(),
+            is_coordinator: running.engine.node().membership().is_coordinator(self.id),
+            calls_open: running.engine.calls_open(),
             records_unsynced: records(self.unsynced(running)).count(),
             records_unevaluated: others.iter().filter(is_synced).count(),
             holders: own
@@ -257,7 +258,7 @@ impl Host {
             return false;
         };
         running.changes += 1;
-        let change = match running.driver.host() {
+        let change = match running.engine.host() {
             Some(host) => among_groups(change, host.layout()),
             None => change,
         };
@@ -319,7 +320,7 @@ impl Host {
     fn begin_again(&mut self) {
         if self.running.take().is_some() {
             let gate = Gate::new(self.config.profile.submissions_max);
-            let driver = Driver::new(
+            let engine = Engine::new(
                 self.config.clone(),
                 self.storage.shape(&self.genesis),
                 None,
@@ -329,7 +330,7 @@ impl Host {
             let Ok(Found { stores, .. }) = self.storage.open(Vec::new()) else {
                 unreachable!("the disk is empty and sound")
             };
-            self.running = Some(Running::new(driver, gate, stores));
+            self.running = Some(Running::new(engine, gate, stores));
         }
     }
 
@@ -380,7 +381,7 @@ impl Host {
             flushed: &flushed,
             now,
         };
-        let driver = Driver::new(config, shape, Some(restart), POLICY, Arc::clone(&gate));
+        let engine = Engine::new(config, shape, Some(restart), POLICY, Arc::clone(&gate));
         self.trails.retain(|group, _| flushed.contains_key(group));
         self.trails
             .iter_mut()
@@ -395,7 +396,7 @@ impl Host {
             if are_versions_lost {
                 outside.watcher.on_versions_lost(self.id);
             }
-            for (group, node) in driver.nodes() {
+            for (group, node) in engine.nodes() {
                 outside.watcher.in_group(group, |watcher| watcher.on_restart(node));
             }
             for (group, bound) in installed.into_iter().chain(covered) {
@@ -405,7 +406,7 @@ impl Host {
             }
         }
         self.has_new_code = false;
-        self.running = Some(Running::new(driver, gate, stores));
+        self.running = Some(Running::new(engine, gate, stores));
         self.start(time_us, outside);
         true
     }

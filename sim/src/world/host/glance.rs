@@ -29,8 +29,8 @@ impl Glance {
 impl Host {
     /// Looks at the node; `None` if none runs.
     pub(in crate::world) fn glance(&self, time_us: u64) -> Option<Glance> {
-        let driver = &self.running.as_ref()?.driver;
-        let node = driver.node();
+        let engine = &self.running.as_ref()?.engine;
+        let node = engine.node();
         let standing = node.standing(self.clock.now(time_us).monotonic);
         // A stream of which nothing is known yet stands at the start of its epoch.
         let at_ms = |position| position_ms(node.epoch_start().max(position)).max(0.0);
@@ -40,7 +40,7 @@ impl Host {
             trouble: (!standing.is_sound()).then(|| standing.to_string()),
             epoch: node.membership().epoch.number(),
             watermark_ms: at_ms(node.watermark()),
-            calls_open: driver.calls_open(),
+            calls_open: engine.calls_open(),
             streams: streams.map(|(id, at)| (id.number() as usize - 1, at_ms(at))).collect(),
         })
     }

@@ -1,7 +1,7 @@
 //! A transaction that ends the process which evaluates it, and what an operator does about it.
 
 use plimsoll::client;
-use plimsoll::driver::{Call, Input, Work};
+use plimsoll_core::internal::engine::{Call, Input, Work};
 
 use plimsoll::id::TransactionId;
 use plimsoll::protocol::Change;
@@ -31,7 +31,7 @@ impl Host {
         let running = self.running.as_ref()?;
         let id = TransactionId::from_parts(self.clock.now(time_us).wall.unix_millis(), MARK);
         let arguments = client::arguments(&Get { keys: Vec::new() }).ok()?;
-        let mut transaction = client::admit(running.driver.registry(), id, ThunkId::of::<Get>(), arguments).ok()?;
+        let mut transaction = client::admit(running.engine.registry(), id, ThunkId::of::<Get>(), arguments).ok()?;
         if self.storage.layout().is_some() {
             // So several groups run it, and it waits for other transactions and they for it.
             let keys = ranges_of(0..1).map(|range| range.start().clone());
@@ -60,7 +60,7 @@ impl Host {
 
     /// The transaction before which evaluation has stopped here.
     pub(in crate::world) fn stands_before(&self) -> Option<Timestamp> {
-        let nodes = self.running.as_ref()?.driver.nodes();
+        let nodes = self.running.as_ref()?.engine.nodes();
         nodes.filter_map(|(_, node)| Some(node.stands_before()?.at)).min()
     }
 

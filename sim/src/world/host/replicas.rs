@@ -1,23 +1,23 @@
 //! The replicas of a machine: one for each of its groups, or that of the root group alone. This
 //! module notes what they evaluate, and reads what they hold in the end.
 
-use plimsoll::driver::{Driver, Report};
 use plimsoll::id::GroupId;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::protocol::host::News;
 use plimsoll::protocol::node::Counters;
 use plimsoll::protocol::node::Standing;
-use plimsoll::protocol::{Query, Scan};
+use plimsoll::protocol::{Input, Query, Scan};
 use plimsoll::replica::{DiskState, ReplicaState};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::{Abort, Outcome, Settlement, Versioned};
+use plimsoll_core::internal::engine::{Engine, Report};
 use plimsoll_workload::check::{EvaluatedTransaction, FinalEntry, ReplicaTrace};
 
 use super::super::caller::Caller;
 use super::super::event::content_of;
 use super::super::outcome::Rule;
 use super::Host;
-use plimsoll_core::internal::builds::{self, Rollout};
+use plimsoll_core::internal::builds::Rollout;
 
 /// What one replica has evaluated. While no node runs, some of it may be lost.
 #[derive(Clone, Default)]
@@ -47,19 +47,19 @@ impl Trail {
 impl Host {
     /// What its node shows an operator; `None` if it does not answer.
     pub(in crate::world) fn inspect(&self, time_us: u64) -> Option<(Standing, Rollout)> {
-        let driver = self.driver().next().filter(|_| self.is_up(time_us))?;
-        Some(builds::inspect(driver, self.clock.now(time_us)))
+        let engine = self.engine().next().filter(|_| self.is_up(time_us))?;
+        Some(engine.rollout(self.clock.now(time_us)))
     }
 
-    /// The driver that runs here, if one does.
-    pub(super) fn driver(&self) -> impl Iterator<Item = &Driver<Caller>> {
-        self.running.iter().map(|running| &running.driver)
+    /// The engine that runs here, if one does.
+    pub(super) fn engine(&self) -> impl Iterator<Item = &Engine<Caller>> {
+        self.running.iter().map(|running| &running.engine)
     }
 
     /// How far each replica that runs here has evaluated.
     pub(in crate::world) fn bounds(&self) -> impl Iterator<Item = (GroupId, Hlc)> {
-        self.driver()
-            .flat_map(Driver::nodes)
+        self.engine()
+            .flat_map(Engine::nodes)
             .filter(|(_, node)| self.storage.layout().is_none() || node.is_member())
             .map(|(group, node)| (group, node.evaluated()))
     }
@@ -67,8 +67,8 @@ impl Host {
     /// What all nodes have counted that ran here or still do.
     pub(super) fn counters(&self) -> Counters {
         let mut counters = self.counted;
-        self.driver()
-            .flat_map(Driver::nodes)
+        self.engine()
+            .flat_map(Engine::nodes)
             .for_each(|(_, node)| counters += *node.counters());
         counters
     }
@@ -82,14 +82,12 @@ impl Host {
         };
         // A void record leaves no trace, like one that a decree has cut off.
         let counts = |settlement: &&Settlement| !matches!(settlement.outcome, Outcome::Aborted(Abort::Void { .. }));
-        if let Report::Evaluated(evaluated, _) = report {
-            let trail = self.trails.entry(GroupId::ROOT).or_default();
-            trail
-                .evaluated
-                .extend(evaluated.settlements.iter().filter(counts).map(noted));
-        }
-        let Report::Groups(news) = report else { return };
+        let Report::News { news, .. } = report else { return };
         for (group, news) in news {
+            if let (GroupId::ROOT, News::Node(Input::Evaluated(evaluated))) = (*group, news) {
+                let trail = &mut self.trails.entry(*group).or_default().evaluated;
+                trail.extend(evaluated.settlements.iter().filter(counts).map(noted));
+            }
             if let News::Deleted = news {
                 self.trails.remove(group);
                 self.storage.on_deleted(*group);

@@ -3,13 +3,14 @@
 
 use std::collections::VecDeque;
 
-use plimsoll::driver::{Input, Synced, Work, Write};
+use plimsoll::driver::{Synced, Write};
 use plimsoll::id::GroupId;
 use plimsoll::protocol::{LogEntry, SyncMark};
 use plimsoll::replica::ReplicaState;
 use plimsoll::store::StoreError;
 use plimsoll::store::versions::Flush;
 use plimsoll::time::Hlc;
+use plimsoll_core::internal::engine::{Input, RunWorker, Work};
 
 use super::super::event::Event;
 use super::super::faults::FaultCounts;
@@ -26,7 +27,7 @@ use plimsoll_core::internal::healing::{self, BlockExtent};
 const FULL_PAUSE_US: u64 = 50_000;
 
 impl Running {
-    /// What the driver has handed to the log, but the log does not have yet.
+    /// What the engine has handed to the log, but the log does not have yet.
     pub(super) fn unwritten(&self) -> impl Iterator<Item = &LogEntry> {
         self.writes.iter().flat_map(|write| match write {
             Write::Entries { entries, .. } => entries.as_slice(),
@@ -55,7 +56,7 @@ fn next_write(writes: &mut VecDeque<Write>, upto: SyncMark) -> Option<Write> {
 }
 
 impl Host {
-    /// The driver hands something to the log.
+    /// The engine hands something to the log.
     pub(super) fn write(&mut self, write: Write, outside: &mut Outside) {
         if let (Write::Entries { mark, entries }, Some(machines)) = (&write, &mut outside.machines) {
             self.post_write(*mark, weigh(entries), machines);
@@ -93,7 +94,7 @@ impl Host {
         }
     }
 
-    /// Tells the driver whether there is space after the content of the log.
+    /// Tells the engine whether there is space after the content of the log.
     pub(super) fn look_for_room(&mut self, time_us: u64, outside: &mut Outside) {
         let Some(running) = &mut self.running else {
             return;
@@ -170,10 +171,10 @@ impl Host {
         let flush = running.flush.take().expect("the event was put in with it");
         let flushing = running.stores.flushing(&flush);
         let ended = Work::EndFlush(flush.write());
-        match running.stores.worker.step(ended, &mut running.desk.done) {
+        match running.stores.worker.run(ended, &mut running.desk.done) {
             Ok(()) => {
                 self.storage.on_flushed(&running.stores);
-                // The next flush may be due, or the driver may wait for this one.
+                // The next flush may be due, or the engine may wait for this one.
                 self.executor.begin(time_us);
                 self.follow_up(outside);
             }

@@ -8,8 +8,8 @@
 //! The scheduler charges every job before it takes effect. So the host's own two processors take
 //! no time on such a machine.
 
-use plimsoll::driver::{Input, Question, Work};
 use plimsoll::protocol::SyncMark;
+use plimsoll_core::internal::engine::{Input, Question, Work};
 use plimsoll_workload::trial::Thread;
 
 use super::super::caller::Caller;
@@ -47,7 +47,7 @@ impl Host {
         let machines = machines(outside);
         match input {
             // The end of a step needs no timer.
-            Input::Wake if !self.running.as_ref().is_some_and(|running| running.driver.is_in_step()) => {
+            Input::Wake if !self.running.as_ref().is_some_and(|running| running.engine.is_in_step()) => {
                 self.set_timer(machines.now_us, Timer::Protocol, outside)
             }
             Input::Call(Caller::Client { .. }, _) => machines.receive(self.machine, Effort::items(1), input),
@@ -58,11 +58,7 @@ impl Host {
     /// Hands a task to the executor's thread.
     pub(super) fn post_task(&self, task: Task, machines: &mut Machines) {
         let items = match &task {
-            Task::Work(Work::Evaluate { batch, .. }) => {
-                machines.backlogs[self.machine].unflushed += batch.records.len() as u64;
-                batch.records.len()
-            }
-            Task::Work(Work::Groups { tasks, .. }) => {
+            Task::Work(Work::Tasks { tasks, .. }) => {
                 let load = Load::of(tasks, self.storage.layout());
                 machines.backlogs[self.machine].unflushed += load.records as u64;
                 load.records + load.received + load.reads.div_ceil(KEYS_PER_ITEM)
@@ -70,6 +66,7 @@ impl Host {
             Task::Question(Question::Read { query, .. } | Question::Part { query, .. }) => {
                 query.keys.len() / KEYS_PER_ITEM + query.ranges.len()
             }
+            Task::Work(Work::Resume) => 0,
             Task::Work(_) | Task::Question(_) => 1,
         };
         let steps = match &task {
@@ -132,7 +129,7 @@ impl Host {
         let Some(running) = self.running.as_ref().filter(|_| self.is_current(incarnation)) else {
             return;
         };
-        match (timer, self.clock.moment_us(running.driver.wake_at())) {
+        match (timer, self.clock.moment_us(running.engine.wake_at())) {
             (Timer::Log, _) => machines(outside).write_group(self.machine),
             (Timer::Protocol, wake_us) if wake_us > time_us => self.wake_at(wake_us, outside),
             (Timer::Protocol, _) => {

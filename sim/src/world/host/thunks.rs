@@ -11,7 +11,7 @@ use super::worker::{Task, batches_in};
 /// One of this many batches blocks the worker.
 const HELD_UP: u64 = 4;
 
-/// A helper evaluates fewer records than this between two steps of the driver.
+/// A helper evaluates fewer records than this between two steps of the engine.
 const HELPED: u64 = 6;
 
 impl Host {

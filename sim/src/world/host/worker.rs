@@ -1,5 +1,5 @@
 //! A machine's worker and reader. They take turns on the executor's processor, in the order in
-//! which the driver hands out the work.
+//! which the engine hands out the work.
 //!
 //! So neither ever waits for the state that they share, and the same seed gives the same order. The
 //! work itself is done at once. Its result is there for others when the processor has worked off
@@ -9,14 +9,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use plimsoll::driver::{Answer, Done, Input, Question, Report, Work};
+use plimsoll::driver::Answer;
 use plimsoll::groups::Layout;
 use plimsoll::handoff::Batch;
 use plimsoll::id::GroupId;
 use plimsoll::key::Key;
-use plimsoll::protocol::Effect;
-use plimsoll::protocol::host::{self, News};
+use plimsoll::protocol;
+use plimsoll::protocol::host::News;
 use plimsoll::thunk::is_submitted_by_nodes;
+use plimsoll_core::internal::engine::{self, Done, Input, Question, Report, RunReader, RunWorker, Work};
 
 use super::super::event::{Event, content_of};
 use super::super::outside::{Noted, Outside};
@@ -28,7 +29,7 @@ use crate::cost::bytes_ns;
 /// Work in transit to the worker or from it.
 #[derive(Default)]
 pub(super) struct Desk {
-    /// Finished work that the driver does not know of yet, in the order in which it will be told.
+    /// Finished work that the engine does not know of yet, in the order in which it will be told.
     reports: VecDeque<Finished>,
     /// Tasks that wait until a snapshot is installed.
     waiting: VecDeque<Task>,
@@ -65,7 +66,7 @@ impl Desk {
     }
 }
 
-/// What the tasks of groups cost. A record counts in each of its groups, and a contribution that is
+/// What tasks cost. A record counts in each of its groups, and a contribution that is
 /// taken in or looked up counts as a read.
 #[derive(Default)]
 pub(super) struct Load {
@@ -77,30 +78,24 @@ pub(super) struct Load {
 }
 
 impl Load {
-    pub(super) fn of(tasks: &[(GroupId, host::Task)], layout: Option<&Arc<Layout>>) -> Self {
+    pub(super) fn of(tasks: &[(GroupId, engine::Task)], layout: Option<&Arc<Layout>>) -> Self {
         let mut load = Self::default();
         for (group, task) in tasks {
             match task {
-                host::Task::Evaluate { batch, .. } => load.records += batch.records.len(),
-                host::Task::Receive(_, given) => {
+                engine::Task::Evaluate { batch, .. } => load.records += batch.records.len(),
+                engine::Task::Receive(_, given) => {
                     (load.reads, load.received) = (load.reads + given.len(), load.received + given.len())
                 }
-                host::Task::Answer(_, records) => load.reads += records.len(),
-                host::Task::Read(_, query) | host::Task::Fetch(_, query) => {
+                engine::Task::Answer(_, records) => load.reads += records.len(),
+                engine::Task::Read { query, .. } => {
                     let owned = query
                         .keys
                         .iter()
                         .filter(|key| layout.is_some_and(|layout| layout.map().owner(key) == *group));
                     load.reads += owned.count() + query.ranges.len();
                 }
-                host::Task::Node(Effect::AddChunk { bytes }) => load.snapshot_bytes += bytes.len(),
-                host::Task::Node(_)
-                | host::Task::Recall
-                | host::Task::Create
-                | host::Task::Delete
-                | host::Task::Dump { .. }
-                | host::Task::Inquired(..)
-                | host::Task::Informed(..) => {}
+                engine::Task::AddChunk(bytes) => load.snapshot_bytes += bytes.len(),
+                _ => {}
             }
         }
         load
@@ -109,12 +104,24 @@ impl Load {
 
 pub(super) fn batches_in(work: &Work) -> Vec<(GroupId, &Batch)> {
     match work {
-        Work::Evaluate { batch, .. } => vec![(GroupId::ROOT, batch)],
-        Work::Groups { tasks, .. } => Vec::from_iter(tasks.iter().filter_map(|(group, task)| match task {
-            host::Task::Evaluate { batch, .. } => Some((*group, batch)),
+        Work::Tasks { tasks, .. } => Vec::from_iter(tasks.iter().filter_map(|(group, task)| match task {
+            engine::Task::Evaluate { batch, .. } => Some((*group, &**batch)),
             _ => None,
         })),
         _ => Vec::new(),
+    }
+}
+
+/// Adds an event to the hash of a report.
+fn content_of_news(folded: u64, (group, news): &(GroupId, News)) -> u64 {
+    match (*group, news) {
+        (GroupId::ROOT, News::Node(protocol::Input::Evaluated(evaluated))) => {
+            content_of(&(evaluated.upto, &evaluated.settlements))
+        }
+        (GroupId::ROOT, News::Node(protocol::Input::ChunkServed { bytes, .. })) => content_of(bytes),
+        (GroupId::ROOT, news) => content_of(&format!("{news:?}")),
+        (_, News::Ended(settlements)) => content_of(&(folded, group, settlements)),
+        _ => content_of(&(folded, group)),
     }
 }
 
@@ -129,7 +136,7 @@ fn note_own(batch: &Batch, noted: Option<&Noted>) {
 }
 
 impl Host {
-    /// The driver hands out a task.
+    /// The engine hands out a task.
     pub(super) fn work(&mut self, task: Task, outside: &mut Outside) {
         if let Some(machines) = &mut outside.machines {
             return self.post_task(task, machines);
@@ -162,13 +169,6 @@ impl Host {
         self.executor.begin(issued_us);
         let prices = &outside.prices;
         match &mut task {
-            Task::Work(Work::Evaluate { batch, .. }) => {
-                self.executor.work(batch.records.len() as u64 * prices.evaluation);
-                note_own(batch, outside.of_schedule.as_ref());
-                if let Some(planted) = outside.planted {
-                    planted.reorder(self.place, Arc::make_mut(batch));
-                }
-            }
             Task::Question(Question::Read { query, .. } | Question::Part { query, .. }) => {
                 let reads = query.keys.len() + query.ranges.len();
                 self.executor.work(reads as u64 * prices.read);
@@ -176,15 +176,15 @@ impl Host {
             Task::Question(Question::DryRun { .. } | Question::Trial(..)) => {
                 self.executor.work(prices.evaluation);
             }
-            Task::Work(Work::AddChunk(bytes)) => {
-                running.desk.snapshot_bytes += bytes.len();
-                self.executor.work(bytes_ns(bytes.len(), prices.kib));
-            }
-            Task::Work(Work::DiscardChunks) => running.desk.snapshot_bytes = 0,
-            Task::Work(Work::Groups { tasks, .. }) => {
-                for (_, task) in tasks.iter() {
-                    if let host::Task::Evaluate { batch, .. } = task {
+            Task::Work(Work::Tasks { tasks, .. }) => {
+                for (group, task) in tasks.iter_mut() {
+                    if let engine::Task::Evaluate { batch, .. } = task {
                         note_own(batch, outside.of_schedule.as_ref());
+                        if let Some(planted) = outside.planted.filter(|_| *group == GroupId::ROOT) {
+                            planted.reorder(self.place, Arc::make_mut(batch));
+                        }
+                    } else if let (GroupId::ROOT, engine::Task::DiscardChunks) = (*group, task) {
+                        running.desk.snapshot_bytes = 0;
                     }
                 }
                 let load = Load::of(tasks, self.storage.layout());
@@ -215,8 +215,8 @@ impl Host {
         };
         let (stores, done) = (&mut running.stores, &mut running.desk.done);
         let worked = match task {
-            Task::Work(work) => stores.worker.step(work, done),
-            Task::Question(question) => stores.reader.step(question, done),
+            Task::Work(work) => stores.worker.run(work, done),
+            Task::Question(question) => stores.reader.run(question, done),
         };
         if self.is_deadly && stores.worker.has_ended() {
             return self.end_and_restart(time_us, outside);
@@ -230,7 +230,7 @@ impl Host {
     /// Lets the worker do what can wait, and passes on all that was done.
     pub(super) fn follow_up(&mut self, outside: &mut Outside) {
         let Some(running) = &mut self.running else { return };
-        running.stores.worker.follow_up(&mut running.desk.done);
+        running.stores.worker.run_deferred(&mut running.desk.done);
         let mut done = std::mem::take(&mut running.desk.done);
         for done in done.drain(..) {
             self.on_done(done, outside);
@@ -248,7 +248,12 @@ impl Host {
                 let report = outside.distorted(self.place, report);
                 self.note_evaluated(&report);
                 let cost_ns = match &report {
-                    Report::ChunkRead { bytes, .. } => bytes_ns(bytes.len(), outside.prices.kib),
+                    Report::News { news, .. } => match &news[..] {
+                        [(GroupId::ROOT, News::Node(protocol::Input::ChunkServed { bytes, .. }))] => {
+                            bytes_ns(bytes.len(), outside.prices.kib)
+                        }
+                        _ => 0,
+                    },
                     _ => 0,
                 };
                 let done_us = self.executor.work(cost_ns);
@@ -288,14 +293,8 @@ impl Host {
         match finished.expect("the event was put in with it, in this incarnation") {
             Finished::Report(report) => {
                 let content = match &report {
-                    Report::Evaluated(evaluated, _) => content_of(&(evaluated.upto, &evaluated.settlements)),
-                    Report::ChunkTaken(taken) => content_of(&format!("{taken:?}")),
-                    Report::ChunkRead { bytes, .. } => content_of(bytes),
-                    Report::Restored(bound) => content_of(bound),
-                    Report::Groups(news) => news.iter().fold(0, |folded: u64, (group, news)| match news {
-                        News::Ended(settlements) => content_of(&(folded, group, settlements)),
-                        _ => content_of(&(folded, group)),
-                    }),
+                    Report::News { news, .. } => news.iter().fold(0, content_of_news),
+                    Report::Applied | Report::Repair(_) => 0,
                     Report::Flush { flush, .. } => content_of(&flush.bound()),
                     Report::Pressure(pressure) => content_of(&format!("{pressure:?}")),
                     Report::Agenda(agenda) => content_of(&format!("{agenda:?}")),

@@ -23,11 +23,11 @@ fn the_thread_of_a_log_without_room_ends_with_its_replica() {
     let writer = LogWriter::new(log);
     disk.set_capacity(Some(disk.used()));
     let (writes, to_write) = mpsc::channel();
-    let (driver, inputs) = unbounded_channel();
+    let (engine, inputs) = unbounded_channel();
     let entries = (0..2_000).map(|at| LogEntry::Ceiling(Hlc::from_bits(at))).collect();
     let mark = SyncMark(1);
     writes.send(Write::Entries { mark, entries }).expect("it is there");
     drop(inputs);
     // If `run` did not end, this call would never return.
-    run(writer, &to_write, &driver, &Gate::new(1));
+    run(writer, &to_write, &engine, &Gate::new(1));
 }

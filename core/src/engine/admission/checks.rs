@@ -1,0 +1,109 @@
+//! The reasons for which the engine refuses a call that the host would take.
+
+use super::claims::needs_claims;
+use super::resources::Resources;
+use super::vitals::Vitals;
+use crate::engine::call::Call;
+use crate::engine::context::Context;
+use crate::engine::state::snapshot::is_of_data;
+use crate::protocol::{ReadMode, Refusal};
+use crate::thunk::job::MAINTENANCE_PREFIX;
+use crate::thunk::{Level, Order, Resolve, Wrapped, is_fenced_out, is_of_program, needs_stamp};
+use crate::time::Now;
+
+const RESTORING: &str = "it serves no data until a restore has finished; if that was interrupted, run it again";
+
+pub(crate) fn check<C>(
+    cx: &Context,
+    call: &Call,
+    resources: &mut Resources<C>,
+    vitals: &Vitals,
+    now: Now,
+) -> Result<(), Refusal> {
+    check_level(cx, call, now)?;
+    let needs_current_replica = match call {
+        Call::Submit { .. } => !resources.is_log_full(),
+        Call::Read { mode, .. } | Call::DryRun { mode, .. } => *mode == ReadMode::Strict,
+        _ => false,
+    };
+    if needs_current_replica && vitals.turns_away() {
+        return Err(Refusal::Behind { node: cx.id() });
+    }
+    check_build(cx, call)?;
+    check_fence(cx, call)?;
+    let not_with_groups = |what: &'static str| Err(Refusal::NotWithGroups { what: what.into() });
+    match call {
+        Call::DryRun { transaction, .. } if cx.host.is_divided && Resolve::is(&transaction.thunk) => {
+            not_with_groups("a dry run of a resolve")
+        }
+        Call::Submit { transaction, .. } if needs_claims(cx, transaction) => match cx.level() >= Level::CLAIMS {
+            true => Ok(()),
+            // Its handle then discovers the keys.
+            false => not_with_groups("a transaction that is open in all groups"),
+        },
+        Call::Submit { transaction, .. } => resources.check_disks(cx, transaction),
+        // If the node serves at all, changes that are evaluated are reported without it.
+        Call::Changes(query) => {
+            cx.host.check_answers(now.monotonic)?;
+            cx.root.check_tells(query.after.timestamp.hlc, now)
+        }
+        Call::End(_) => {
+            cx.host.check_answers(now.monotonic)?;
+            cx.root.check_answers(now.monotonic)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses what the cluster's level does not have yet. Handles then submit the transaction as the
+/// release of that level did.
+fn check_level(cx: &Context, call: &Call, now: Now) -> Result<(), Refusal> {
+    let Call::Submit { transaction, .. } = call else {
+        return Ok(());
+    };
+    let (level, outer) = (cx.level(), &transaction.thunk);
+    let thunk = if level < Level::WRAPPER && Wrapped::is(outer) || level < Level::ORDERS && Order::is_given_by(outer) {
+        outer.clone()
+    } else if level < Level::SCHEMAS && needs_stamp(&transaction.submitted_thunk()) {
+        transaction.submitted_thunk()
+    } else {
+        return Ok(());
+    };
+    let nodes = cx.root.lacking(&thunk, now.monotonic);
+    Err(Refusal::Lacking { thunk, nodes })
+}
+
+/// Refuses what only the active build may admit.
+pub(super) fn check_build(cx: &Context, call: &Call) -> Result<(), Refusal> {
+    let (Call::Submit { transaction, .. } | Call::DryRun { transaction, .. }) = call else {
+        return Ok(());
+    };
+    if !cx.follows(cx.id()) || !is_of_program(transaction) {
+        return Ok(());
+    }
+    let thunk = transaction.submitted_thunk();
+    if !thunk.name.starts_with(MAINTENANCE_PREFIX) {
+        return Err(Refusal::Behind { node: cx.id() });
+    }
+    let mut nodes = cx.root.all_members();
+    nodes.retain(|member| !cx.follows(*member));
+    Err(Refusal::Lacking { thunk, nodes })
+}
+
+/// Refuses to show or change the data of a database that is half restored.
+fn check_fence(cx: &Context, call: &Call) -> Result<(), Refusal> {
+    let is_refused = cx.applied.is_fenced
+        && match call {
+            Call::Submit { transaction, .. } | Call::DryRun { transaction, .. } => is_fenced_out(transaction),
+            Call::Read { query, .. } => is_of_data(query),
+            _ => false,
+        };
+    match is_refused {
+        // Clients of every release know this refusal, and wait for it to pass.
+        true => Err(Refusal::Unreachable {
+            node: cx.id(),
+            reason: RESTORING.to_owned(),
+        }),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,245 @@
+//! How a front submits a transaction without declared keys to groups: a dry run, a record with
+//! claims, and at most two wider ones (P-9). Its caller sees none of this, because a record that
+//! misses leaves the id unused.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::engine::call::Answer;
+use crate::engine::context::Context;
+use crate::groups::{Claim, Claims, Lesson};
+use crate::id::RequestId;
+use crate::key::Key;
+use crate::names::tracing;
+use crate::protocol::{Refusal, Reply};
+use crate::table::range_of;
+use crate::thunk::build::is_switch;
+use crate::thunk::job::MAINTENANCE_PREFIX;
+use crate::thunk::stamp::stamp;
+use crate::thunk::{Keys, Level, RESERVED_PREFIX, Wrapped};
+use crate::time::Hlc;
+use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
+
+/// Each miss widens so many further calls of its thunk. A thunk that always needs the wide claims
+/// thus tries narrow ones once in so many calls.
+const CALLS_PER_MISS: u32 = 64;
+const CALLS_MAX: u32 = 64 * CALLS_PER_MISS;
+
+#[derive(Debug, Default)]
+pub(crate) struct Claiming {
+    calls: BTreeMap<RequestId, ClaimedCall>,
+    /// The calls that are ready for their next dry run or record.
+    due: VecDeque<RequestId>,
+    history: BTreeMap<ThunkId, MissHistory>,
+}
+
+#[derive(Debug)]
+struct ClaimedCall {
+    transaction: Transaction,
+    thunk: ThunkId,
+    claims: Claims,
+    /// The oldest snapshot for its dry run, if it needs one now.
+    tries_from: Option<Hlc>,
+    was_tried: bool,
+    misses: u32,
+    /// The key for which the claims have yet to widen.
+    missed: Option<Key>,
+}
+
+/// What a front has learnt from the misses of a thunk, with the number of calls for which it holds.
+#[derive(Debug, Default)]
+struct MissHistory {
+    lessons: BTreeMap<Lesson, u32>,
+    /// The thunk leaves the partitions that it names.
+    strays: u32,
+}
+
+/// What the engine does next for a call.
+pub(crate) enum ClaimStep {
+    /// Find out what it touches, at this snapshot or a later one.
+    DryRun(Hlc, Transaction),
+    Submit(Transaction),
+}
+
+/// Whether this front has to choose claims for the transaction.
+pub(super) fn needs_claims(cx: &Context, transaction: &Transaction) -> bool {
+    cx.host.is_divided
+        && (is_switch(&transaction.thunk)
+            || Wrapped::is_open(transaction) && Wrapped::of_long(transaction).is_none_or(|one| one.group().is_none()))
+}
+
+/// Warns of tables whose partitions the cluster's map does not know.
+pub(crate) fn check_partitions(cx: &Context) {
+    let partitioned = cx.registry.tables().filter(|table| table.partition.is_some());
+    for table in partitioned.filter(|_| cx.host.is_divided) {
+        if !cx.host.layout().map().has_partitions(&range_of(table.name())) {
+            tracing::warn!(
+                table = table.name(),
+                "this table is not stored by partition, because the database was created without that rule; restore a backup into a new database to apply it"
+            );
+        }
+    }
+}
+
+impl Claiming {
+    /// Returns the transaction as it is submitted, or keeps it if it needs claims first.
+    pub(crate) fn enter(
+        &mut self,
+        cx: &Context,
+        request: RequestId,
+        mut transaction: Transaction,
+    ) -> Option<Transaction> {
+        if !cx.host.is_divided {
+            return Some(transaction);
+        }
+        Claim::strip(&mut transaction.footprint);
+        if needs_claims(cx, &transaction) {
+            let call = self.first_claims(cx, transaction);
+            assert!(self.calls.insert(request, call).is_none(), "{request:?} is new");
+            self.due.push_back(request);
+            return None;
+        }
+        // Built-in thunks are alike in all builds, and their records hold what they write.
+        let is_declared = |one: Wrapped| one.keys == Keys::Declared && !one.thunk.name.starts_with(RESERVED_PREFIX);
+        if cx.level() >= Level::CLAIMS
+            && Wrapped::of(&transaction.thunk, &transaction.arguments).is_some_and(is_declared)
+        {
+            cx.host.layout().mark_runner(&mut transaction);
+        }
+        Some(transaction)
+    }
+
+    fn first_claims(&self, cx: &Context, transaction: Transaction) -> ClaimedCall {
+        let (map, registry, thunk) = (cx.host.layout().map(), &cx.registry, transaction.submitted_thunk());
+        let (mut claims, history) = (Claims::default(), self.history.get(&thunk));
+        let tries_from = match Wrapped::of(&transaction.thunk, &transaction.arguments) {
+            Some(wrapped) if !thunk.name.starts_with(MAINTENANCE_PREFIX) => {
+                let mut declared =
+                    wrapped.with_guards(registry.footprint(&thunk, &wrapped.arguments).unwrap_or_default());
+                declared.reads.retain(|key| !key.is_system());
+                let job = wrapped.keys.run().map(|run| run.id.job_key());
+                claims.add(map, declared.write_all(job.clone()));
+                let named = registry.partitions((&thunk, &wrapped.arguments));
+                named.iter().for_each(|hash| claims.add_partition(map, *hash));
+                // Across groups, a dry run saves fetches that other transactions would wait for.
+                let is_local = !named.is_empty()
+                    && claims.groups(map).len() == 1
+                    && history.is_none_or(|history| history.strays == 0);
+                // A job that crashes the process in its dry run leaves no record that could be
+                // skipped. So the next process submits it without one.
+                let untried = job.filter(|_| history.is_none() && !is_local);
+                untried.iter().for_each(|job| claims.add_group(map.owner(job)));
+                (!is_local && untried.is_none()).then_some(Hlc::ZERO)
+            }
+            // Switches and maintenance write the catalog, and continue where the last one ended.
+            _ => {
+                claims.add(map, Footprint::new().write_all(transaction.footprint.writes.clone()));
+                claims.add_everything(map);
+                Some(cx.root.watermark())
+            }
+        };
+        ClaimedCall {
+            transaction,
+            thunk,
+            claims,
+            tries_from,
+            was_tried: false,
+            misses: 0,
+            missed: None,
+        }
+    }
+
+    /// The next step of the call that has been ready for longest.
+    pub(crate) fn next(&mut self, cx: &Context) -> Option<(RequestId, ClaimStep)> {
+        let request = self.due.pop_front()?;
+        let call = self.calls.get_mut(&request).expect("a call that is due has not ended");
+        let step = match call.tries_from.take() {
+            Some(oldest) => ClaimStep::DryRun(oldest, call.for_dry_run(cx.level())),
+            None => ClaimStep::Submit(call.with_claims(cx, self.history.get_mut(&call.thunk))),
+        };
+        Some((request, step))
+    }
+
+    /// Takes what the dry run of a call has touched, or the reason why that is not known. Returns
+    /// the reply that ends the call, if it cannot go on.
+    pub(crate) fn on_dry_run(
+        &mut self,
+        cx: &Context,
+        request: RequestId,
+        touched: Result<Footprint, Answer>,
+    ) -> Option<Reply> {
+        let map = cx.host.layout().map();
+        let call = self.calls.get_mut(&request).expect("a call waits for its dry run");
+        match touched {
+            Ok(touched) => {
+                call.missed.take_if(|key| touched.may_read(key));
+                call.claims.add(map, touched);
+            }
+            Err(Answer::Reply(reply)) if !matches!(reply, Reply::Refused(Refusal::TooLarge { .. })) => {
+                return Some(reply);
+            }
+            Err(_) => call.claims.add_everything(map),
+        }
+        self.due.push_back(request);
+        None
+    }
+
+    /// Takes the host's reply to any request. If its record has missed a key, the caller waits for
+    /// another one, and this returns the thunk.
+    pub(crate) fn on_reply(&mut self, request: RequestId, reply: &Reply) -> Option<&ThunkId> {
+        let (mut call, Reply::Settled(settlement)) = (self.calls.remove(&request)?, reply) else {
+            return None;
+        };
+        let history = self.history.entry(call.thunk.clone()).or_default();
+        let Outcome::Aborted(Abort::Void {
+            unclaimed: Some(key), ..
+        }) = &settlement.outcome
+        else {
+            return None;
+        };
+        (call.misses, call.missed) = (call.misses + 1, Some(key.clone()));
+        // The third record has claimed everything, so the thunk itself has made up this abort.
+        if call.misses > 2 {
+            return None;
+        }
+        if !call.was_tried {
+            (call.tries_from, history.strays) = (Some(Hlc::ZERO), CALLS_MAX.min(history.strays + CALLS_PER_MISS));
+        }
+        self.due.push_back(request);
+        Some(&self.calls.entry(request).or_insert(call).thunk)
+    }
+}
+
+impl ClaimedCall {
+    fn for_dry_run(&mut self, level: Level) -> Transaction {
+        self.was_tried = true;
+        let mut tried = self.transaction.clone();
+        // The snapshot may be older than that of the stages, so their guards could fail.
+        if let Some(wrapped) = Wrapped::of_long(&tried) {
+            let stages = None;
+            tried.arguments = Wrapped { stages, ..wrapped }.encode();
+            stamp(&mut tried, level);
+        }
+        tried.footprint = Footprint::new();
+        tried
+    }
+
+    fn with_claims(&mut self, cx: &Context, history: Option<&mut MissHistory>) -> Transaction {
+        let (layout, claims) = (cx.host.layout(), &mut self.claims);
+        if let Some(MissHistory { lessons, strays }) = history {
+            let missed = self.missed.take();
+            if let Some(lesson) = missed.and_then(|key| claims.widen(layout.map(), &key, self.misses == 1)) {
+                let calls = lessons.entry(lesson).or_default();
+                *calls = CALLS_MAX.min(*calls + CALLS_PER_MISS);
+            }
+            *strays = strays.saturating_sub(1);
+            lessons.retain(|lesson, calls| {
+                claims.heed(layout.map(), lesson);
+                *calls -= 1;
+                *calls > 0
+            });
+        }
+        let mut transaction = self.transaction.clone();
+        layout.mark_claims(&mut transaction, claims);
+        transaction
+    }
+}

@@ -1,0 +1,187 @@
+//! What every part of the engine may see of its process, and ask of it.
+
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::call::Answer;
+use super::messages::Effect;
+use super::observer::Observer;
+use super::peer::{Envelope, Frame, PeerMessage};
+use super::state::damage::Damage;
+use super::state::findings::{Applied, Findings};
+use super::state::pipeline::Pipeline;
+use crate::executor::Journal;
+use crate::id::{GroupId, NodeId, RequestId, TransactionId};
+use crate::protocol::host::{Host, HostInput, News};
+use crate::protocol::node::Node;
+use crate::thunk::build::{Active, Build};
+use crate::thunk::{Level, Registry};
+use crate::time::{Hlc, Monotonic, Now, Timestamp};
+
+/// The protocol's state, and the facts about the process that several parts rely on.
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub(crate) host: Host,
+    /// The node of the root group.
+    pub(crate) root: Node,
+    /// Inputs that the host gets after the present one, within the same step of the engine.
+    pub(crate) inputs: Vec<HostInput>,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) pipeline: Arc<Pipeline>,
+    pub(crate) findings: Arc<Findings>,
+    /// The worker's last word on switches, awaited results and restores.
+    pub(crate) applied: Applied,
+    /// The last switch that was applied here, or that a peer has announced.
+    pub(crate) active: Option<Arc<Active>>,
+    pub(crate) start: Start,
+    /// The number of the last request to the host.
+    requests: u64,
+}
+
+/// How this process started.
+#[derive(Debug)]
+pub(crate) struct Start {
+    pub(crate) at: Monotonic,
+    /// The highest record that it found in its log.
+    pub(crate) highest_record: Hlc,
+    /// Whether it was the only member.
+    pub(crate) is_alone: bool,
+    /// Whether the process before it may have lost its last results.
+    pub(crate) has_doubt: bool,
+}
+
+/// The arguments of one step of the engine.
+pub(crate) struct Step<'a, C> {
+    pub(crate) now: Now,
+    pub(crate) observer: &'a mut dyn Observer,
+    pub(crate) effects: &'a mut Vec<Effect<C>>,
+}
+
+impl<C> Step<'_, C> {
+    pub(crate) fn emit(&mut self, effect: impl Into<Option<Effect<C>>>) {
+        if let Some(effect) = effect.into() {
+            self.effects.push(effect);
+        }
+    }
+
+    pub(crate) fn answer(&mut self, caller: C, answer: Answer) {
+        self.effects.push(Effect::Answer(caller, answer));
+    }
+}
+
+impl Context {
+    pub(crate) fn new(host: Host, root: Node, at: Monotonic, highest_record: Hlc) -> Self {
+        Self {
+            start: Start {
+                at,
+                highest_record,
+                is_alone: root.all_members() == [root.id()],
+                has_doubt: false,
+            },
+            host,
+            root,
+            inputs: Vec::new(),
+            registry: Arc::default(),
+            pipeline: Arc::default(),
+            findings: Arc::default(),
+            applied: Applied::default(),
+            active: None,
+            requests: 0,
+        }
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.root.id()
+    }
+
+    /// The nodes of all groups, from that of the root group on.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = (GroupId, &Node)> {
+        self.host.all(&self.root)
+    }
+
+    /// The nodes of the groups that own keys.
+    pub(crate) fn owners(&self) -> impl Iterator<Item = (GroupId, &Node)> {
+        self.nodes().skip(self.host.is_divided.into())
+    }
+
+    /// The node of a group in which this process is known to take part.
+    pub(crate) fn node_of(&self, group: GroupId) -> &Node {
+        let found = self.nodes().find(|(of, _)| *of == group);
+        found.expect("the worker and the host have the same groups").1
+    }
+
+    /// The node of a group, if this process has a replica of it that is not quarantined.
+    pub(crate) fn holder(&self, group: GroupId) -> Option<&Node> {
+        let (_, node) = self.nodes().find(|(of, _)| *of == group)?;
+        Some(node).filter(|node| node.logs_records() && node.quarantine().is_none())
+    }
+
+    /// The level of the cluster, as far as this process has evaluated.
+    pub(crate) fn level(&self) -> Level {
+        self.findings.level()
+    }
+
+    pub(crate) fn active_build(&self) -> Option<Build> {
+        self.active.as_ref().map(|active| active.build)
+    }
+
+    /// Whether a node runs another build than the active one.
+    pub(crate) fn follows(&self, node: NodeId) -> bool {
+        self.root.follows(node, self.active_build())
+    }
+
+    /// Those of `nodes` that are live and run `build`.
+    pub(crate) fn running(&self, build: Build, nodes: &[NodeId], now: Monotonic) -> impl Iterator<Item = NodeId> {
+        let runs = move |node: &NodeId| self.root.build_of(*node) == Some(build) && self.root.hears_at(*node, now);
+        nodes.iter().copied().filter(runs)
+    }
+
+    pub(crate) fn journal(&self) -> &Journal {
+        self.pipeline.journal()
+    }
+
+    pub(crate) fn damage(&self) -> &Damage {
+        &self.pipeline.damage
+    }
+
+    pub(crate) fn next_request(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId(self.requests)
+    }
+
+    /// An id at the cluster's present time, for a transaction of the engine's own.
+    pub(crate) fn own_id(&self, seed: &[u8], now: Now) -> TransactionId {
+        id_from_seed(seed, self.root.time(now).unix_millis())
+    }
+
+    /// Sends a message to the engine of a peer, unless the node does not trust that peer.
+    pub(crate) fn send<C>(&self, to: NodeId, message: PeerMessage, now: Now, effects: &mut Vec<Effect<C>>) {
+        if self.root.trusts(to) {
+            let (sender, incarnation) = (self.id(), self.root.run());
+            let frame = Frame {
+                messages: Vec::from_iter(self.root.introduction(to, now)),
+                envelope: Some(Box::new(Envelope {
+                    sender,
+                    incarnation,
+                    message,
+                })),
+            };
+            effects.push(Effect::Send { to, frame });
+        }
+    }
+
+    /// Makes a replica that cannot evaluate the record at `at` continue from a peer's snapshot.
+    pub(crate) fn skip_by_snapshot(&mut self, group: GroupId, at: Timestamp) {
+        match group {
+            GroupId::ROOT => self.root.leap_over(at.hlc),
+            _ => self.inputs.push(HostInput::News(vec![(group, News::Forgotten(at))])),
+        }
+    }
+}
+
+/// A transaction id whose random part follows from `seed`, since the core has no entropy.
+pub(crate) fn id_from_seed(seed: &[u8], unix_millis: u64) -> TransactionId {
+    let [random @ .., _, _, _, _, _, _] = xxh3_128(seed).to_le_bytes();
+    TransactionId::from_parts(unix_millis, random)
+}

@@ -1,0 +1,406 @@
+//! How the engine submits the jobs that are due, and collects what has expired, in rounds.
+//!
+//! Nothing here is needed for a job to take effect at most once, and nothing is persisted: the
+//! evaluation of a run checks that it is still due. The engine only sees to it that some node
+//! submits each run, and that mostly only one does. See `docs/internals/protocol.md#jobs`.
+
+mod throttle;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use super::call::Answer;
+use super::context::{Context, id_from_seed};
+use super::messages::Work;
+use crate::client::{NotSubmitted, admit, admit_dry_run, arguments};
+use crate::id::{GroupId, TransactionId};
+use crate::key::Value;
+use crate::limits::JOBS_IN_ROUND_MAX;
+use crate::names::tracing;
+use crate::protocol::{Refusal, Reply};
+use crate::thunk::job::{Job, MAINTENANCE_PREFIX, Run};
+use crate::thunk::stamp::stamp;
+use crate::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Wrapped};
+use crate::time::{Hlc, Monotonic, Now};
+use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use throttle::Throttle;
+
+/// For how long the first due job must stay unrun before the next coordinator stands in.
+const STAND_IN_AFTER: Duration = Duration::from_secs(2);
+
+/// The pause after a round in which a run had no outcome, or had to yield.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// The longest sleep before a job, since the time may step meanwhile.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+
+/// A job is put off if its keys differ so often in a row from those of its dry run.
+const MISSES_MAX: u32 = 32;
+
+/// The bits of a transaction id that are neither its time nor fixed by the UUID format.
+type Mark = u64;
+
+/// One attempt at a run.
+#[derive(Debug)]
+pub(crate) struct Attempt {
+    run: Run,
+    job: Job,
+    /// The time in its id.
+    time_ms: u64,
+    /// How many attempts before it have missed a key. With groups at level 3, the first is open in
+    /// the group of the job, and the later ones have dry runs.
+    misses: u32,
+}
+
+/// What the engine does for the jobs.
+#[derive(Debug)]
+pub(crate) enum JobStep {
+    /// Submit a run, or without an attempt a collection or the record of a failure.
+    Submit(Option<Box<Attempt>>, Transaction),
+    /// Find the keys of a run, at this snapshot.
+    DryRun(Box<Attempt>, Hlc, Transaction),
+    /// Ask the worker what is due.
+    Ask(Work),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Jobs {
+    /// When to look again, if no input comes before.
+    wake_at: Monotonic,
+    /// How many of the engine's transactions wait for their end.
+    open: usize,
+    /// Whether the worker has yet to answer with an agenda.
+    is_asking: bool,
+    paused_until: Monotonic,
+    /// The time at which this process began.
+    began: Option<Hlc>,
+    /// The first job of each group that is due, and since when it has been that.
+    overdue: BTreeMap<GroupId, (Hlc, Monotonic)>,
+    /// The groups for which this node submits although it is not their first coordinator.
+    stands_in: BTreeSet<GroupId>,
+    /// The snapshot for dry runs, which covers every run that has ended.
+    settled: Hlc,
+    /// Attempts that need a dry run, and those that have had it. They count as open.
+    to_find: Vec<Attempt>,
+    found: Vec<(Attempt, Footprint)>,
+    /// What is to be submitted after the present step.
+    agenda: Agenda,
+    failed: Vec<(String, RunFailed)>,
+    /// The last transactions that an operator has skipped. A run among them must not be repeated,
+    /// and the process that submitted it has mostly died of it.
+    skipped: VecDeque<Mark>,
+    throttle: Throttle,
+    /// The result of the present call of `tend`.
+    steps: Vec<JobStep>,
+}
+
+impl Jobs {
+    pub(crate) fn wake_at(&self) -> Monotonic {
+        self.wake_at
+    }
+
+    pub(crate) fn on_agenda(&mut self, agenda: Agenda, now: Monotonic) {
+        if agenda.runs.is_empty() && agenda.expired.is_empty() {
+            self.paused_until = now.plus(PAUSE);
+        }
+        (self.agenda, self.is_asking) = (agenda, false);
+    }
+
+    /// Notes the skipped ones among the transactions of all nodes.
+    pub(crate) fn on_evaluated(&mut self, settlements: &[Settlement]) {
+        for settlement in settlements {
+            // The records that delete contributions end as skipped too, and have no time.
+            if matches!(settlement.outcome, Outcome::Aborted(Abort::Skipped)) && settlement.id.unix_millis() > 0 {
+                self.skipped.truncate(JOBS_IN_ROUND_MAX);
+                self.skipped.push_front(mark_of(settlement.id));
+            }
+        }
+    }
+
+    /// Takes the end of a run, or with `None` that of a collection or of the record of a failure.
+    pub(crate) fn on_reply(&mut self, mut attempt: Option<Box<Attempt>>, reply: Reply, now: Monotonic) {
+        if let (Some(_), Reply::Settled(Settlement { outcome, record, .. })) = (&attempt, &reply) {
+            self.settled = self.settled.max(record.hlc);
+            if let Some(mut attempt) = attempt.take_if(|_| matches!(outcome, Outcome::Aborted(Abort::KeyMissed { .. })))
+            {
+                attempt.misses += 1;
+                return self.to_find.push(*attempt);
+            }
+        }
+        self.open -= 1;
+        let abort = match reply {
+            Reply::Settled(settlement) => match settlement.outcome {
+                Outcome::Committed(_) => return,
+                Outcome::Aborted(abort) => Some(abort),
+            },
+            Reply::Refused(refusal @ Refusal::Lacking { .. }) => match &attempt {
+                Some(attempt) => return self.fail(attempt, &refusal, true),
+                None => None,
+            },
+            _ => None,
+        };
+        match attempt.zip(abort) {
+            Some((attempt, abort)) if is_own(attempt.run, &abort) => {
+                let is_meant = matches!(abort, Abort::Refused(_) | Abort::Declined { .. } | Abort::Skipped);
+                let needs_index = matches!(abort, Abort::Void { .. });
+                self.fail(&attempt, &abort, needs_index || !is_meant && is_kept(&attempt.job));
+            }
+            _ => self.pause(now),
+        }
+    }
+
+    /// The next attempt that gets a dry run. Those that have missed a key after one go one at a
+    /// time, because each would change the keys of the others again.
+    fn next_to_find(&mut self) -> Option<Attempt> {
+        match self.to_find.iter().rposition(|attempt| attempt.misses == 1) {
+            Some(index) => Some(self.to_find.remove(index)),
+            None => (self.open == self.to_find.len()).then(|| self.to_find.pop())?,
+        }
+    }
+
+    /// Takes the keys that the dry run of an attempt has found, or the reason why it has no result.
+    pub(crate) fn on_dry_run(&mut self, attempt: Attempt, found: Result<Footprint, Answer>, now: Monotonic) {
+        match found {
+            Ok(mut found) => {
+                found.reads.retain(|key| !key.is_system());
+                return self.found.push((attempt, found));
+            }
+            Err(Answer::Reply(Reply::Refused(refusal @ Refusal::TooLarge { .. }))) => {
+                self.fail(&attempt, &refusal, is_kept(&attempt.job))
+            }
+            Err(_) => self.pause(now),
+        }
+        self.open -= 1;
+    }
+
+    fn pause(&mut self, now: Monotonic) {
+        self.paused_until = now.plus(PAUSE);
+        self.stands_in.clear();
+    }
+
+    fn fail(&mut self, attempt: &Attempt, error: &dyn std::fmt::Display, will_retry: bool) {
+        let (run, error) = (attempt.run, error.to_string());
+        self.failed
+            .push((attempt.job.name.clone(), RunFailed { run, error, will_retry }));
+    }
+
+    /// Submits what the last step has left, or begins a round if one is due. A group's round waits
+    /// while `has_capacity` is false for it.
+    pub(crate) fn tend(&mut self, cx: &Context, now: Now, has_capacity: impl Fn(GroupId) -> bool) -> Vec<JobStep> {
+        let time_ms = cx.root.time(now).unix_millis();
+        let time = Hlc::from_unix_millis(time_ms);
+        self.began = Some(self.began.map_or(time, |began| began.min(time)));
+        if self.open == 0 {
+            let evaluated = cx.nodes().map(|(_, node)| node.counters().evaluated).sum();
+            self.throttle.on_round_ended(evaluated, now.monotonic);
+        }
+        let is_throttled = self.submit_agenda(cx, time_ms, now.monotonic);
+        self.tend_attempts(cx, time_ms);
+        if is_throttled && self.open == 0 {
+            // Another job may become due meanwhile.
+            self.paused_until = self.throttle.resumes_at.min(now.monotonic.plus(PAUSE));
+        }
+        self.submit_failures(cx, time_ms, now.monotonic);
+        self.wake_at = Monotonic::NEVER;
+        if !self.is_asking && self.open == 0 {
+            let mut groups = Vec::new();
+            for (group, due) in cx.findings.next_jobs() {
+                let round_at = self.next_round(cx, (group, due), (time, now.monotonic), &has_capacity);
+                self.wake_at = self.wake_at.min(round_at);
+                groups.extend((round_at <= now.monotonic).then_some(group));
+            }
+            if !groups.is_empty() {
+                (self.wake_at, self.is_asking) = (Monotonic::NEVER, true);
+                self.steps.push(JobStep::Ask(Work::Agenda(time, groups)));
+            }
+        }
+        std::mem::take(&mut self.steps)
+    }
+
+    /// Returns whether the throttle has held back a batch of maintenance.
+    fn submit_agenda(&mut self, cx: &Context, time_ms: u64, now: Monotonic) -> bool {
+        let Agenda { runs, expired } = std::mem::take(&mut self.agenda);
+        for (keys, upto) in expired {
+            let id = id_from_seed(upto.as_bytes(), time_ms);
+            let arguments = arguments(&Collect { keys, upto }).expect("an agenda is bounded");
+            self.submit_builtin(admit(&cx.registry, id, ThunkId::of::<Collect>(), arguments), now);
+        }
+        let mut is_throttled = false;
+        for (run, job) in runs {
+            let Some(mut job) = job else {
+                let (error, will_retry) = ("its row was changed by a raw write".to_owned(), false);
+                self.failed.push((String::new(), RunFailed { run, error, will_retry }));
+                continue;
+            };
+            if job.name.starts_with(MAINTENANCE_PREFIX) && !self.throttle.admits(now) {
+                is_throttled = true;
+                continue;
+            }
+            let arranged = |active| cx.registry.arranged(&job.thunk(), &job.arguments, active);
+            job.arguments = cx.active.as_deref().and_then(arranged).unwrap_or(job.arguments);
+            let attempt = Attempt {
+                run,
+                job,
+                time_ms,
+                misses: 0,
+            };
+            self.submit_run(cx, attempt, open_keys(cx, run, Some(run)));
+        }
+        is_throttled
+    }
+
+    /// Begins the dry runs that are needed, and submits the attempts that have had theirs.
+    fn tend_attempts(&mut self, cx: &Context, time_ms: u64) {
+        while let Some(mut attempt) = self.next_to_find() {
+            attempt.time_ms = time_ms.max(attempt.time_ms + 1);
+            let (id, job) = (id_of(attempt.run, false, attempt.time_ms), &attempt.job);
+            match admit_dry_run(&cx.registry, id, (&job.thunk(), &job.arguments), true) {
+                // Without groups the thunk itself has given that reason, and would give it again.
+                _ if attempt.misses > MISSES_MAX || !cx.host.is_divided => {
+                    self.open -= 1;
+                    let error = format!("key discovery failed after {} attempts", attempt.misses);
+                    self.fail(&attempt, &error, cx.host.is_divided);
+                }
+                Ok(mut transaction) => {
+                    stamp(&mut transaction, cx.level());
+                    self.steps
+                        .push(JobStep::DryRun(Box::new(attempt), self.settled, transaction));
+                }
+                Err(_) => self.found.push((attempt, Footprint::new())),
+            }
+        }
+        while let Some((attempt, found)) = self.found.pop() {
+            self.open -= 1;
+            let (run, id) = (attempt.run, attempt.run.id);
+            let found = found.write_all([id.job_key(), id.failure_key(), attempt.job.needed_key(id)]);
+            self.submit_run(cx, attempt, Keys::DiscoveredRun(found, run));
+        }
+    }
+
+    fn submit_failures(&mut self, cx: &Context, time_ms: u64, now: Monotonic) {
+        while let Some((thunk, failed)) = self.failed.pop() {
+            let (node, job, error) = (cx.id(), failed.run.id, &failed.error);
+            tracing::warn!(%node, %job, thunk, error, will_retry = failed.will_retry, "a scheduled transaction failed");
+            let call = (
+                ThunkId::of::<RunFailed>(),
+                arguments(&failed).expect("an error is short"),
+            );
+            let keys = open_keys(cx, failed.run, None);
+            self.submit_builtin(admit_wrapped(cx, id_of(failed.run, true, time_ms), call, keys), now);
+        }
+    }
+
+    /// When the next round of a group may begin, as far as that is known now.
+    fn next_round(
+        &mut self,
+        cx: &Context,
+        (group, due): (GroupId, Hlc),
+        (time, now): (Hlc, Monotonic),
+        has_capacity: impl Fn(GroupId) -> bool,
+    ) -> Monotonic {
+        let Some(rank) = rank_in(cx, group).filter(|_| cx.level() >= Level::JOBS) else {
+            return Monotonic::NEVER;
+        };
+        if time <= due {
+            let until = Duration::from_millis(due.unix_millis() - time.unix_millis() + 1);
+            return now.plus(until.min(SLEEP_MAX));
+        }
+        let (first, since) = self.overdue.entry(group).or_insert((due, now));
+        if std::mem::replace(first, due) != due {
+            *since = now;
+        }
+        let turn = since.plus(STAND_IN_AFTER * rank as u32);
+        self.stands_in.extend((rank > 0 && turn <= now).then_some(group));
+        // What a replica has not evaluated may hold the same run already. If that run is poison, an
+        // operator would have to skip each copy.
+        if Some(cx.node_of(group).evaluated()) < self.began || !has_capacity(group) {
+            return now.plus(PAUSE);
+        }
+        match self.stands_in.contains(&group) {
+            true => self.paused_until,
+            false => self.paused_until.max(turn),
+        }
+    }
+
+    /// Submits the record of a run, or notes a failure if there can be none.
+    fn submit_run(&mut self, cx: &Context, attempt: Attempt, keys: Keys) {
+        let id = id_of(attempt.run, false, attempt.time_ms);
+        if self.skipped.contains(&mark_of(id)) {
+            return self.fail(&attempt, &Abort::Skipped, false);
+        }
+        match admit_wrapped(cx, id, (attempt.job.thunk(), attempt.job.arguments.clone()), keys) {
+            Ok(transaction) => self.submit(Some(Box::new(attempt)), transaction),
+            Err(error) => {
+                let lacks_code = matches!(error, NotSubmitted::NoFootprint(FootprintError::UnknownThunk(_)));
+                self.fail(&attempt, &error, lacks_code || is_kept(&attempt.job));
+            }
+        }
+    }
+
+    /// Submits a transaction of a built-in thunk, which a registry need not have.
+    fn submit_builtin(&mut self, admitted: Result<Transaction, NotSubmitted>, now: Monotonic) {
+        match admitted {
+            Ok(transaction) => self.submit(None, transaction),
+            Err(_) => self.paused_until = now.plus(SLEEP_MAX),
+        }
+    }
+
+    fn submit(&mut self, attempt: Option<Box<Attempt>>, transaction: Transaction) {
+        self.open += 1;
+        self.steps.push(JobStep::Submit(attempt, transaction));
+    }
+}
+
+/// The position of this node among those that submit the jobs of a group, if it is one of them.
+fn rank_in(cx: &Context, group: GroupId) -> Option<usize> {
+    let (root, members) = (cx.root.membership(), cx.node_of(group).membership());
+    let submits = |node: &&_| (group == GroupId::ROOT || members.is_member(**node)) && !cx.follows(**node);
+    // Other members submit only if no coordinator runs the active build.
+    let has_none = cx.active.is_some() && !root.coordinators.iter().any(|node| submits(&node));
+    let candidates = if has_none { &root.members } else { &root.coordinators };
+    candidates.iter().filter(submits).position(|node| *node == cx.id())
+}
+
+/// The keys of a transaction that may touch the rows of this run's job, and all beside them.
+fn open_keys(cx: &Context, of: Run, run: Option<Run>) -> Keys {
+    match cx.host.is_divided && (run.is_none() || cx.level() < Level::CLAIMS) {
+        true => Keys::in_group(cx.host.layout().map().owner(&of.id.job_key()), run),
+        false => run.map_or(Keys::Open, Keys::Scheduled),
+    }
+}
+
+fn admit_wrapped(
+    cx: &Context,
+    id: TransactionId,
+    (thunk, arguments): (ThunkId, Value),
+    keys: Keys,
+) -> Result<Transaction, NotSubmitted> {
+    let wrapped = Wrapped::new(thunk, arguments, keys);
+    admit(&cx.registry, id, Wrapped::id(), wrapped.encode())
+}
+
+/// Whether a run that has failed against its thunk's will waits for a better build. A recurring job
+/// has its next run for that, and a table is declared again.
+fn is_kept(job: &Job) -> bool {
+    job.period.is_none() && !job.name.starts_with(MAINTENANCE_PREFIX)
+}
+
+/// Whether an abort is the job's own. The others say that this attempt came at a bad moment.
+fn is_own(run: Run, abort: &Abort) -> bool {
+    match abort {
+        Abort::Stale { keys, .. } => *keys != [run.id.job_key()],
+        Abort::Reserved { .. } | Abort::Expired { .. } | Abort::FromFuture { .. } => false,
+        Abort::Cancelled { .. } | Abort::IdTaken { .. } | Abort::Void { index: None, .. } => false,
+        _ => true,
+    }
+}
+
+/// The id of an attempt at `run`, or at recording its failure. All attempts have the same mark.
+fn id_of(run: Run, is_failure: bool, unix_millis: u64) -> TransactionId {
+    let seed = [run.id.0, run.due.bits().into(), is_failure.into()].map(u128::to_le_bytes);
+    id_from_seed(seed.as_flattened(), unix_millis)
+}
+
+fn mark_of(id: TransactionId) -> Mark {
+    id.as_u128() as Mark
+}

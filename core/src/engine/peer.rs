@@ -1,0 +1,86 @@
+//! The messages between the engines of two processes. They travel in frames beside those of the
+//! protocol, and may be lost, repeated and reordered like those.
+//!
+//! The order of variants and fields is their wire format, so add new variants at the end. A
+//! release that does not know one ignores it.
+
+use std::sync::Arc;
+
+use crate::encoding::{Decode, Encode};
+use crate::executor::JournalCursor;
+use crate::id::{GroupId, NodeId};
+use crate::protocol::message::{Append, Fetch, Message};
+use crate::store::versions::mending::{RowsFound, RowsWanted};
+use crate::thunk::build::Active;
+use crate::time::Hlc;
+
+/// What one process sends to another at once. Transports convert it from and to a `Vec<Message>`.
+#[derive(Debug)]
+pub struct Frame {
+    /// For the protocol, in order.
+    pub(crate) messages: Vec<Message>,
+    /// For the engine, which takes it after the protocol has validated the sender.
+    pub(crate) envelope: Option<Box<Envelope>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Envelope {
+    pub(crate) sender: NodeId,
+    /// Counts the sender's restarts.
+    pub(crate) incarnation: u64,
+    pub(crate) message: PeerMessage,
+}
+
+#[derive(Debug, Encode, Decode)]
+pub(crate) enum PeerMessage {
+    /// A follower asks for the next bytes of the receiver's journal.
+    WantResults(ResultsWanted),
+    /// The bytes of the journal from `start` on, in answer to the request at `asked`.
+    Results {
+        asked: JournalCursor,
+        start: JournalCursor,
+        bytes: Vec<u8>,
+    },
+    /// The journal has nothing after this cursor.
+    EndOfResults(JournalCursor, Exposure),
+    /// The last switch that the sender knows of.
+    Active(Arc<Active>),
+    Repair(GroupId, RepairMessage),
+}
+
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(crate) struct ResultsWanted {
+    pub(crate) above: Hlc,
+    /// A cursor holds for one incarnation of the peer, because file numbers may start over.
+    pub(crate) from: JournalCursor,
+    pub(crate) incarnation: u64,
+}
+
+/// Which records a process may have run, and so may have answered.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(crate) struct Exposure {
+    /// Any record up to here, although its journal has no result.
+    pub(crate) doubtful_upto: Hlc,
+    /// None above this.
+    pub(crate) highest: Hlc,
+}
+
+/// What replicas of one group ask of each other when one is damaged or far behind.
+#[derive(Debug, Encode, Decode)]
+pub(crate) enum RepairMessage {
+    WantRows(RowsRequestId, RowsWanted),
+    Rows(RowsRequestId, RowsFound),
+    /// Asks for a flush, because an idle replica has no snapshot above this bound otherwise.
+    Flush(Hlc),
+    /// Asks for at most so many bytes of a stream from the log on disk.
+    WantRecords(Fetch, u32),
+    /// `None` if the log lacks them.
+    Records(Fetch, Option<Append>),
+}
+
+/// Tells an answer from those to earlier requests, also of earlier incarnations.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(crate) struct RowsRequestId {
+    pub(crate) incarnation: u64,
+    pub(crate) number: u64,
+}

@@ -1,0 +1,96 @@
+//! Changes of the code while the cluster runs: of the program's build, and of Plimsoll's level.
+//!
+//! `docs/internals/protocol.md` states the rules.
+
+pub(crate) mod builds;
+pub(crate) mod code;
+pub(crate) mod following;
+mod handover;
+pub(crate) mod levels;
+mod voiding;
+
+use super::context::Context;
+use super::messages::Effect;
+use crate::protocol::Change;
+use crate::protocol::node::Standing;
+use crate::thunk::Level;
+use crate::time::{Hlc, Monotonic, Now};
+use crate::transaction::Transaction;
+use builds::{Builds, LOOK_EVERY};
+use following::Following;
+use handover::Handover;
+use voiding::Voids;
+
+/// The parts that together let builds take turns.
+#[derive(Debug)]
+pub(crate) struct Deploys<C> {
+    pub(crate) builds: Builds,
+    pub(crate) following: Following,
+    pub(crate) voids: Voids,
+    pub(crate) handover: Handover<C>,
+    /// When to look again while a result or a handover is awaited.
+    poll_at: Option<Monotonic>,
+}
+
+/// What the deploys ask of the cluster.
+#[derive(Debug)]
+pub(crate) struct Proposals {
+    pub(crate) switch: Option<Transaction>,
+    pub(crate) voiding: Option<Change>,
+}
+
+impl<C> Deploys<C> {
+    pub(crate) fn new(first_level: Level) -> Self {
+        Self {
+            builds: Builds::new(first_level),
+            following: Following::default(),
+            voids: Voids::default(),
+            handover: Handover::new(),
+            poll_at: None,
+        }
+    }
+
+    pub(crate) fn wake_at(&self) -> Monotonic {
+        self.builds.wake_at().min(self.poll_at.unwrap_or(Monotonic::NEVER))
+    }
+
+    /// Does what is due after an input. A registry without a build takes no part in deploys.
+    pub(crate) fn tend(&mut self, cx: &mut Context, now: Now, effects: &mut Vec<Effect<C>>) -> Option<Proposals> {
+        let own = cx.registry.build()?;
+        self.following.tend(cx, now, effects);
+        self.handover.tend(cx, now.monotonic, effects);
+        let waits = !self.following.wanted.is_empty() || self.handover.is_under_way();
+        let planned = self.poll_at.filter(|at| *at > now.monotonic);
+        self.poll_at = waits.then(|| planned.unwrap_or(now.monotonic.plus(LOOK_EVERY)));
+        if !self.builds.on_step(cx, now.monotonic) {
+            return None;
+        }
+        self.builds.declare_applied(cx);
+        let switch = self.builds.next_switch(cx, own, now);
+        let voiding = self.voids.tend(cx, &self.following, now, effects);
+        self.builds.announce(cx, now, effects);
+        self.builds.show(cx, now.monotonic);
+        Some(Proposals { switch, voiding })
+    }
+
+    /// What a deploy makes of the node's standing, if it changes it.
+    pub(crate) fn standing(&self, cx: &Context, standing: &Standing, now: Monotonic) -> Option<Standing> {
+        let blocked = || voiding::blocked_by_build(cx, &self.following, now);
+        match standing {
+            Standing::Serving | Standing::Behind { .. } => blocked().or_else(|| self.builds.switching(cx, now)),
+            Standing::Learning => blocked(),
+            _ => None,
+        }
+    }
+}
+
+/// Lets the journal drop what no other member of any group needs, once it is flushed here, and
+/// nothing above `retained`. A sole member needs nothing up to `flushing`, which saves it from
+/// waiting for the flush after this one.
+pub(crate) fn release_journal(cx: &Context, flushing: Hlc, retained: Hlc, now: Monotonic) {
+    let floor = match cx.root.membership().members == [cx.id()] {
+        true => flushing,
+        false => cx.host.log_floor(&cx.root).min(cx.host.needed_above(now)).min(retained),
+    };
+    cx.journal().release(floor);
+}

@@ -1,0 +1,233 @@
+//! What becomes of a record whose result no peer has: it is voided, passed by a snapshot, run by a
+//! stand-in, or reported.
+
+use std::time::Duration;
+
+use super::following::{Following, Wanted, own_exposure};
+use crate::engine::context::Context;
+use crate::engine::messages::{Effect, Work};
+use crate::engine::peer::Exposure;
+use crate::groups::Route;
+use crate::handoff::Voiding;
+use crate::id::{GroupId, NodeId};
+use crate::names::tracing;
+use crate::protocol::node::{Standing, Stop};
+use crate::protocol::{Change, Reply};
+use crate::thunk::build::Build;
+use crate::time::{Hlc, Monotonic, Now, Timestamp};
+
+/// How much later each further member proposes.
+const STAGGER: Duration = Duration::from_millis(250);
+/// The longest pause after proposals that have failed.
+const BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// From this wait on a result counts as missing, and not as late.
+const MISSING_AFTER: Duration = Duration::from_millis(1_500);
+/// How long a stand-in waits for a member that does not answer, and that may have the result.
+const ABSENT_AFTER: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(crate) struct Voids {
+    /// The build whose records an operator lets this one run.
+    pub(crate) stand_in: Option<Build>,
+    /// No record above this has been left to a stand-in.
+    stood_in_upto: Hlc,
+    /// The start of the last epoch whose decree the journal knows.
+    known: Hlc,
+    /// The proposal that was judged last in that epoch.
+    judged: Option<Timestamp>,
+    is_proposing: bool,
+    backoff: Duration,
+    paused_until: Monotonic,
+}
+
+impl Voids {
+    /// Passes new decrees to the journal, and judges a new proposal. This comes before any batch of
+    /// the same step is handed out, and before the promise leaves, which waits for a sync.
+    pub(crate) fn on_host_input<C>(&mut self, cx: &mut Context, effects: &mut Vec<Effect<C>>) {
+        let known = std::mem::replace(&mut self.known, cx.root.epoch_start());
+        if known != self.known {
+            self.judged = None;
+            let mut has_voided = false;
+            for (voiding, start) in cx.root.voidings(known) {
+                cx.journal().void(voiding, start);
+                has_voided = true;
+            }
+            effects.extend(has_voided.then_some(Effect::Work(Work::Resume)));
+        }
+        let skip = cx.root.may_skip();
+        if std::mem::replace(&mut self.judged, skip) != skip {
+            let voiding = cx.root.voiding_asked().filter(|voiding| self.consents_to(cx, *voiding));
+            cx.root.consent_to(voiding);
+        }
+    }
+
+    /// Whether this process has run none of the records, and cannot. The promise keeps
+    /// the next process from running them, and this one from receiving further ones.
+    fn consents_to(&self, cx: &Context, voiding: Voiding) -> bool {
+        let (Some(own), from) = (cx.registry.build(), voiding.to_skip().hlc) else {
+            return false;
+        };
+        let may_run = match voiding {
+            Voiding::From(_, tag) => tag == Voiding::tag(own) || own_exposure(cx).highest >= from,
+            Voiding::Record(at) => {
+                runs_here(cx, at) || cx.journal().may_hold(at) || own_exposure(cx).doubtful_upto >= from
+            }
+        };
+        !may_run && self.stood_in_upto < from && asks_all_since(cx, from)
+    }
+
+    /// Deals with the first record that waits for a result. Returns the change to propose, if any.
+    pub(super) fn tend<C>(
+        &mut self,
+        cx: &mut Context,
+        following: &Following,
+        now: Now,
+        effects: &mut Vec<Effect<C>>,
+    ) -> Option<Change> {
+        let members = cx.root.all_members();
+        if !members.iter().all(|member| cx.root.hears_at(*member, now.monotonic)) {
+            // The epoch must be able to end without that member.
+            cx.root.propose_voiding(None);
+        }
+        let (&group, &wanted) = following.wanted.iter().min_by_key(|(_, wanted)| wanted.at)?;
+        let node = cx.node_of(group);
+        let has_passed = |member: &NodeId| {
+            node.row_of(*member).is_some_and(|row| row.flushed >= wanted.at.hlc)
+                && following.exposure_of(*member, wanted.since).is_some()
+        };
+        let members = &node.membership().members;
+        if now.monotonic.since(wanted.since) >= MISSING_AFTER && members.iter().any(has_passed) {
+            cx.skip_by_snapshot(group, wanted.at);
+        } else if let Some(voiding) = self.voiding_of(cx, following, (group, wanted), now.monotonic) {
+            let rank = members.iter().filter(|member| **member < cx.id()).count();
+            let due_at = wanted.since.max(self.paused_until).plus(STAGGER * rank as u32);
+            if due_at <= now.monotonic && !self.is_proposing && cx.root.may_skip().is_none() {
+                tracing::info!(node = %cx.id(), ?voiding, "voiding transactions that never ran, and whose build is gone");
+                cx.root.propose_voiding(Some(voiding));
+                self.is_proposing = true;
+                return Some(Change::Skip(voiding.to_skip()));
+            }
+        } else if let Some(upto) = self.stands_in_upto(cx, following, (group, wanted), now) {
+            tracing::warn!(build = %wanted.build, "running transactions of another build, whose results are lost");
+            self.stood_in_upto = upto.max(self.stood_in_upto);
+            cx.journal().stand_in(wanted.build, upto);
+            effects.push(Effect::Work(Work::Resume));
+        }
+        None
+    }
+
+    /// Takes the reply to this node's proposal.
+    pub(crate) fn on_reply(&mut self, reply: &Reply, now: Monotonic) {
+        assert!(self.is_proposing, "only a change that was proposed is answered");
+        self.backoff = match reply {
+            Reply::Changed { .. } => Duration::ZERO,
+            _ => BACKOFF_MAX.min(2 * self.backoff + STAGGER),
+        };
+        (self.is_proposing, self.paused_until) = (false, now.plus(self.backoff));
+    }
+
+    /// How far this process runs the records of the wanted build itself, if it does.
+    ///
+    /// An operator decides about an incident that has happened, and the flag may stay in the node's
+    /// settings. So it covers no record that was issued after this start.
+    fn stands_in_upto(
+        &self,
+        cx: &Context,
+        following: &Following,
+        (group, Wanted { at, build, since, .. }): (GroupId, Wanted),
+        now: Now,
+    ) -> Option<Hlc> {
+        let uptime_ms = now.monotonic.since(cx.start.at).as_millis() as u64;
+        let started = Hlc::from_unix_millis(cx.root.time(now).unix_millis().saturating_sub(uptime_ms));
+        let upto = started.max(cx.start.highest_record).min(cx.root.watermark());
+        let (now, waited) = (now.monotonic, now.monotonic.since(since));
+        let has_answered = |member: &NodeId| *member == cx.id() || following.exposure_of(*member, since).is_some();
+        let timeout = match cx.root.all_members().iter().all(has_answered) && !cx.root.awaits_builds(now) {
+            true => MISSING_AFTER,
+            false => ABSENT_AFTER,
+        };
+        let is_lost = waited >= timeout && !has_evaluator(cx, group, build, now);
+        // A sole member has checked at its start what an embedded database checks.
+        let is_allowed = cx.start.is_alone && at.hlc <= cx.start.highest_record
+            || self.stand_in == Some(build) && cx.root.is_member() && is_lost;
+        (is_allowed && at.hlc <= upto && cx.root.may_skip().is_none()).then_some(upto)
+    }
+
+    /// What to void so that evaluation goes on, if every member is likely to consent.
+    fn voiding_of(
+        &self,
+        cx: &Context,
+        following: &Following,
+        (group, Wanted { at, build, since, .. }): (GroupId, Wanted),
+        now: Monotonic,
+    ) -> Option<Voiding> {
+        if has_evaluator(cx, group, build, now) || !cx.root.is_member() || !asks_all_since(cx, at.hlc) {
+            return None;
+        }
+        let exposure = |member: &NodeId| match *member == cx.id() {
+            true => Some(own_exposure(cx)),
+            false => following
+                .exposure_of(*member, since)
+                .filter(|_| cx.root.hears_at(*member, now)),
+        };
+        let members = cx.root.all_members();
+        let exposures: Vec<Exposure> = members.iter().map(exposure).collect::<Option<_>>()?;
+        if exposures.iter().any(|exposure| exposure.doubtful_upto >= at.hlc) {
+            return None;
+        }
+        // One decree takes all records after the last result. Gaps between results go one at a
+        // time.
+        let after_results = exposures.iter().map(|exposure| exposure.highest.next());
+        let (from, tag) = (after_results.fold(at.hlc, Hlc::max), Voiding::tag(build));
+        let is_tail = |(voiding, _)| matches!(voiding, Voiding::From(_, of) if of == tag);
+        let has_tail = cx.root.voidings(at.hlc).any(is_tail);
+        let is_gone = cx.running(build, &members, now).next().is_none();
+        let takes_tail = is_gone && from <= cx.root.watermark() && self.backoff.is_zero();
+        Some(match takes_tail && (from == at.hlc || !has_tail) {
+            true => Voiding::From(from, tag),
+            false => Voiding::Record(at),
+        })
+    }
+}
+
+/// The record that waits for a build which no member of its group runs.
+pub(super) fn blocked_by_build(cx: &Context, following: &Following, now: Monotonic) -> Option<Standing> {
+    following.wanted.iter().find_map(|(group, wanted)| {
+        let is_missing = now.since(wanted.since) >= MISSING_AFTER && !has_evaluator(cx, *group, wanted.build, now);
+        let transaction = cx.node_of(*group).transaction_at(wanted.at).filter(|_| is_missing)?;
+        Some(Standing::Blocked(Stop {
+            at: wanted.at,
+            id: transaction.id,
+            thunk: wanted.build.declared(0),
+            is_registered: false,
+        }))
+    })
+}
+
+/// Whether a live member of the group runs this build.
+fn has_evaluator(cx: &Context, group: GroupId, build: Build, now: Monotonic) -> bool {
+    let members = &cx.node_of(group).membership().members;
+    cx.running(build, members, now).next().is_some()
+}
+
+fn runs_here(cx: &Context, at: Timestamp) -> bool {
+    cx.owners().any(|(group, node)| {
+        let own = node.transaction_at(at).filter(|one| cx.registry.foreign(one).is_none());
+        own.is_some_and(|transaction| {
+            !cx.host.is_divided
+                || cx.host.holds(group) && Route::runners(transaction, cx.host.layout().map()).contains(group)
+        })
+    })
+}
+
+/// Whether a decree needs the consent of every node that may have run a record since this time.
+fn asks_all_since(cx: &Context, time: Hlc) -> bool {
+    let is_asked = |member: &NodeId| cx.root.membership().is_member(*member);
+    !cx.root.has_lost_member_since(time)
+        && cx
+            .owners()
+            .all(|(_, node)| node.membership().members.iter().all(is_asked))
+}
+
+#[cfg(test)]
+mod tests;

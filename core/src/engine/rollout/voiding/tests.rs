@@ -1,0 +1,139 @@
+//! The rules that the simulator seldom reaches, because another one mostly decides first.
+
+use std::sync::Arc;
+
+use super::*;
+use crate::engine::rollout::release_journal;
+use crate::engine::{Pipeline, Shape};
+use crate::executor::SerialExecutor;
+use crate::groups::{GroupMap, Layout};
+use crate::handoff::Batch;
+use crate::id::{Epoch, TransactionId};
+use crate::protocol::config::Membership;
+use crate::protocol::decree::Decree;
+use crate::protocol::host::{Host, Restart};
+use crate::protocol::testing::{config, node};
+use crate::protocol::{LogEntry, Recovered};
+use crate::replica::Notes;
+use crate::store::MemoryVersions;
+use crate::store::disk::SimulatedDisk;
+use crate::thunk::build::{Active, Marked};
+use crate::thunk::{Put, Registry};
+use crate::time::at;
+use crate::transaction::{Content, Record, ThunkId};
+
+/// The context of node 1, which has flushed up to `at(20)` and has the result of `at(9)`.
+fn context(shape: Shape, log: Vec<LogEntry>) -> Context {
+    let (recovered, flushed) = (
+        Recovered::from_entries(log),
+        [GroupId::ROOT, GroupId::FIRST].map(|group| (group, at(20).hlc)).into(),
+    );
+    let restart = Restart {
+        recovered: &recovered,
+        flushed: &flushed,
+        now: Monotonic(0),
+    };
+    let (host, root) = match shape {
+        Shape::Whole(first) => Host::undivided(config(node(1)), first, Some(restart)),
+        Shape::Groups(layout) => Host::new(&config(node(1)), layout, Some(restart)),
+    };
+    let mut cx = Context::new(host, root, Monotonic(0), Hlc::ZERO);
+    let notes = Notes::with_journal(Arc::new(SimulatedDisk::new(1)), Hlc::ZERO, None, Hlc::ZERO).unwrap();
+    cx.pipeline = Arc::new(Pipeline::new(Arc::default(), notes));
+    Arc::make_mut(&mut cx.registry).set_build(1);
+    cx.journal().adopt([(at(9), "result".into())]);
+    cx.journal().seal();
+    cx
+}
+
+fn consents(cx: &Context, voiding: Voiding) -> bool {
+    Voids::default().consents_to(cx, voiding)
+}
+
+fn three() -> Membership {
+    let nodes = [1, 2, 3].map(node).to_vec();
+    Membership::new(Epoch::FIRST, nodes.clone(), nodes).unwrap()
+}
+
+fn from(time: u64) -> Voiding {
+    Voiding::From(at(time).hlc, Voiding::tag(Build::of_hash(7)))
+}
+
+fn tidy(cx: &Context) {
+    release_journal(cx, at(20).hlc, Hlc::MAX, Monotonic(0));
+    cx.pipeline.notes().tidy_journal(at(20).hlc);
+}
+
+#[test]
+fn a_result_is_claimed_behind_a_gap_and_after_the_journal_has_dropped_it() {
+    let cx = context(Shape::Whole(three()), Vec::new());
+    assert!(!consents(&cx, from(5)) && consents(&cx, from(10)) && consents(&cx, Voiding::Record(at(5))));
+    tidy(&cx);
+    assert!(!cx.journal().may_hold(at(9)));
+    assert!(!consents(&cx, Voiding::Record(at(9))) && consents(&cx, from(10)));
+}
+
+#[test]
+fn nothing_is_voided_that_a_removed_member_may_have_run() {
+    let (first, members) = (three(), [1, 2].map(node).to_vec());
+    let removal = Decree {
+        epoch: Epoch::FIRST.next(),
+        cut: first.members.iter().map(|member| (*member, at(30).hlc)).collect(),
+        start: at(40).hlc,
+        coordinators: members.clone(),
+        members,
+        placement: first.placement.clone(),
+        skipped: None,
+    };
+    let cx = context(Shape::Whole(first), vec![LogEntry::Decree(removal)]);
+    assert!(!consents(&cx, from(25)) && consents(&cx, from(41)));
+}
+
+#[test]
+fn a_result_stays_until_the_groups_elsewhere_have_flushed_it() {
+    let members = |group: GroupId| {
+        [&[1, 2][..], &[1], &[2]][group.number() as usize]
+            .iter()
+            .copied()
+            .map(node)
+            .collect()
+    };
+    let layout = Layout::new(GroupMap::new(2, []).unwrap(), members).unwrap();
+    let cx = context(Shape::Groups(Arc::new(layout)), Vec::new());
+    tidy(&cx);
+    assert!(cx.journal().may_hold(at(9)));
+}
+
+#[test]
+fn a_repeated_id_gets_its_first_outcome_behind_a_switch() {
+    let (registry, ms) = (Arc::new(Registry::with_builtins()), 1_800_000_000_000);
+    let arguments = crate::codec::encode_value(&Put {
+        entries: vec![("key".into(), "value".into())],
+    })
+    .unwrap();
+    let mut transaction = crate::client::admit(
+        &registry,
+        TransactionId::from_parts(ms, [0; 10]),
+        ThunkId::of::<Put>(),
+        arguments,
+    )
+    .unwrap();
+    Marked {
+        build: Some(Build::of_hash(u64::MAX / 3)),
+        content: Content::UNKNOWN,
+    }
+    .put(&mut transaction.footprint);
+    let mut executor = SerialExecutor::new(registry, MemoryVersions::default());
+    let [first, second] = [1, 2].map(|time| {
+        let (hlc, transaction) = (Hlc::from_unix_millis(ms + time), transaction.clone());
+        let records = vec![(Timestamp { hlc, node: node(1) }, Arc::new(Record { hlc, transaction }))];
+        let settlement = executor.evaluate(&Batch { records, upto: hlc }).settlements.remove(0);
+        executor.active = Some(Arc::new(Active {
+            build: Build::of_hash(7),
+            switches: 1,
+            thunks: Vec::new(),
+        }));
+        (settlement.effective, settlement.outcome)
+    });
+    assert_eq!(first, second);
+}

@@ -1,0 +1,682 @@
+//! The engine of a process: it routes inputs to the host and to its parts, and their results on.
+//!
+//! It fulfils the contract at the head of [`protocol`](crate::protocol). Each step takes one input,
+//! lets every part do what is due, and publishes the result.
+
+use std::sync::{Arc, Mutex};
+
+use super::admission::Admission;
+use super::admission::claims::{ClaimStep, check_partitions};
+use super::admission::relay::answer_of;
+use super::admission::resources::Resources;
+use super::call::{Answer, Call, Caller};
+use super::callers::{Callers, Waiting};
+use super::context::{Context, Step};
+use super::evaluation::Evaluation;
+use super::evaluation::watchdog::Watchdog;
+use super::inspection::{Inspection, Meters};
+use super::jobs::{JobStep, Jobs};
+use super::log::durability::Durability;
+use super::messages::{Effect, Input, Prices, Question, Report, Task, Work};
+use super::observer::{Observer, show};
+use super::peer::{Frame, PeerMessage};
+use super::policy::Policy;
+use super::quota::gate::Gate;
+use super::reader::dry_run_answer;
+use super::reader::inquiry::Inquiry;
+use super::reads::Reads;
+use super::reads::publication::Publication;
+use super::reads::trials::{Asker, Ended, touched};
+use super::repair::Repair;
+use super::rollout::builds::Rollout;
+use super::rollout::code::CodeWatch;
+use super::rollout::following::own_exposure;
+use super::rollout::levels::Levels;
+use super::rollout::{Deploys, release_journal};
+use super::shape::Shape;
+use super::worker::Worker;
+use crate::id::{GroupId, NodeId, RequestId};
+use crate::protocol::config::NodeConfig;
+use crate::protocol::host::{self, Host, HostEffects, HostInput, News, Restart};
+use crate::protocol::node::{Node, Standing};
+use crate::protocol::{self, Query, ReadMode, Reply};
+use crate::replica::ReplicaState;
+use crate::thunk::build::Build;
+use crate::thunk::stamp::stamp;
+use crate::thunk::{Level, Registry};
+use crate::time::{Hlc, Monotonic, Now};
+use crate::transaction::Transaction;
+
+/// Drives one process.
+#[derive(Debug)]
+pub struct Engine<C> {
+    cx: Context,
+    /// The effects of the host until they are routed. It is kept for its buffers.
+    out: HostEffects,
+    callers: Callers<C>,
+    log: Durability,
+    admission: Admission<C>,
+    evaluation: Evaluation,
+    reads: Reads<C>,
+    jobs: Jobs,
+    deploys: Deploys<C>,
+    levels: Levels,
+    code: CodeWatch,
+    repair: Repair,
+    meters: Meters,
+}
+
+impl<C: Caller> Engine<C> {
+    /// The engine of a process. Without `restart` it has written and evaluated nothing.
+    pub fn new(
+        config: NodeConfig,
+        shape: Shape,
+        restart: Option<Restart<'_>>,
+        policy: Policy,
+        gate: Arc<Gate>,
+    ) -> Self {
+        let first_level = Level::at_genesis(config.genesis);
+        let found = restart.map(|found| (found.now, found.recovered.highest_record()));
+        let (started_at, highest_record) = found.unwrap_or((Monotonic(0), Hlc::ZERO));
+        let ((host, root), level) = match shape {
+            Shape::Whole(first) => (Host::undivided(config, first, restart), first_level),
+            Shape::Groups(layout) => (Host::new(&config, layout, restart), first_level.max(Level::GROUPS)),
+        };
+        let cx = Context::new(host, root, started_at, highest_record);
+        cx.findings.raise_to(level);
+        Self {
+            cx,
+            out: HostEffects::default(),
+            callers: Callers::new(gate),
+            log: Durability::new(policy.prune_bytes),
+            admission: Admission::new(),
+            evaluation: Evaluation::default(),
+            reads: Reads::new(),
+            jobs: Jobs::default(),
+            deploys: Deploys::new(first_level),
+            levels: Levels::default(),
+            code: CodeWatch::default(),
+            repair: Repair::default(),
+            meters: Meters::default(),
+        }
+    }
+
+    /// Connects the engine to the worker of its process and the readers beside it, before any step.
+    pub fn watch_over<S: ReplicaState>(&mut self, worker: &Worker<S>) {
+        let (cx, shared) = (&mut self.cx, worker.shared());
+        worker.findings.raise_to(cx.level());
+        (cx.pipeline, cx.findings) = (worker.pipeline(), Arc::clone(&worker.findings));
+        cx.start.has_doubt = own_exposure(cx).doubtful_upto > cx.start.highest_record;
+        self.evaluation.watchdog = Watchdog::over(worker.pipeline());
+        self.callers.answers = Arc::clone(shared.answers());
+        self.callers.gate.count_answers(Arc::clone(shared.answers()));
+        self.reads.publication = Publication::new(Arc::clone(shared.published()));
+        self.meters.table_sizes = Arc::clone(shared.table_sizes());
+        self.admission.resources = Resources::new(worker.gauge());
+        self.admission.resources.bound_records(cx);
+        self.deploys.builds.on_applied(cx);
+        self.repair.healing.note_log_damage(cx);
+    }
+
+    /// Uses the level of this release from the start. Every replica must be in this process.
+    pub fn assume_current_level(&mut self) {
+        self.cx.findings.raise_to(Level::CURRENT);
+    }
+
+    /// Sets the commit that the replica reports as that of its program.
+    pub fn set_commit(&mut self, commit: &'static str) {
+        self.code.commit = commit;
+    }
+
+    /// Keeps `shown` up to date for other threads, and names the build for which it may stand in.
+    pub fn show_builds(&mut self, shown: Arc<Mutex<Rollout>>, stand_in: Option<Build>) {
+        (self.deploys.builds.shown, self.deploys.voids.stand_in) = (shown, stand_in);
+    }
+
+    /// Allows [`Effect::Relay`] for these callers. A call that was relayed here must not be one.
+    pub fn relay_calls_of(&mut self, may_relay: fn(&C) -> bool) {
+        self.admission.relay.may_relay = Some(may_relay);
+    }
+
+    /// Plants a bug in the protocol, to show that a checker finds it.
+    #[cfg(feature = "planted")]
+    pub fn plant(&mut self, bug: protocol::Bug) {
+        self.cx.root.plant(bug);
+        self.cx.host.plant(bug);
+    }
+
+    /// The node of the root group, for inspection.
+    pub fn node(&self) -> &Node {
+        &self.cx.root
+    }
+
+    /// The nodes of all groups, from that of the root group on, for inspection.
+    pub fn nodes(&self) -> impl Iterator<Item = (GroupId, &Node)> {
+        self.cx.nodes()
+    }
+
+    /// The groups beside the root group, for inspection; none in a cluster without groups.
+    pub fn host(&self) -> Option<&Host> {
+        self.cx.host.is_divided.then_some(&self.cx.host)
+    }
+
+    /// The thunks that are registered here.
+    pub fn registry(&self) -> &Registry {
+        &self.cx.registry
+    }
+
+    /// The level of the cluster, as far as this replica has evaluated.
+    pub fn level(&self) -> Level {
+        self.cx.level()
+    }
+
+    /// How many calls the protocol has accepted and not answered.
+    pub fn calls_open(&self) -> usize {
+        self.callers.calls_open() + self.reads.trials.calls_open()
+    }
+
+    /// What an operator sees of the node during a deploy.
+    pub fn rollout(&self, now: Now) -> (Standing, Rollout) {
+        (
+            self.inspection().status(now).standing,
+            Rollout::of(&self.cx, now.monotonic),
+        )
+    }
+
+    fn inspection(&self) -> Inspection<'_, C> {
+        Inspection {
+            cx: &self.cx,
+            gate: &self.callers.gate,
+            meters: &self.meters,
+            log: &self.log,
+            resources: &self.admission.resources,
+            vitals: &self.admission.vitals,
+            watchdog: &self.evaluation.watchdog,
+            publication: &self.reads.publication,
+            deploys: &self.deploys,
+        }
+    }
+
+    /// When the next [`Input::Wake`] is due; [`Monotonic::NEVER`] if none is.
+    pub fn wake_at(&self) -> Monotonic {
+        (self.cx.host.wake_at(&self.cx.root))
+            .min(self.admission.wake_at())
+            .min(self.evaluation.wake_at())
+            .min(self.reads.inquiries.wake_at())
+            .min(self.jobs.wake_at())
+            .min(self.repair.wake_at())
+            .min(self.deploys.wake_at())
+    }
+
+    /// Whether the effects of the last inputs wait for an [`Input::Wake`], which is due now.
+    pub fn is_in_step(&self) -> bool {
+        self.cx.host.is_in_step()
+    }
+
+    /// Takes an input, and adds its effects in order. Call [`Engine::write_out`] when no more
+    /// inputs wait. `observer` is `()` except in checkers.
+    pub fn step(&mut self, observer: &mut dyn Observer, now: Now, input: Input<C>, effects: &mut Vec<Effect<C>>) {
+        let (step, at) = (&mut Step { now, observer, effects }, now.monotonic);
+        if let Some(settled) = self.evaluation.watchdog.overtake(&mut self.cx, &mut self.callers, at) {
+            self.step_node(step, settled);
+        }
+        self.on_input(step, input);
+        self.tend_parts(step);
+        loop {
+            self.tend_submissions(step);
+            if self.cx.inputs.is_empty() {
+                break;
+            }
+            for input in std::mem::take(&mut self.cx.inputs) {
+                self.step_host(step, input);
+            }
+        }
+        step.emit(
+            self.evaluation
+                .backpressure
+                .grant(&self.callers.gate, at)
+                .map(Effect::Work),
+        );
+        step.emit(self.code.look_for_disputes(&self.cx).map(Effect::Work));
+        let is_behind = self.admission.vitals.turns_away();
+        self.reads.publish(&self.cx, is_behind, at, effects);
+    }
+
+    /// Hands the accumulated entries to the log, so that one sync makes them durable.
+    pub fn write_out(&mut self, effects: &mut Vec<Effect<C>>) {
+        effects.extend(self.log.write_out().map(Effect::Write));
+    }
+
+    /// Stops the replica: from now on no caller in this process can read it.
+    pub fn end(&mut self) {
+        self.reads.publication.end();
+    }
+
+    /// Begins to close the replica: it flushes what it has evaluated, and nothing else. From now
+    /// on, give it only the inputs of its own threads, through [`Engine::step_closing`].
+    pub fn close(&mut self, effects: &mut Vec<Effect<C>>) {
+        self.end();
+        self.write_out(effects);
+        self.admission.relay.expire(Monotonic::NEVER, effects);
+        release_journal(
+            &self.cx,
+            self.node().evaluated(),
+            self.repair.retention.floor(),
+            Monotonic(0),
+        );
+        effects.push(Effect::Work(Work::Close));
+    }
+
+    /// Takes an input of a replica that closes. Returns whether there is more to wait for.
+    pub fn step_closing(&mut self, input: Input<C>, effects: &mut Vec<Effect<C>>) -> bool {
+        match input {
+            Input::Persisted(mark) => effects.extend(self.log.on_persisted(mark).map(Effect::Flush)),
+            Input::Report(Report::Flush { flush, behind }) => {
+                effects.extend(self.log.on_flush(flush, behind).map(Effect::Flush))
+            }
+            Input::Relayed(caller, _, relayed) => {
+                effects.push(Effect::Answer(caller, answer_of(relayed, self.cx.id())))
+            }
+            Input::Report(Report::Closed) | Input::Failed(_) => return false,
+            Input::LogFull => self.admission.resources.on_log_full(),
+            _ => {}
+        }
+        // A flush would wait for a log that has no space.
+        !(self.admission.resources.is_log_full() && self.log.holds_flush())
+    }
+
+    fn halt(&mut self, step: &mut Step<'_, C>, why: String) {
+        self.end();
+        step.emit(Effect::Halt(why));
+    }
+
+    fn on_input(&mut self, step: &mut Step<'_, C>, input: Input<C>) {
+        let (cx, now) = (&mut self.cx, step.now.monotonic);
+        match input {
+            Input::Frame { from, frame } => self.on_frame(step, from, frame),
+            Input::Call(caller, call) => self.on_calls(step, [(caller, call)]),
+            Input::Calls(calls) => self.on_calls(step, calls),
+            Input::Relayed(caller, ticket, relayed) => {
+                let ended = (caller, ticket, relayed);
+                step.emit(self.admission.relay.on_relayed(cx, &mut self.callers, ended, now));
+            }
+            Input::Report(report) => self.on_report(step, report),
+            Input::Reachable(peer) => self.step_node(step, protocol::Input::Reachable(peer)),
+            Input::Gone(peer) => self.step_node(step, protocol::Input::Gone(peer)),
+            Input::Wake => self.step_node(step, protocol::Input::Wake),
+            Input::Persisted(mark) => {
+                step.emit(self.log.on_persisted(mark).map(Effect::Flush));
+                self.step_node(step, protocol::Input::Persisted(mark));
+            }
+            Input::Load(registry) => {
+                // The worker and the readers get the thunks before the node declares them.
+                step.emit(Effect::Work(Work::Load(Arc::clone(&registry))));
+                step.emit(Effect::Try(Question::Load(Arc::clone(&registry))));
+                self.code.load(&registry, cx.root.evaluated(), now);
+                cx.registry = registry;
+                check_partitions(cx);
+                self.step_host(step, self.deploys.builds.declaration(&self.cx));
+            }
+            Input::PeerCode(peer, hashes) => self.code.compare(cx, peer, &hashes),
+            Input::LogFull => self.admission.resources.on_log_full(),
+            Input::LogHasRoom => self.admission.resources.on_log_has_room(),
+            Input::SyncTook(lasted) => self.meters.syncs.note(lasted),
+            Input::FlushTook(lasted) => self.meters.flushes.note(lasted),
+            Input::Failed(why) => self.halt(step, why),
+        }
+    }
+
+    fn on_frame(&mut self, step: &mut Step<'_, C>, from: NodeId, mut frame: Frame) {
+        let (now, at) = (step.now, step.now.monotonic);
+        self.repair.catch_up.on_frame(&self.cx, from, &mut frame, at);
+        let Frame { messages, envelope } = frame;
+        self.step_node(step, protocol::Input::Receive { from, messages });
+        // The node has validated the sender by now.
+        let Some(envelope) = envelope.filter(|_| self.cx.root.trusts(from)) else {
+            return;
+        };
+        let (cx, following, source) = (&mut self.cx, &mut self.deploys.following, (from, envelope.incarnation));
+        match envelope.message {
+            PeerMessage::WantResults(wanted) => following.on_wanted(cx, (from, wanted), now, step.effects),
+            PeerMessage::Results { asked, start, bytes } => {
+                let work = following.on_results(cx, (source, asked), (start, &bytes), at);
+                step.emit(work.map(Effect::Work));
+            }
+            PeerMessage::EndOfResults(asked, exposure) => following.on_end(cx, (source, asked), exposure, at),
+            PeerMessage::Active(active) => self.deploys.builds.on_announced(cx, from, active),
+            PeerMessage::Repair(group, message) => {
+                let (resources, message) = (&self.admission.resources, (from, group, message));
+                self.repair.on_message(cx, resources, message, now, step.effects)
+            }
+        }
+    }
+
+    /// Hands calls to the host within one of its steps, so that they share a frame and a log entry.
+    fn on_calls(&mut self, step: &mut Step<'_, C>, calls: impl IntoIterator<Item = (C, Call)>) {
+        let mut last = None;
+        for call in calls {
+            let wake = last.take().map(|input| {
+                self.tell_host(step, HostInput::Node(input), false);
+                protocol::Input::Wake
+            });
+            last = self.on_call(step, call).or(wake);
+        }
+        if let Some(input) = last {
+            self.step_node(step, input);
+        }
+    }
+
+    /// Returns the input that the host needs for a call, if it needs one now.
+    fn on_call(&mut self, step: &mut Step<'_, C>, call: (C, Call)) -> Option<protocol::Input> {
+        let (cx, callers, now, at) = (&mut self.cx, &mut self.callers, step.now, step.now.monotonic);
+        let (caller, call) = self.admission.admit(cx, &callers.gate, call, now, step.effects)?;
+        match call {
+            Call::Submit { transaction, ticket } => {
+                return self.enter(Waiting::Submit(caller, ticket, at), transaction);
+            }
+            Call::Change(change) => {
+                let request = callers.wait(cx, Waiting::Change(caller));
+                return Some(protocol::Input::Change { request, change });
+            }
+            Call::Read { mode, query } => {
+                let request = callers.wait(cx, Waiting::Read(caller, (mode == ReadMode::Strict).then_some(at)));
+                return Some(protocol::Input::Read { request, mode, query });
+            }
+            Call::DryRun { mode, mut transaction } => {
+                stamp(&mut transaction, cx.level());
+                // The host only chooses the snapshot.
+                let (request, query) = (callers.wait(cx, Waiting::DryRun(caller, transaction)), Query::default());
+                return Some(protocol::Input::Read { request, mode, query });
+            }
+            Call::Changes(query) => {
+                self.reads.publication.on_watch(cx);
+                step.emit(self.reads.inquiries.begin(cx, caller, Inquiry::Changes(query), at));
+            }
+            Call::Status(id) | Call::End(id) => {
+                step.emit(self.reads.inquiries.begin(cx, caller, Inquiry::Status(id), at))
+            }
+            Call::Silent(known) => self.reads.listeners.add(known, caller),
+            Call::Resign => match self.deploys.handover.wait(caller) {
+                Some(caller) => step.answer(caller, Answer::Resigned),
+                None => return Some(protocol::Input::Resign),
+            },
+            Call::Resume([one, other]) => {
+                cx.inputs.push(HostInput::Resume([one.min(other), one.max(other)]));
+                step.answer(caller, Answer::Groups(self.inspection().loads()));
+            }
+            Call::Groups => step.answer(caller, Answer::Groups(self.inspection().loads())),
+            Call::Trace(id) => step.answer(caller, Answer::Traced(self.meters.traces.find(id))),
+            Call::Inspect => step.answer(caller, Answer::Inspected(Box::new(self.inspection().status(now)))),
+            Call::Code => step.answer(caller, Answer::Code(Box::new(self.code.status(cx, at)))),
+            Call::Health => step.answer(caller, Answer::Health(Box::new(self.inspection().health(now)))),
+        }
+        None
+    }
+
+    /// Returns the input that submits a transaction, unless it needs claims first.
+    fn enter(&mut self, waiting: Waiting<C>, mut transaction: Transaction) -> Option<protocol::Input> {
+        self.deploys.builds.stamp(&self.cx, &mut transaction);
+        let request = self.callers.wait(&mut self.cx, waiting);
+        let transaction = self.admission.claiming.enter(&self.cx, request, transaction)?;
+        Some(protocol::Input::Submit { request, transaction })
+    }
+
+    /// Submits a transaction of the engine's own.
+    fn submit(&mut self, waiting: Waiting<C>, transaction: Transaction) {
+        let input = self.enter(waiting, transaction);
+        self.cx.inputs.extend(input.map(HostInput::Node));
+    }
+
+    fn on_report(&mut self, step: &mut Step<'_, C>, report: Report) {
+        let (cx, now) = (&mut self.cx, step.now.monotonic);
+        self.deploys.builds.on_applied(cx);
+        match report {
+            Report::News { news, prices } => self.on_news(step, news, prices),
+            // The host may have held batches back until a switch was applied.
+            Report::Applied => self.on_news(step, Vec::new(), Prices::default()),
+            Report::Pressure(pressure) => {
+                self.evaluation.backpressure.on_pressure(&pressure, now);
+                self.admission.resources.on_pressure(cx, &mut self.log, pressure, now);
+                self.step_node(step, protocol::Input::Flushed(pressure.flushed));
+            }
+            Report::Flush { flush, behind } => {
+                release_journal(cx, flush.bound(), self.repair.retention.floor(), now);
+                step.emit(self.log.on_flush(flush, behind).map(Effect::Flush));
+            }
+            Report::Trial(request, trial) => {
+                if let Some(ended) = self.reads.trials.on_run(cx, request, trial, step.now, step.effects) {
+                    self.on_trial_ended(step, ended);
+                }
+            }
+            Report::Agenda(agenda) => self.jobs.on_agenda(agenda, now),
+            Report::Repair(report) => self.repair.on_event(cx, report.0, step.now, step.effects),
+            Report::Closed => {}
+        }
+    }
+
+    fn on_news(&mut self, step: &mut Step<'_, C>, mut news: Vec<(GroupId, News)>, mut prices: Prices) {
+        let now = step.now.monotonic;
+        loop {
+            let (parts, rest) = ((&mut self.callers, &mut self.jobs), (&mut news, &mut prices));
+            if let Some(input) = self.evaluation.on_news(&self.cx, parts, rest, now) {
+                self.step_host(step, input);
+            }
+            if news.is_empty() {
+                break;
+            }
+        }
+        let resources = &mut self.admission.resources;
+        resources.on_evaluated(&mut self.cx, &self.callers.gate, now, step.effects);
+    }
+
+    /// Lets the parts do what is due after an input.
+    fn tend_parts(&mut self, step: &mut Step<'_, C>) {
+        let (now, at) = (step.now, step.now.monotonic);
+        let parts = (&*self.callers.gate, &self.admission.resources, &mut self.log);
+        if let Some(why) = self.repair.tend(&mut self.cx, parts, now, step.effects) {
+            self.halt(step, why);
+        }
+        // A host in the middle of a step has entries that it has not handed over yet (P-2).
+        if let Some(bytes) = (!self.is_in_step()).then(|| self.log.take_prune()).flatten() {
+            let prune = self.repair.plan_prune(&self.cx, &self.admission.resources, bytes, at);
+            // The restated entries must stand after everything that the node has logged before.
+            self.write_out(step.effects);
+            step.emit(Effect::Write(prune));
+        }
+        self.admission.resources.declare_shortage(&mut self.cx);
+        while let Some(call) = self.admission.resources.release(&self.cx) {
+            self.on_calls(step, [call]);
+        }
+        let parts = (&mut self.callers, &self.log);
+        self.admission.tend(&self.cx, parts, now, step.effects);
+        if let Some((level, raise)) = self.levels.next_raise(&self.cx, now) {
+            self.submit(Waiting::Raise(level), raise);
+        }
+        if let Some(proposals) = self.deploys.tend(&mut self.cx, now, step.effects) {
+            if let Some(switch) = proposals.switch {
+                self.submit(Waiting::Switch, switch);
+            }
+            if let Some(change) = proposals.voiding {
+                let request = self.callers.wait(&mut self.cx, Waiting::Void);
+                let input = protocol::Input::Change { request, change };
+                self.cx.inputs.push(HostInput::Node(input));
+            }
+        }
+        self.reads.inquiries.tend(&mut self.cx, at, step.effects);
+    }
+
+    /// Takes the next steps of jobs and claims, which any reply of the host can make due.
+    fn tend_submissions(&mut self, step: &mut Step<'_, C>) {
+        let (cx, now) = (&self.cx, step.now);
+        let has_capacity = |group| self.admission.has_capacity(cx, &self.log, group, now);
+        for next in self.jobs.tend(cx, now, has_capacity) {
+            match next {
+                JobStep::Submit(attempt, transaction) => self.submit(Waiting::Job(attempt), transaction),
+                JobStep::DryRun(attempt, at, transaction) => {
+                    self.begin_trial(step, Asker::Job(attempt), (at, transaction))
+                }
+                JobStep::Ask(work) => step.emit(Effect::Work(work)),
+            }
+        }
+        while let Some((request, next)) = self.admission.claiming.next(&self.cx) {
+            match next {
+                ClaimStep::DryRun(at, transaction) => self.begin_trial(step, Asker::Claims(request), (at, transaction)),
+                ClaimStep::Submit(transaction) => {
+                    let (cx, callers) = (&mut self.cx, &self.callers);
+                    if let Err(refusal) = self.admission.submit_claimed(cx, callers, request, transaction) {
+                        self.on_reply(step, request, Reply::Refused(refusal));
+                    }
+                }
+            }
+        }
+    }
+
+    fn begin_trial(&mut self, step: &mut Step<'_, C>, asker: Asker<C>, run: (Hlc, Transaction)) {
+        let trials = &mut self.reads.trials;
+        trials.begin(&mut self.cx, asker, run, step.now, step.effects);
+    }
+
+    fn on_trial_ended(&mut self, step: &mut Step<'_, C>, (asker, result): Ended<C>) {
+        match asker {
+            Asker::Caller(caller) => {
+                let answer = result.map(|tried| dry_run_answer(&self.callers.answers, caller.share(), Ok(tried)));
+                step.answer(caller, answer.unwrap_or_else(|refusal| refusal));
+            }
+            Asker::Job(attempt) => self.jobs.on_dry_run(*attempt, result.map(touched), step.now.monotonic),
+            Asker::Claims(request) => {
+                if let Some(reply) = self
+                    .admission
+                    .claiming
+                    .on_dry_run(&self.cx, request, result.map(touched))
+                {
+                    self.on_reply(step, request, reply);
+                }
+            }
+        }
+    }
+
+    /// Gives the host an input as a part of its present step, which it may end.
+    fn tell_host(&mut self, step: &mut Step<'_, C>, input: HostInput, ends: bool) {
+        let Context { host, root, .. } = &mut self.cx;
+        let observe = &mut show(step.observer, host.is_divided);
+        host.take(root, step.now, input, ends.then_some(&mut self.out), observe);
+    }
+
+    fn step_node(&mut self, step: &mut Step<'_, C>, input: protocol::Input) {
+        self.step_host(step, HostInput::Node(input));
+    }
+
+    /// Gives the host an input and ends its step. That takes long over many groups, so there only a
+    /// wake ends it.
+    fn step_host(&mut self, step: &mut Step<'_, C>, input: HostInput) {
+        let ends = !self.cx.host.is_divided || matches!(input, HostInput::Node(protocol::Input::Wake));
+        self.tell_host(step, input, ends);
+        self.deploys.voids.on_host_input(&mut self.cx, step.effects);
+        if !ends {
+            return;
+        }
+        for (id, trace) in self.cx.root.take_traces().chain(self.cx.host.take_traces()) {
+            self.meters.traces.note(id, trace, step.now.monotonic);
+        }
+        self.callers.prices.costly.extend(self.cx.host.take_prices());
+        let mut out = std::mem::take(&mut self.out);
+        for effect in out.effects.drain(..) {
+            self.on_host_effect(step, effect);
+        }
+        self.callers.prices.costly.clear();
+        self.hand_out(step, out.tasks.drain(..));
+        for read in out.gathered.drain(..) {
+            let (cx, request) = (&mut self.cx, read.request);
+            let read = (self.callers.take(request), read);
+            if let Some(Waiting::CatchUp) = read.0 {
+                step.emit(self.admission.relay.on_caught_up(request));
+            } else if let Some(ended) = self
+                .reads
+                .on_gathered(cx, &self.callers.answers, read, step.now, step.effects)
+            {
+                self.on_trial_ended(step, ended);
+            }
+        }
+        self.out = out;
+    }
+
+    fn on_host_effect(&mut self, step: &mut Step<'_, C>, effect: protocol::Effect) {
+        let now = step.now.monotonic;
+        match effect {
+            protocol::Effect::Send { to, messages } => {
+                let envelope = None;
+                let frame = Frame { messages, envelope };
+                step.emit(Effect::Send { to, frame });
+            }
+            protocol::Effect::Persist { mark, entries } => self.log.add(mark, entries),
+            protocol::Effect::Reply { request, reply } => self.on_reply(step, request, reply),
+            protocol::Effect::Read { request, at, query } => match self.callers.take(request) {
+                Some(Waiting::CatchUp) => step.emit(self.admission.relay.on_caught_up(request)),
+                Some(waiting) => step.emit(self.reads.on_snapshot(waiting, at, query, now)),
+                None => self.halt(step, format!("the node reads for {request:?}, which is no open read")),
+            },
+            protocol::Effect::Resigned => self.deploys.handover.on_resigned(&self.cx, now, step.effects),
+            protocol::Effect::Halt { why } => self.halt(step, why),
+            task => self.hand_out(step, [(GroupId::ROOT, host::Task::Node(task))]),
+        }
+    }
+
+    /// Passes the host's tasks on, and those for the worker as one step of it.
+    fn hand_out(&mut self, step: &mut Step<'_, C>, all: impl IntoIterator<Item = (GroupId, host::Task)>) {
+        let (cx, now, mut tasks) = (&mut self.cx, step.now.monotonic, Vec::new());
+        for (group, task) in all {
+            match task {
+                host::Task::Inquired(id, question) => step.emit(Effect::Ask(Question::Inquired(group, id, question))),
+                host::Task::Informed(request, answer) => {
+                    let (inquiries, answers) = (&mut self.reads.inquiries, &self.callers.answers);
+                    if let Some((caller, answer)) = inquiries.on_informed((request, group), &answer, answers, now) {
+                        step.answer(caller, answer);
+                    }
+                }
+                task => {
+                    let task = Task::from(task);
+                    if let Task::Evaluate { batch, .. } = &task {
+                        self.code.on_batch(batch, now);
+                    } else if let Task::ServeChunk { to, request, .. } = &task {
+                        self.repair.retention.on_snapshot_asked((group, *to), request, now);
+                    }
+                    let task = self.evaluation.assign(cx, (group, task), now, step.effects);
+                    tasks.extend(task.map(|task| (group, task)));
+                }
+            }
+        }
+        if !tasks.is_empty() {
+            let behind = self.log.mark();
+            step.emit(Effect::Work(Work::Tasks { tasks, behind }));
+        }
+    }
+
+    fn on_reply(&mut self, step: &mut Step<'_, C>, request: RequestId, reply: Reply) {
+        let (node, now) = (self.cx.id(), step.now.monotonic);
+        if let Some(thunk) = self.admission.claiming.on_reply(request, &reply) {
+            return self.deploys.builds.count_miss(thunk);
+        }
+        match self.callers.take(request) {
+            Some(Waiting::Submit(caller, ticket, since)) => {
+                let reply = self.deploys.builds.unless_void(reply, node, since);
+                if let Reply::Settled(_) = &reply {
+                    self.meters.transactions.note(now.since(since));
+                }
+                step.answer(caller, self.callers.outcome(node, ticket, reply, now));
+            }
+            Some(Waiting::Change(caller) | Waiting::Read(caller, _) | Waiting::DryRun(caller, _)) => {
+                step.answer(caller, Answer::Reply(reply))
+            }
+            Some(Waiting::Job(attempt)) => self.jobs.on_reply(attempt, reply, now),
+            Some(Waiting::Switch) => self.deploys.builds.on_switched(&reply, now),
+            Some(Waiting::Void) => self.deploys.voids.on_reply(&reply, now),
+            Some(Waiting::Raise(level)) => self.levels.on_raised(&self.cx, level, &reply, now),
+            Some(Waiting::CatchUp) => step.emit(self.admission.relay.on_caught_up(request)),
+            Some(Waiting::Abandoned) => {}
+            None => match self.reads.trials.on_refused(request, reply) {
+                Some(ended) => self.on_trial_ended(step, ended),
+                None => self.halt(step, format!("the node answers {request:?}, which is not open")),
+            },
+        }
+    }
+}

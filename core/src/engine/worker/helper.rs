@@ -1,0 +1,181 @@
+//! A helper of the worker: it evaluates records before their turn while the worker is held up.
+//!
+//! It does not change the state. Its results wait in the
+//! [`Pipeline`](crate::engine::state::pipeline::Pipeline) until the worker takes them in. The
+//! helper holds no lock while a thunk runs.
+
+use std::cell::Cell;
+
+use std::sync::Arc;
+
+use crate::engine::state::pipeline::Task;
+use crate::engine::state::shared::Shared;
+use crate::engine::state::snapshot::Snapshot;
+use crate::engine::state::speculation::{Read, Speculation};
+use crate::executor::Computed;
+use crate::id::GroupId;
+use crate::key::{Direction, Key, KeyRange};
+use crate::replica::ReplicaState;
+use crate::store::{History, Portion, Versions};
+use crate::thunk::View;
+use crate::time::Timestamp;
+use crate::transaction::{Footprint, Versioned};
+
+/// Evaluates records beside a [worker](crate::driver::Worker). There may be several helpers.
+#[derive(Debug)]
+pub struct Helper<S> {
+    shared: Arc<Shared<S>>,
+}
+
+impl<S: ReplicaState> Helper<S> {
+    pub(crate) fn new(shared: Arc<Shared<S>>) -> Self {
+        Self { shared }
+    }
+
+    /// Evaluates records as long as the replica runs, and waits while there is nothing to do.
+    pub fn run(&self) {
+        while let Some(task) = self.shared.pipeline().take(true) {
+            self.evaluate(task);
+        }
+    }
+
+    /// Evaluates one record, if one can be evaluated now. Returns whether there was one.
+    pub fn step(&self) -> bool {
+        let task = self.shared.pipeline().take(false);
+        task.map(|task| self.evaluate(task)).is_some()
+    }
+
+    fn evaluate(&self, task: Task<'_>) {
+        self.shared.pipeline().notes().begin_ahead(task.upto);
+        match self.shared.group(task.group) {
+            Some(shared) => evaluate(&shared, task, || {}),
+            None if task.group == GroupId::ROOT => evaluate(&self.shared, task, || {}),
+            // The worker has yet to create the replica.
+            None => {}
+        }
+    }
+}
+
+/// Evaluates a record before its turn, and calls `announce` before its thunk. If it turns out that
+/// the record needs its turn, it is left to the worker.
+pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, announce: impl FnOnce()) {
+    if task.unfetched.len() > 1 {
+        shared.read().executor().fetch(task.unfetched.iter());
+    }
+    let (mut case, journal) = (task.case.take(), shared.pipeline().journal());
+    let (at, transaction) = (task.at, &task.record.transaction);
+    // A failure shows only while the state stays locked.
+    let has_failed = Cell::new(false);
+    let check = |state: &S| has_failed.update(|was| was || state.executor().versions().failure().is_some());
+    let unevaluated = || {
+        let state = shared.read();
+        let found = state.executor().compute_unevaluated(at, transaction);
+        check(&state);
+        found
+    };
+    let is_own = task.registry.foreign(transaction).is_none();
+    if let Some(speculation) = &task.speculation {
+        let own = Speculative { shared, speculation };
+        let whole = case.as_ref().map(|case| case.view(transaction, &own));
+        let view: &dyn View = whole.as_ref().map_or(&own, |whole| whole);
+        if is_own
+            && unevaluated().is_none()
+            && !journal.has(at)
+            && let Ok(effects) = task.registry.evaluate(transaction, at, view)
+        {
+            speculation.end(effects);
+        }
+        return;
+    }
+    let own = Ahead {
+        snapshot: Snapshot::of_record(shared, case.as_ref().map_or(at, |case| case.reads_at())),
+        footprint: &transaction.footprint,
+        is_beyond: Cell::new(false),
+    };
+    // A result is useless if a read has failed. The worker will notice the failure.
+    let is_sound = || !own.is_beyond.get() && !has_failed.get() && own.snapshot.checked(()).is_ok();
+    let run = |view: &dyn View| {
+        let recalled = shared.read().executor().recall((at, transaction), journal);
+        recalled.or_else(|| {
+            is_own.then(announce)?;
+            let effects = task.registry.evaluate(transaction, at, view).ok()?;
+            (!view.is_abandoned() && is_sound() && task.is_current())
+                .then(|| journal.note(at, transaction, &effects))?;
+            Some(effects)
+        })
+    };
+    let result = match &mut case {
+        Some(case) => {
+            let state = shared.read();
+            case.look_up(transaction, state.executor());
+            check(&state);
+            drop(state);
+            // A case shows only what the schedule has waited for.
+            case.attempt(transaction, &own.snapshot, run)
+        }
+        None => unevaluated().or_else(|| Some(Computed::evaluated(at, transaction, run(&own)?))),
+    };
+    if is_sound() {
+        task.end(case, result);
+    }
+}
+
+/// The state that a speculated record sees: one snapshot of what is applied.
+struct Speculative<'a, S> {
+    shared: &'a Shared<S>,
+    speculation: &'a Speculation,
+}
+
+impl<S: ReplicaState> Speculative<'_, S> {
+    fn read<T: Default>(&self, read: impl FnOnce(&S::Versions, Timestamp) -> (T, Read)) -> T {
+        self.speculation.read(|snapshot| {
+            let state = self.shared.read();
+            let (executor, versions) = (state.executor(), state.executor().versions());
+            let at = *snapshot.get_or_insert_with(|| executor.applied());
+            let found = (at.hlc >= versions.oldest()).then(|| read(versions, at));
+            found.filter(|_| versions.failure().is_none())
+        })
+    }
+}
+
+impl<S: ReplicaState> View for Speculative<'_, S> {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        self.read(|versions, at| {
+            let found = versions.get(key, at);
+            let read = Read::of_key(key, found.as_ref());
+            (found, read)
+        })
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.read(|versions, at| {
+            let found = versions.portion(range, at, portion, direction);
+            let read = Read::of_range((range.clone(), portion, direction), &found);
+            (found, read)
+        })
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.speculation.is_abandoned()
+    }
+}
+
+/// What a record sees before its turn.
+struct Ahead<'a, S> {
+    snapshot: Snapshot<'a, S>,
+    footprint: &'a Footprint,
+    /// Whether the thunk has read something undeclared, whose writers it has not waited for.
+    is_beyond: Cell<bool>,
+}
+
+impl<S: ReplicaState> View for Ahead<'_, S> {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        self.is_beyond.update(|was| was || !self.footprint.may_read(key));
+        self.snapshot.get(key)
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.is_beyond.update(|was| was || !self.footprint.may_scan(range));
+        self.snapshot.scan(range, portion, direction)
+    }
+}

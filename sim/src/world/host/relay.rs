@@ -1,0 +1,82 @@
+//! A machine's two roles in relaying: it passes its clients' calls on, and serves those of its
+//! peers.
+
+use plimsoll::driver::Answer;
+use plimsoll::id::NodeId;
+use plimsoll::protocol::Reply;
+use plimsoll_core::internal::engine::{Call, Input, Relayed};
+
+use super::super::caller::Caller;
+use super::super::outside::Outside;
+use super::super::relays::{Pending, Request};
+use super::Host;
+use crate::port::RequestBody;
+
+impl Host {
+    pub(super) fn allow_relaying(&mut self, outside: &Outside) {
+        if let Some(running) = self.running.as_mut().filter(|_| outside.relays.is_some()) {
+            let is_client = |caller: &Caller| matches!(caller, Caller::Client { .. } | Caller::Subscriber { .. });
+            running.engine.relay_calls_of(is_client);
+        }
+    }
+
+    pub(super) fn relay(&mut self, to: NodeId, caller: Caller, call: Call, outside: &mut Outside) {
+        let to = outside.topology.node_of(to).expect("the engine relays to members");
+        let (request, ticket) = Request::of(call);
+        let pending = Pending {
+            origin: (self.machine, self.incarnation),
+            link: (self.place, to),
+            caller,
+            ticket,
+        };
+        outside.relay(self.protocol.work(outside.prices.call), pending, request);
+    }
+
+    /// A peer's call arrives. A transaction is admitted again, since this build may declare other
+    /// keys for it.
+    pub(in crate::world) fn on_relayed_call(
+        &mut self,
+        time_us: u64,
+        number: u64,
+        request: Request,
+        outside: &mut Outside,
+    ) {
+        let Some(running) = self.running.as_ref().filter(|_| self.is_of_cluster(outside)) else {
+            return outside.answer_relayed(time_us, number, Relayed::NotSent);
+        };
+        let call = match request {
+            Request::DryRun(mode, transaction) => Ok(Call::DryRun { mode, transaction }),
+            Request::Submit(transaction) => running.call_of(RequestBody::Submit {
+                id: transaction.id,
+                thunk: transaction.thunk,
+                arguments: transaction.arguments,
+            }),
+        };
+        match call {
+            Ok(call) => self.step(
+                time_us,
+                outside.prices.call,
+                Input::Call(Caller::Peer(number), call),
+                outside,
+            ),
+            Err(refusal) => {
+                let answer = Box::new(Answer::Reply(Reply::Refused(refusal)));
+                outside.answer_relayed(time_us, number, Relayed::Answered(answer));
+            }
+        }
+    }
+
+    /// A call that this machine has relayed ends, perhaps after the process that made it.
+    pub(in crate::world) fn on_relay_ended(
+        &mut self,
+        time_us: u64,
+        pending: Pending,
+        relayed: Relayed,
+        outside: &mut Outside,
+    ) {
+        if self.is_current(pending.origin.1) {
+            let input = Input::Relayed(pending.caller, pending.ticket, relayed);
+            self.step(time_us, outside.prices.call, input, outside);
+        }
+    }
+}

@@ -81,7 +81,7 @@ struct Read {
 enum Attempt {
     /// The replicas of the clients' own process have testified to this.
     Embedded(Present),
-    Remote(QuorumRead<ResponseBody>),
+    Remote(Box<QuorumRead<ResponseBody>>),
 }
 
 /// What happens to the read of a call at a later moment.
@@ -197,11 +197,11 @@ impl<C: Clients> World<C> {
         };
         let deadline_us = now_us + self.reads.deadline.as_micros() as u64;
         self.plan_read_event(deadline_us, ReadEvent::Deadline { call: read.call });
-        self.advance_attempt(now_us, read, attempt);
+        self.advance_attempt(now_us, read, Box::new(attempt));
     }
 
     /// Takes the steps of an attempt until it waits or has a verdict.
-    fn advance_attempt(&mut self, now_us: u64, mut read: Read, mut attempt: QuorumRead<ResponseBody>) {
+    fn advance_attempt(&mut self, now_us: u64, mut read: Read, mut attempt: Box<QuorumRead<ResponseBody>>) {
         let verdict = loop {
             match attempt.step(|_| false) {
                 Step::Read(mode) => {
@@ -439,5 +439,39 @@ fn truncate(found: &mut Answer, size: usize) -> PageEnd {
         keys: found.keys.len(),
         ranges,
         within,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use plimsoll::key::{Key, Value};
+    use plimsoll::time::Timestamp;
+    use plimsoll::transaction::Versioned;
+
+    use super::*;
+
+    #[test]
+    fn a_short_page_ends_as_that_of_a_node_does() {
+        let row = Versioned {
+            timestamp: Timestamp::last_at(Hlc::ZERO),
+            value: Value::default(),
+        };
+        let range = |keys: &[&str]| Vec::from_iter(keys.iter().map(|key| (Key::from(*key), row.clone())));
+        let whole = Answer {
+            keys: vec![None, None],
+            ranges: vec![range(&["a", "b"]), range(&[]), range(&["c", "d"])],
+        };
+        for (size, keys, lengths, ranges, last) in [
+            (1, 1, &[][..], 0, None),
+            (2, 2, &[], 0, None),
+            (3, 2, &[1], 0, Some("a")),
+            (4, 2, &[2, 0], 2, None),
+            (5, 2, &[2, 0, 1], 2, Some("c")),
+        ] {
+            let (mut page, within) = (whole.clone(), last.map(|last| (Key::from(last), 1)));
+            assert_eq!(truncate(&mut page, size), PageEnd { keys, ranges, within });
+            assert_eq!(page.keys.len(), keys);
+            assert_eq!(Vec::from_iter(page.ranges.iter().map(Vec::len)), lengths);
+        }
     }
 }

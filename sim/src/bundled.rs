@@ -16,10 +16,8 @@ pub const SCENARIOS: &[(&str, &str)] = &include!(concat!(env!("OUT_DIR"), "/scen
 ///
 /// There is no scenario of that name, or it cannot be run: see [`Scenario::parse`].
 pub fn load(name: &str, settings: &[String]) -> Result<Scenario, ScenarioError> {
-    let path = Path::new(name);
-    let is_bare = path.extension().is_none() && path.components().count() == 1;
-    if !is_bare || path.is_file() {
-        return Scenario::load(path, settings);
+    if !is_bare_name(name) {
+        return Scenario::load(Path::new(name), settings);
     }
     match SCENARIOS.iter().find(|(bundled, _)| *bundled == name) {
         Some((_, text)) => Scenario::parse(&format!("{name}.toml"), text, settings),
@@ -32,6 +30,12 @@ pub fn load(name: &str, settings: &[String]) -> Result<Scenario, ScenarioError> 
             }],
         }),
     }
+}
+
+/// Whether [`load`] looks for this name among the bundled scenarios.
+pub(crate) fn is_bare_name(name: &str) -> bool {
+    let path = Path::new(name);
+    path.extension().is_none() && path.components().count() == 1 && !path.is_file()
 }
 
 /// Each bundled scenario with its description, ordered by name.

@@ -6,6 +6,7 @@
 
 mod busy;
 pub(crate) mod judge;
+pub(crate) mod options;
 mod spans;
 
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ use plimsoll::time::Hlc;
 use plimsoll_workload::check::{FinalCounters, WatermarkSample};
 use plimsoll_workload::history::{History, Phase};
 use plimsoll_workload::random::Seed;
-use plimsoll_workload::{Arrivals, build, counter_of, registry_for};
+use plimsoll_workload::{Arrivals, WorkloadConfig, build, counter_of};
 
 use crate::bound::commit_ms;
 use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, Scripts, Spanning, Spread, scripts_in};
@@ -28,10 +29,11 @@ use crate::report::{Report, RunFacts};
 use crate::scenario::{CutConfig, Planted, Problem, Scenario};
 use crate::swarm;
 use crate::topology::Topology;
-use crate::world::subscriber::Neighbours;
 use crate::world::{
     Breach, Content, Crash, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Run, TraceEntry, World,
 };
+
+use options::{Features, Options, node_registry, workload_registry};
 
 /// A finished run.
 #[derive(Clone, Debug)]
@@ -95,10 +97,23 @@ pub fn run_prepared(
     prepare: impl FnOnce(&mut World<Fleet>),
     on_progress: &mut dyn FnMut(Progress),
 ) -> Result<Finished, Vec<Problem>> {
-    let scenario = &swarm::draw(scenario, seed);
+    run_with(name, scenario, seed, Options::default(), prepare, on_progress)
+}
+
+/// The same, with these options.
+pub(crate) fn run_with(
+    name: &str,
+    scenario: &Scenario,
+    seed: u64,
+    options: Options,
+    prepare: impl FnOnce(&mut World<Fleet>),
+    on_progress: &mut dyn FnMut(Progress),
+) -> Result<Finished, Vec<Problem>> {
+    let scenario = &options.draw(scenario, seed);
     let topology = scenario.check()?;
-    let mut world = world(scenario, &topology, Seed(seed))?;
+    let mut world = world(scenario, &topology, Seed(seed), options.features)?;
     prepare(&mut world);
+    let stalls = world.note_stalls();
 
     #[allow(
         clippy::disallowed_methods,
@@ -118,7 +133,10 @@ pub fn run_prepared(
     let final_reads_unanswered = fleet.final_reads_unanswered();
     let recorder = fleet.into_recorder();
     let finals = up_to_date(finals, &outcome.ending);
-    let verdicts = judge::judge(scenario, &outcome, &recorder, final_reads_unanswered, finals);
+    let mut verdicts = judge::judge(scenario, &outcome, &recorder, final_reads_unanswered, finals);
+    if options.fails_on_stall {
+        judge::require_progress(&mut verdicts, scenario, &recorder, &stalls.borrow());
+    }
     let facts = RunFacts {
         scenario: name.to_owned(),
         seed,
@@ -162,7 +180,8 @@ pub fn logs_at_epoch_end(
     step: u32,
 ) -> Result<Option<Vec<Vec<LogEntry>>>, Vec<Problem>> {
     let scenario = &swarm::draw(scenario, seed);
-    let mut world = world(scenario, &scenario.check()?, Seed(seed))?;
+    // The model checker, which starts from these logs, has no builds.
+    let mut world = world(scenario, &scenario.check()?, Seed(seed), Features::Pinned)?;
     world.keep_logs(step);
     let (run, _) = world.run(&mut |_| {}, &mut |_, _| {});
     Ok(run.logs)
@@ -170,12 +189,19 @@ pub fn logs_at_epoch_end(
 
 /// Makes the cluster of a scenario with its clients, at the first moment. The scenario's faults
 /// must already be drawn.
-pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Result<World<Fleet>, Vec<Problem>> {
+pub(crate) fn world(
+    scenario: &Scenario,
+    topology: &Topology,
+    seed: Seed,
+    features: Features,
+) -> Result<World<Fleet>, Vec<Problem>> {
+    let has_old_records = features.has_old_records(seed);
+    let registry_of = |workload: &WorkloadConfig| workload_registry(workload, has_old_records);
     let groups = scenario.world.groups.as_ref().filter(|groups| !groups.spans.is_empty());
     let scripts = match groups.zip(topology.layout()) {
         Some((groups, layout)) => build(&scenario.workload)
             .map(|workload| -> Box<dyn Scripts> { Box::new(Spanning::over(workload, layout, &groups.spans)) }),
-        None => scripts_in(&scenario.workload, topology.layout()),
+        None => scripts_in(&scenario.workload, topology.layout(), &registry_of),
     };
     let scripts = scripts.map_err(|error| {
         vec![Problem {
@@ -184,10 +210,17 @@ pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Res
             message: error.to_string(),
         }]
     })?;
-    let fleet = Fleet::new(settings(scenario, topology, seed), scripts);
-    let mut registry = registry_for(&scenario.workload);
-    registry.query::<Neighbours>().expect("its name is free");
-    World::new(scenario, seed, fleet, &Arc::new(registry))
+    let registry = Arc::new(node_registry(scenario, has_old_records));
+    let mut fleet = Fleet::new(settings(scenario, topology, seed), scripts);
+    fleet.wrapping = (!has_old_records).then(|| Arc::clone(&registry));
+    let mut world = World::new(scenario, seed, fleet, &registry)?;
+    if has_old_records && features == Features::Drawn {
+        world.count("old-records");
+    }
+    if features.has_live_queries(seed) {
+        world.add_subscriber(seed.stream("subscriber"));
+    }
+    Ok(world)
 }
 
 /// Returns the counters of a replica. Returns `None` if a value does not have the form of a

@@ -8,6 +8,7 @@ mod clocks;
 mod command_line;
 mod deployments;
 mod deploys;
+mod everything;
 mod fail_over;
 mod files;
 mod found;
@@ -23,10 +24,43 @@ mod pages;
 mod partitions;
 mod planted;
 mod reads;
+mod stalls;
 mod tables;
 mod tight;
 mod tpcc;
 mod upgrade;
+
+use plimsoll_sim::internal::{Features, KitFeatures, Options};
+
+/// The options of our own scenarios.
+const STRICT: Options = Options {
+    fails_on_stall: true,
+    features: Features::Current,
+};
+
+/// The options of a seed that is kept for the trace that it gives.
+const PINNED: Options = Options {
+    fails_on_stall: false,
+    features: Features::Pinned,
+};
+
+fn run_pinned(
+    name: &str,
+    scenario: &plimsoll_sim::scenario::Scenario,
+    seed: u64,
+    on_progress: &mut dyn FnMut(plimsoll_sim::world::Progress),
+) -> Result<plimsoll_sim::run::Finished, Vec<plimsoll_sim::scenario::Problem>> {
+    PINNED.run(name, scenario, seed, |_| {}, on_progress)
+}
+
+/// The same for the seed of a kit.
+fn pinned(kit: plimsoll_sim::Kit) -> plimsoll_sim::Kit {
+    let features = KitFeatures {
+        is_pinned: true,
+        ..KitFeatures::default()
+    };
+    plimsoll_sim::internal::with_features(kit, features)
+}
 
 /// The first `SEEDS_PERCENT` of the seeds of a long sweep, and at least five.
 fn some_of(seeds: std::ops::Range<u64>) -> std::ops::Range<u64> {

@@ -9,8 +9,10 @@ use plimsoll::groups::GroupBug;
 use plimsoll::id::GroupId;
 use plimsoll_sim::bundled;
 use plimsoll_sim::report::Judgement;
-use plimsoll_sim::run::{Finished, run};
+use plimsoll_sim::run::Finished;
 use plimsoll_sim::scenario::{Scenario, ScenarioError};
+
+use crate::PINNED;
 
 /// Loads a bundled scenario. Blanks separate the settings.
 fn load(name: &str, settings: &str) -> Result<Scenario, ScenarioError> {
@@ -21,7 +23,25 @@ fn load(name: &str, settings: &str) -> Result<Scenario, ScenarioError> {
 }
 
 pub(crate) fn finished(name: &str, settings: &str, seed: u64) -> Finished {
-    run(name, &load(name, settings).unwrap(), seed, &mut |_| {}).unwrap()
+    PINNED
+        .run(name, &load(name, settings).unwrap(), seed, |_| {}, &mut |_| {})
+        .unwrap()
+}
+
+/// Runs a seed of `groups-swarm` that once failed.
+pub(crate) fn assert_pinned_seed_passes(settings: &str, seed: u64) {
+    let scenario = load("groups-swarm", settings).unwrap();
+    let report = PINNED
+        .run("pinned", &scenario, seed, |_| {}, &mut |_| {})
+        .unwrap()
+        .report;
+    assert_eq!(
+        report.judgement(),
+        Judgement::Pass,
+        "{:?} {:?}",
+        report.violations,
+        report.undecided
+    );
 }
 
 pub(crate) fn passed(name: &str, settings: &str) -> Finished {
@@ -98,31 +118,29 @@ fn a_member_whose_contributions_are_deleted_takes_a_snapshot() {
 
 #[test]
 fn an_epoch_whose_records_were_dropped_for_room_may_be_forgotten_later() {
-    let report = finished("groups-swarm", "", 4766).report;
-    assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
+    assert_pinned_seed_passes("", 4766);
 }
 
 #[test]
 fn a_commit_is_reported_although_the_release_of_its_reservation_gets_no_answer() {
-    let report = finished("groups-swarm", "", 156).report;
-    assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
+    assert_pinned_seed_passes("", 156);
 }
 
 /// Two of the group's three members catch up from a fourth, which deletes its replica meanwhile.
 #[test]
 fn members_turn_to_another_log_when_the_group_moves_away_from_their_source() {
-    let report = finished("groups-swarm", "", 160).report;
-    assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.undecided);
+    assert_pinned_seed_passes("", 160);
 }
 
 #[test]
 fn a_member_asks_no_front_for_a_snapshot_of_a_group_that_the_front_does_not_hold() {
-    assert_eq!(
-        finished("groups-swarm", "workload.retry_wait_ms=20", 189)
-            .report
-            .judgement(),
-        Judgement::Pass
-    );
+    assert_pinned_seed_passes("workload.retry_wait_ms=20", 189);
+}
+
+#[test]
+#[ignore = "a seed of the long tier"]
+fn staged_transactions_may_take_longer_than_their_first_reservations() {
+    assert_pinned_seed_passes("", 12_910);
 }
 
 #[test]

@@ -8,11 +8,10 @@ use std::ops::Range;
 
 use plimsoll_sim::bundled;
 use plimsoll_sim::internal::{self, Spread};
-use plimsoll_sim::run::run_prepared;
 use plimsoll_sim::scenario::FaultClass::*;
 use plimsoll_sim::world::World;
 
-use crate::some_of;
+use crate::{PINNED, some_of};
 
 /// Odd seeds damage all replicas. Even ones spare one, and crash nodes before they have healed.
 fn sweep(name: &str, seeds: Range<u64>) {
@@ -40,9 +39,7 @@ fn sweep(name: &str, seeds: Range<u64>) {
             }
             internal::let_rot(world, spread, seed);
         };
-        let report = run_prepared(name, &scenario, seed, prepare, &mut |_| {})
-            .unwrap()
-            .report;
+        let report = PINNED.run(name, &scenario, seed, prepare, &mut |_| {}).unwrap().report;
         report
             .faults
             .into_iter()

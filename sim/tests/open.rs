@@ -5,12 +5,11 @@
 
 use plimsoll_sim::bundled;
 use plimsoll_sim::report::{Judgement, Report};
-use plimsoll_sim::run::run;
 
 fn report(scenario: &str, settings: &[&str]) -> Report {
     let settings: Vec<String> = settings.iter().map(ToString::to_string).collect();
     let scenario = bundled::load(scenario, &settings).unwrap_or_else(|error| panic!("{error}"));
-    run("open", &scenario, 1, &mut |_| {}).unwrap().report
+    crate::run_pinned("open", &scenario, 1, &mut |_| {}).unwrap().report
 }
 
 fn failing(report: &Report) -> Vec<&str> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use plimsoll_sim::report::Judgement;
-use plimsoll_sim::run::{Finished, run_prepared};
+use plimsoll_sim::run::Finished;
 use plimsoll_sim::scenario::Scenario;
 use plimsoll_workload::history::Phase;
 use plimsoll_workload::random::Seed;
@@ -121,7 +121,9 @@ fn finish(seed: u64, bug: &str) -> Finished {
         world.probe_readiness();
         world.limit_memory([1 << 30, 256 << 10, 32 << 10][(seed % 3) as usize]);
     };
-    run_prepared("outage", &scenario, seed, prepare, &mut |_| {}).unwrap()
+    crate::PINNED
+        .run("outage", &scenario, seed, prepare, &mut |_| {})
+        .unwrap()
 }
 
 fn sweep(seeds: Range<u64>) {

@@ -15,12 +15,12 @@ use plimsoll_sim::scenario::ClientKind;
 use plimsoll_sim::{Kit, bundled};
 use serde::{Deserialize, Serialize};
 
-use crate::{chosen_seeds, some_of};
+use crate::{chosen_seeds, pinned, some_of};
 
 const NEXT: Table<u64, u64> = Table::new("next").partitioned_by::<u64>();
 const SHIPPED: Table<u64, u64> = Table::new("shipped").partitioned_by::<u64>();
 const CASH: Table<u64, i64> = Table::new("cash").partitioned_by::<u64>();
-const PRICES: Table<u64, i64> = Table::new("prices");
+pub(crate) const PRICES: Table<u64, i64> = Table::new("prices");
 /// Hashed, and numbered for all tenants.
 const LEDGER: Table<u64, i64> = Table::new("ledger");
 const BY_PRICE: Table<(i64, u64), ()> = Table::new("ledger.by-price");
@@ -116,7 +116,7 @@ impl<const IS_INDEXED: bool> Thunk for Audit<IS_INDEXED> {
     }
 }
 
-fn check_books(state: &State<'_>) -> Result<(), String> {
+pub(crate) fn check_books(state: &State<'_>) -> Result<(), String> {
     let sum = |table| Ok::<u64, String>(state.all_as::<u64>(table)?.iter().map(|(_, count)| count).sum());
     let jobs = state
         .range(&JOBS.all())
@@ -133,7 +133,7 @@ fn check_books(state: &State<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn build<const IS_INDEXED: bool>() -> Kit {
+pub(crate) fn build<const IS_INDEXED: bool>() -> Kit {
     let kit = if IS_INDEXED {
         Kit::new().registered(INDEXED)
     } else {
@@ -155,7 +155,7 @@ fn build<const IS_INDEXED: bool>() -> Kit {
 }
 
 /// The tenants in the worlds of a bundled swarm, with deploys if its name begins with `deploy-`.
-fn sweep(name: &str, seeds: Range<u64>) -> Passed {
+fn tenants(name: &str) -> Kit {
     let deploys = name.strip_prefix("deploy-");
     let (mut swarm, mut kit) = (bundled::load(deploys.unwrap_or(name), &[]).unwrap(), build::<false>());
     swarm.swarm.as_mut().unwrap().ticks_ms = Some([25.0, 30.0]);
@@ -163,15 +163,18 @@ fn sweep(name: &str, seeds: Range<u64>) -> Passed {
         (kit, swarm.world.load_s) = (kit.deploying(build::<true>()), 12.0);
     }
     swarm.world.groups.as_mut().unwrap().rules = vec![PRICES.shared()];
-    let kit = kit
+    pinned(kit)
         .clients(4)
         .at_end("the books agree", |state, _| check_books(state))
         .scenario(move |scenario| {
             swarm.world.clone_into(&mut scenario.world);
             scenario.world.client = ClientKind::Library;
             (scenario.swarm, scenario.workload.retry_wait_ms) = (swarm.swarm.clone(), 100.0);
-        });
-    let passed = kit.seeds(seeds).run();
+        })
+}
+
+fn sweep(name: &str, seeds: Range<u64>) -> Passed {
+    let passed = tenants(name).seeds(seeds).run();
     println!(
         "{name}: {} commits under {:?}; {} undecided",
         passed.committed,
@@ -190,7 +193,7 @@ fn tenants_keep_their_books_in_the_swarms() {
 
 #[test]
 fn a_distant_replica_catches_up_from_a_log_that_ends_early() {
-    assert!(sweep("groups-swarm", 581..582).faults["cut-one-way"] > 0);
+    assert!(tenants("groups-swarm").seeds([581]).run().faults["cut-one-way"] > 0);
 }
 
 #[test]
@@ -230,7 +233,9 @@ fn pad(tx: &mut Evaluation<'_>, rows: u64) -> Result<(), Abort> {
 
 #[test]
 fn the_kit_reads_a_state_of_several_pages() {
-    let kit = Kit::new().setup(pad(80)).workload(|random| reprice(random.below(2)));
+    let kit = pinned(Kit::new())
+        .setup(pad(80))
+        .workload(|random| reprice(random.below(2)));
     assert!(kit.groups(2).clients(2).seconds(1).seeds([1]).run().committed > 0);
 }
 
@@ -268,7 +273,7 @@ fn idle_groups_send_little() {
             "workload.clients_per_region=2",
         ];
         let scenario = bundled::load("lan", &settings.map(str::to_owned)).unwrap();
-        let finished = plimsoll_sim::run::run("lan", &scenario, 1, &mut |_| {}).unwrap();
+        let finished = crate::run_pinned("lan", &scenario, 1, &mut |_| {}).unwrap();
         assert_eq!(
             (finished.report.judgement(), finished.epoch_changes),
             (plimsoll_sim::report::Judgement::Pass, 0)

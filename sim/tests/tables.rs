@@ -17,7 +17,7 @@ use plimsoll_sim::{Kit, bundled};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::some_of;
+use crate::{chosen_seeds, pinned, some_of};
 
 /// The rows before the deploy. They are long, so that few of them make a build of several batches.
 const OLD_ROWS: Range<u64> = 0..24;
@@ -197,26 +197,26 @@ fn sweep(kit: Kit, seeds: Range<u64>) {
 
 #[test]
 fn tables_and_jobs_hold_under_faults() {
-    sweep(Kit::new(), 0..6);
+    sweep(pinned(Kit::new()), 0..6);
 }
 
 #[test]
 fn tables_and_jobs_hold_under_faults_with_groups() {
-    sweep(Kit::new().groups(2), 0..4);
+    sweep(pinned(Kit::new()).groups(2), 0..4);
 }
 
 #[test]
 #[ignore = "1,000 seeds: with --release in some minutes"]
 fn a_thousand_seeds() {
     std::thread::scope(|scope| {
-        scope.spawn(|| sweep(Kit::new(), some_of(0..750)));
-        sweep(Kit::new(), some_of(750..1_000));
-        sweep(Kit::new().groups(3), some_of(0..100));
+        scope.spawn(|| sweep(pinned(Kit::new()), some_of(0..750)));
+        sweep(pinned(Kit::new()), some_of(750..1_000));
+        sweep(pinned(Kit::new()).groups(3), some_of(0..100));
     });
 }
 
 /// Timers in the clusters and under the faults of a bundled swarm, which fills disks too.
-fn sweep_timers(name: &str, seeds: Range<u64>) {
+fn timers(name: &str) -> Kit {
     let mut swarm = bundled::load(name, &[]).unwrap();
     // A run costs by its ticks, so these are few and long.
     let (load_s, ticks_ms) = if swarm.world.groups.is_some() {
@@ -225,7 +225,7 @@ fn sweep_timers(name: &str, seeds: Range<u64>) {
         (6.0, [8.0, 10.0])
     };
     (swarm.world.load_s, swarm.swarm.as_mut().unwrap().ticks_ms) = (load_s, Some(ticks_ms));
-    let kit = Kit::new()
+    pinned(Kit::new())
         .scenario(move |scenario| {
             (scenario.world, scenario.swarm) = (swarm.world.clone(), swarm.swarm.clone());
             scenario.workload.retry_wait_ms = 100.0;
@@ -240,8 +240,11 @@ fn sweep_timers(name: &str, seeds: Range<u64>) {
         .at_end(
             "a job waits, is cancelled, or has run once and not early",
             |state, _| check_timers(state),
-        );
-    let passed = kit.sometimes("a job runs").seeds(seeds).run();
+        )
+}
+
+fn sweep_timers(name: &str, seeds: Range<u64>) {
+    let passed = timers(name).sometimes("a job runs").seeds(seeds).run();
     println!(
         "{name}: {:?} under {:?}; {} undecided checks",
         passed.reached,
@@ -252,13 +255,12 @@ fn sweep_timers(name: &str, seeds: Range<u64>) {
 
 #[test]
 fn jobs_run_once_in_the_swarms() {
-    // For example `SEEDS=swarm:300..400` goes on behind a failure. In seed 93 a start fails after a repair.
-    // In 973 two nodes run a job under one id, with different keys.
-    let chosen =
-        std::env::var("SEEDS").unwrap_or("swarm:1..3,swarm:93..94,groups-swarm:1..3,groups-swarm:973..974".to_owned());
-    for (name, seeds) in chosen.split(',').map(|part| part.split_once(':').unwrap()) {
-        let (first, end) = seeds.split_once("..").unwrap();
-        sweep_timers(name, first.parse().unwrap()..end.parse().unwrap());
+    for (name, seeds) in chosen_seeds("swarm:1..3,groups-swarm:1..3") {
+        sweep_timers(&name, seeds);
+    }
+    // In seed 93 a start fails after a repair. In 973 two nodes run a job under one id, with different keys.
+    for (name, seed) in [("swarm", 93), ("groups-swarm", 973)] {
+        timers(name).sometimes("a job runs").seeds([seed]).run();
     }
 }
 
@@ -293,7 +295,7 @@ fn a_job_or_migration_that_panics_fails_the_test_and_a_refusal_does_not() {
     fn broken(_: &mut Evaluation<'_>, id: u64, _: u64) -> Result<(), Abort> {
         panic!("no rule for row {id}")
     }
-    for new in [Kit::new, || Kit::new().groups(2)] {
+    for new in [|| pinned(Kit::new()), || pinned(Kit::new()).groups(2)] {
         let kit = |is_careful| {
             new()
                 .clients(1)

@@ -6,11 +6,10 @@
 use std::ops::Range;
 
 use plimsoll_core::internal::level;
-use plimsoll_sim::run::run_prepared;
 use plimsoll_sim::world::World;
 use plimsoll_sim::{bundled, internal};
 
-use crate::some_of;
+use crate::{PINNED, some_of};
 
 fn sweep(name: &str, seeds: Range<u64>) {
     let scenario = bundled::load(name, &[]).unwrap();
@@ -19,9 +18,7 @@ fn sweep(name: &str, seeds: Range<u64>) {
             world.limit_memory([128 << 10, 512 << 10][seed as usize % 2]);
             internal::begin_at(world, level(3));
         };
-        let report = run_prepared(name, &scenario, seed, prepare, &mut |_| {})
-            .unwrap()
-            .report;
+        let report = PINNED.run(name, &scenario, seed, prepare, &mut |_| {}).unwrap().report;
         Some((seed, report.violations.into_iter().next()?))
     };
     let failed = Vec::from_iter(seeds.filter_map(violation));

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use plimsoll::client::admit_wrapped;
 use plimsoll::protocol::ReadMode;
 use plimsoll::thunk::Wrapped;
 use plimsoll_workload::history::function;
@@ -175,8 +176,14 @@ impl Fleet {
         match ask {
             Ask::Submit { thunk, arguments } => {
                 let made_us = self.settings.wall_start_us + now_us - self.draw_age(client);
-                let later = Wrapped::of(&thunk, &arguments).and_then(|wrapped| wrapped.attempt_id());
+                let wrapped = Wrapped::of(&thunk, &arguments);
+                let later = wrapped.as_ref().and_then(|wrapped| wrapped.attempt_id());
                 let id = later.unwrap_or_else(|| self.slots[client].transaction_id(made_us));
+                let registry = self.wrapping.as_ref().filter(|_| wrapped.is_none());
+                // An invalid call stays as it is, and its node refuses it.
+                let (thunk, arguments) = registry
+                    .and_then(|registry| admit_wrapped(registry, id, &thunk, &arguments).ok()?)
+                    .map_or((thunk, arguments), |wrapped| (wrapped.thunk, wrapped.arguments));
                 let request = Request::Submit {
                     id,
                     thunk: thunk.clone(),

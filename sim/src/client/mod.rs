@@ -33,6 +33,7 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 
 use plimsoll::groups::Layout;
+use plimsoll::thunk::Registry;
 use plimsoll_workload::random::Seed;
 use plimsoll_workload::registry_for;
 use plimsoll_workload::{ChoiceError, WorkloadConfig, WorkloadKind, build};
@@ -63,22 +64,23 @@ const START_SPREAD_US: u64 = 10_000;
 ///
 /// A parameter of the distribution is outside its range, or there are too few keys.
 pub fn scripts(config: &WorkloadConfig) -> Result<Box<dyn Scripts>, ChoiceError> {
-    scripts_in(config, None)
+    scripts_in(config, None, &registry_for)
 }
 
-/// The same for clients that know the groups of their cluster.
+/// The same for clients that know the groups of their cluster, and get their thunks from `registry_of`.
 pub(crate) fn scripts_in(
     config: &WorkloadConfig,
     layout: Option<&Arc<Layout>>,
+    registry_of: &dyn Fn(&WorkloadConfig) -> Registry,
 ) -> Result<Box<dyn Scripts>, ChoiceError> {
-    let mut registry = registry_for(config);
+    let mut registry = registry_of(config);
     if let Some(layout) = layout {
         layout.divide(&mut registry);
     }
     if !config.also.is_empty() {
         let mut blend = blend::Blend::default();
         for (share, part) in config.parts() {
-            blend.add(share, scripts_in(&part, layout)?);
+            blend.add(share, scripts_in(&part, layout, registry_of)?);
         }
         return Ok(Box::new(blend));
     }
@@ -171,6 +173,9 @@ pub struct Fleet {
     next_call: u64,
     /// After so many retries a client resolves its transaction, which no active build may take.
     pub(crate) retries_max: usize,
+    /// The thunks with which clients wrap the bare calls of their scripts, as a handle does; `None`
+    /// to submit those as they are.
+    pub(crate) wrapping: Option<Arc<Registry>>,
     /// Calls without an answer.
     open: usize,
     /// Requests under way whose calls are over.
@@ -212,6 +217,7 @@ impl Fleet {
             next_process: 0,
             next_call: 0,
             retries_max: usize::MAX,
+            wrapping: None,
             open: 0,
             echoes: BTreeMap::new(),
             phase: Phase::Load,

@@ -6,16 +6,17 @@ use std::path::{Path, PathBuf};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use plimsoll_sim::export::Checker;
-use plimsoll_sim::recording::{Around, Recording};
+use plimsoll_sim::internal::Options;
+use plimsoll_sim::recording::Around;
 use plimsoll_sim::report::{Judgement, Report};
-use plimsoll_sim::run::{Finished, run};
+use plimsoll_sim::run::Finished;
 use plimsoll_sim::scenario::{Scenario, ScenarioError};
 use plimsoll_sim::swarm::draw;
 use plimsoll_sim::world::Progress;
 use plimsoll_sim::{bundled, page};
 
 use super::{
-    FAILED, INCONCLUSIVE, NOT_WRITTEN, PASSED, Settings, UNUSABLE, print, replay, say, write_file, write_json,
+    FAILED, Flags, INCONCLUSIVE, NOT_WRITTEN, PASSED, Settings, UNUSABLE, print, replay, say, write_file, write_json,
 };
 
 /// How many of the last events are shown for a failed run.
@@ -53,6 +54,18 @@ pub(crate) struct RunArguments {
     twice: bool,
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    flags: Flags,
+}
+
+impl RunArguments {
+    fn options(&self, scenario: &Scenario) -> Options {
+        self.flags.options(&self.scenario, scenario)
+    }
+
+    fn replay(&self) -> String {
+        replay(&self.scenario, self.seed, &self.settings.all()) + &self.flags.given()
+    }
 }
 
 /// Runs one scenario and prints the result. Returns the exit status.
@@ -138,10 +151,11 @@ fn simulate(arguments: &RunArguments, scenario: &Scenario) -> Result<Finished, S
     let style =
         ProgressStyle::with_template("{spinner} {elapsed} {msg}").expect("the template is a constant that parses");
     bar.set_style(style);
-    let finished = run(
+    let finished = arguments.options(scenario).run(
         &arguments.scenario,
         scenario,
         arguments.seed,
+        |_| {},
         &mut |progress: Progress| {
             bar.set_message(format!(
                 "{:.1} of {:.1} virtual seconds of load, {} events, {} answers",
@@ -165,9 +179,10 @@ fn write_files(arguments: &RunArguments, scenario: &Scenario, finished: &Finishe
         write_json(path, &finished.report)?;
     }
     if let Some(path) = &arguments.html {
-        let replay = replay(&arguments.scenario, arguments.seed, &arguments.settings.all());
-        let drawn = draw(scenario, arguments.seed);
-        let recording = Recording::of(finished, &drawn, arguments.around.as_ref())
+        let (replay, options) = (arguments.replay(), arguments.options(scenario));
+        let drawn = options.draw(scenario, arguments.seed);
+        let recording = options
+            .record(finished, &drawn, arguments.around.as_ref())
             .map_err(|why| format!("{} is not written: --around: {why}", path.display()))?;
         write_file(path, &page::of_run(finished, &drawn, &recording, &replay))?;
     }
@@ -184,6 +199,11 @@ fn write_files(arguments: &RunArguments, scenario: &Scenario, finished: &Finishe
 /// Prints the result of the checks. Returns the exit status.
 fn conclude(arguments: &RunArguments, finished: &Finished) -> u8 {
     let report = &finished.report;
+    if report.faults.contains_key("stall") && !report.checks.contains_key("progress") {
+        say(
+            "\nthe cluster stalled although a majority was healthy; --fail-on-stall makes that a failure, and says when",
+        );
+    }
     match report.judgement() {
         Judgement::Pass => PASSED,
         Judgement::Unknown => {
@@ -206,7 +226,7 @@ fn conclude(arguments: &RunArguments, finished: &Finished) -> u8 {
             say(format_args!(
                 "\nseed {}; replay with:\n  {}",
                 arguments.seed,
-                replay(&arguments.scenario, arguments.seed, &arguments.settings.all())
+                arguments.replay()
             ));
             FAILED
         }

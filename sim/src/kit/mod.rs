@@ -9,6 +9,7 @@
 //! `tests/kit.rs`.
 
 mod failure;
+pub(crate) mod features;
 mod invariant;
 mod kinds;
 mod memory;
@@ -44,6 +45,7 @@ use serde::de::DeserializeOwned;
 pub use plimsoll_workload::{Arrivals, random::Stream};
 
 pub use failure::{Failed, Passed};
+use features::KitFeatures;
 use invariant::{AtEnd, Invariant};
 use kinds::Kinds;
 pub use memory::Memory;
@@ -105,6 +107,8 @@ pub struct Kit {
     adjust: Vec<Adjust>,
     seeds: Vec<u64>,
     sometimes: Vec<&'static str>,
+    fails_on_stall: bool,
+    features: KitFeatures,
 }
 
 impl Default for Kit {
@@ -135,6 +139,8 @@ impl Kit {
             adjust: Vec::new(),
             seeds: (1..=10).collect(),
             sometimes: Vec::new(),
+            fails_on_stall: false,
+            features: KitFeatures::default(),
         }
     }
 
@@ -430,6 +436,15 @@ impl Kit {
         self
     }
 
+    /// Fails a seed in which clients submit to a healthy, connected majority for 10 virtual seconds
+    /// and nothing is committed. Without this, such a stall is only printed and counted as `stall`
+    /// in [`Passed::faults`].
+    #[must_use]
+    pub fn fail_on_stall(mut self) -> Self {
+        self.fails_on_stall = true;
+        self
+    }
+
     /// Changes anything else in the scenario: delays, clocks, disks, or what clients do when an
     /// outcome is unknown.
     #[must_use]
@@ -467,6 +482,7 @@ impl Kit {
     }
 
     /// Runs every seed. The first seed is run twice, because two runs of one seed must be the same.
+    /// Stalls, and checks that could not decide, are written to standard error.
     ///
     /// # Errors
     ///
@@ -504,6 +520,7 @@ impl Kit {
             {
                 eprintln!("seed {seed} passed; everything that happened: {}", path.display());
             }
+            run.warn(*seed, self.test().as_deref());
             latencies = [&latencies, &run.latencies].into_iter().collect();
             passed.add(*seed, run);
         }

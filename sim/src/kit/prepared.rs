@@ -165,6 +165,7 @@ impl Clients for Prepared {
     }
 
     fn on_response(&mut self, now_us: u64, client: usize, response: ClientResponse, actions: &mut Vec<Action>) {
+        self.seen.borrow_mut().note_answer(&response.body);
         self.noting(actions, |prepared, actions| match client {
             STEWARD => prepared.on_answer(now_us, response.body, actions),
             _ => prepared.fleet.on_response(now_us, client, response, actions),

@@ -8,8 +8,8 @@
 //! evaluation of one thunk.
 //!
 //! The order is that in which the replicas evaluated. Some transactions may have reached every
-//! remaining replica only by a snapshot, with no record of their evaluation. Their results are not
-//! known, and what depends on them is left undecided.
+//! remaining replica only by a snapshot, with no record of their evaluation. Their positions are
+//! not known, so a mismatch is left undecided if one of them may precede it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ use plimsoll::thunk::{Effects, Registry, View as _, unwrapped};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Transaction;
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
-use plimsoll_core::internal::builds::{self, Build};
+use plimsoll_core::internal::builds::{self, Active, Build};
 use plimsoll_core::internal::{is_expired_row, stamp};
 use plimsoll_workload::check::ReplicaTrace;
 
@@ -58,12 +58,35 @@ pub(super) struct Outcomes {
     pub(super) breaks: BTreeMap<TransactionId, Vec<&'static str>>,
     /// The highest cost of a transaction of each thunk.
     pub(super) costs: BTreeMap<ThunkId, u64>,
+    /// The switches that took effect, each with the build that it made active.
+    pub(super) switches: Vec<(Hlc, Build)>,
     /// Observations that the replay does not explain.
     pub(super) unexplained: Vec<String>,
+    /// Further such observations, which a transaction of unknown position may explain.
+    pub(super) undecided: Vec<String>,
     /// Answered transactions that a replica does not have, or has at another place.
     pub(super) misplaced: Vec<String>,
-    /// How many transactions have no known place, though they may have one.
-    pub(super) unplaced: usize,
+    /// The earliest position that a transaction of unknown position may have, if there is one.
+    pub(super) unknown_from: Option<Hlc>,
+}
+
+impl Outcomes {
+    /// Whether the replay has every transaction up to `at`.
+    pub(super) fn is_decided(&self, at: Hlc) -> bool {
+        self.unknown_from.is_none_or(|from| at < from)
+    }
+
+    /// Notes that the replay does not explain an observation at `at`.
+    fn mismatch(&mut self, at: Hlc, text: impl FnOnce() -> String) {
+        let notes = if self.is_decided(at) {
+            &mut self.unexplained
+        } else {
+            &mut self.undecided
+        };
+        if notes.len() < NAMED_MAX {
+            notes.push(text());
+        }
+    }
 }
 
 /// A key that a transaction wrote, with its value before and after.
@@ -94,12 +117,12 @@ impl Replay<'_> {
             ..Outcomes::default()
         };
         let records = self.records();
-        result.unplaced = self.unplaced(&records);
+        result.unknown_from = self.unknown_from(&records);
         let mut replayed = Replayed::default();
         let mut sights = sights.iter().peekable();
         for (at, id) in &records {
             while let Some(sight) = sights.next_if(|sight| Timestamp::last_at(sight.at) < *at) {
-                compare(sight, &replayed.entries, &mut result.unexplained);
+                compare(sight, &replayed.entries, &mut result);
             }
             // A further record of the same id has no effect. Nor has a record of a transaction that
             // was cancelled before, or whose id is too old.
@@ -107,9 +130,11 @@ impl Replay<'_> {
             if is_expired || result.outcomes.contains_key(id) {
                 continue;
             }
-            result.order.push((*at, *id));
+            if !self.is_implicit(*at) {
+                result.order.push((*at, *id));
+            }
             self.evaluate(*at, *id, &mut replayed, &mut result);
-            if self.seen.prepared.is_none_or(|prepared| prepared <= *at) {
+            if self.seen.prepared.is_none_or(|prepared| prepared <= *at) && !self.is_implicit(*at) {
                 let told = || self.told(*at, *id);
                 let broken = invariants.after_transaction(&State::new(&replayed.entries, at.hlc), told);
                 if !broken.is_empty() {
@@ -119,7 +144,7 @@ impl Replay<'_> {
             }
         }
         for sight in sights {
-            compare(sight, &replayed.entries, &mut result.unexplained);
+            compare(sight, &replayed.entries, &mut result);
         }
         self.compare_answers(&mut result);
         result
@@ -127,7 +152,7 @@ impl Replay<'_> {
 
     /// Returns every record that some replica has evaluated. Every replica may have got the first
     /// part of the order by a snapshot only. Of that part, this returns the transactions whose
-    /// clients were answered.
+    /// clients were answered, and the first switch.
     fn records(&self) -> BTreeMap<Timestamp, TransactionId> {
         let mut records = BTreeMap::new();
         for evaluated in self.replicas.iter().flat_map(|replica| &replica.evaluated) {
@@ -141,7 +166,19 @@ impl Replay<'_> {
                 records.entry(*at).or_insert(*id);
             }
         }
+        // With one build no switch is voided, and only the first has an effect. With groups one may
+        // be missing from a group, but then there would be another.
+        let switches = Vec::from_iter(self.seen.records.iter().filter(|(_, one)| is_switch(one)));
+        if self.registries.len() == 1 && (self.layout.is_none() || switches.len() == 1) {
+            let early = switches.into_iter().filter(|(at, _)| at.hlc <= known_from);
+            records.extend(early.map(|(at, switch)| (*at, switch.id)));
+        }
         records
+    }
+
+    /// Whether this record is a switch in a test that deploys nothing, whose reports leave it out.
+    fn is_implicit(&self, at: Timestamp) -> bool {
+        self.registries.len() == 1 && self.seen.records.get(&at).is_some_and(is_switch)
     }
 
     /// The bound up to which no replica of some group has evaluated anything itself.
@@ -185,12 +222,23 @@ impl Replay<'_> {
         Ok(transaction)
     }
 
-    fn unplaced(&self, records: &BTreeMap<Timestamp, TransactionId>) -> usize {
-        if self.known_from() == Hlc::ZERO {
-            return 0;
-        }
-        let placed: BTreeSet<&TransactionId> = records.values().collect();
-        self.seen.submitted.keys().filter(|id| !placed.contains(id)).count()
+    /// The earliest position of any transaction that may have taken effect in the part of the order
+    /// that replicas got by a snapshot, and of which `records` has nothing there.
+    fn unknown_from(&self, records: &BTreeMap<Timestamp, TransactionId>) -> Option<Hlc> {
+        let known_from = Some(self.known_from()).filter(|bound| *bound > Hlc::ZERO)?;
+        let placed = BTreeSet::from_iter(records.range(..=Timestamp::last_at(known_from)).map(|(_, id)| id));
+        let is_known = |id: &TransactionId| {
+            placed.contains(id)
+                || matches!(
+                    self.seen.replies.get(id),
+                    Some(Reply::Committed { .. } | Reply::Refused(_))
+                )
+        };
+        // The first record of an id, where it was noted, is a better bound than when it was sent.
+        let mut earliest = self.seen.sent_after.clone();
+        earliest.extend(self.seen.records.iter().rev().map(|(at, one)| (one.id, at.hlc)));
+        earliest.retain(|id, at| *at <= known_from && self.seen.submitted.contains_key(id) && !is_known(id));
+        earliest.into_values().min()
     }
 
     /// Returns the answered transactions that a replica has not evaluated at the place in the
@@ -221,7 +269,7 @@ impl Replay<'_> {
         let reads = &RefCell::default();
         let Effects { outcome, writes, cost } = match self.seen.submitted.get(&id) {
             None => {
-                note(&mut result.unexplained, || {
+                result.mismatch(at.hlc, || {
                     format!("{id} was evaluated at {at}, but no client submitted it")
                 });
                 return;
@@ -236,7 +284,7 @@ impl Replay<'_> {
             Some(Submitted::Thunk { thunk, arguments }) => {
                 let evaluated = self.admitted((at, id), thunk, arguments).and_then(|transaction| {
                     let build = Build::of(&transaction);
-                    let is_call = !transaction.footprint.may_write(&builds::Active::key());
+                    let is_call = !is_switch(&transaction);
                     if build.is_some()
                         && is_call
                         && builds::active_in(replayed).is_some_and(|active| Some(active.build) != build)
@@ -262,15 +310,17 @@ impl Replay<'_> {
                     Ok(evaluated) => evaluated,
                     Err(why) => {
                         let told = self.told(at, id);
-                        note(&mut result.unexplained, || {
-                            format!("{told} could not be replayed: {why}")
-                        });
+                        result.mismatch(at.hlc, || format!("{told} could not be replayed: {why}"));
                         return;
                     }
                 }
             }
         };
-        if let Some(Submitted::Thunk { thunk, arguments }) = self.seen.submitted.get(&id) {
+        let active = writes.get(&Active::key()).and_then(|value| Active::of(value.as_ref()?));
+        result.switches.extend(active.map(|active| (at.hlc, active.build)));
+        if let Some(Submitted::Thunk { thunk, arguments }) = self.seen.submitted.get(&id)
+            && !self.is_implicit(at)
+        {
             let most = result.costs.entry(unwrapped(thunk, arguments).0).or_default();
             *most = cost.max(*most);
         }
@@ -302,7 +352,7 @@ impl Replay<'_> {
                 (Reply::Unknown(_) | Reply::Rows { .. } | Reply::Found(_) | Reply::Passed, _) => true,
             };
             if !agrees {
-                let text = || {
+                let text = {
                     let submitted = self.submitted(*id);
                     format!(
                         "the client of {submitted} was told: {}; a serial replay in timestamp order gives: {}",
@@ -310,7 +360,13 @@ impl Replay<'_> {
                         replayed.map_or("nothing".to_owned(), |(at, outcome)| self.outcome(*id, *at, outcome))
                     )
                 };
-                note(&mut result.unexplained, text);
+                let answered = match reply {
+                    Reply::Committed { at, .. } | Reply::Stale { at, .. } => Some(at.hlc),
+                    _ => None,
+                };
+                // An abort that the replay lacks may lie anywhere in the part that it does not know.
+                let position = answered.max(replayed.map(|(at, _)| at.hlc));
+                result.mismatch(position.unwrap_or_else(|| self.known_from()), || text);
             }
         }
     }
@@ -374,7 +430,11 @@ pub(super) fn moment(at: Timestamp) -> String {
     format!("{:.3} s{count}{node}", seconds(at.hlc))
 }
 
-fn compare(sight: &Sight, entries: &Entries, unexplained: &mut Vec<String>) {
+pub(super) fn is_switch(transaction: &Transaction) -> bool {
+    transaction.footprint.may_write(&Active::key())
+}
+
+fn compare(sight: &Sight, entries: &Entries, result: &mut Outcomes) {
     if sight.entries == *entries {
         return;
     }
@@ -392,7 +452,7 @@ fn compare(sight: &Sight, entries: &Entries, unexplained: &mut Vec<String>) {
         Some(found) => format!("{:?} of {}", found.value, moment(found.timestamp)),
         None => "nothing".to_owned(),
     };
-    note(unexplained, || {
+    result.mismatch(sight.at, || {
         format!(
             "{} at {:.3} s found {} at the key {key}; a serial replay in timestamp order gives {}",
             sight.whose,
@@ -403,8 +463,63 @@ fn compare(sight: &Sight, entries: &Entries, unexplained: &mut Vec<String>) {
     });
 }
 
-fn note(notes: &mut Vec<String>, text: impl FnOnce() -> String) {
-    if notes.len() < NAMED_MAX {
-        notes.push(text());
+#[cfg(test)]
+mod tests {
+    use plimsoll::id::NodeId;
+    use plimsoll::thunk::Put;
+
+    use super::*;
+    use crate::clock::START_UNIX_MS;
+
+    fn second(number: u64) -> Hlc {
+        Hlc::ZERO.plus(std::time::Duration::from_millis(START_UNIX_MS + 1_000 * number))
+    }
+
+    /// The only replica got the first 5 s by a snapshot. A write that was sent after 3 s has no
+    /// answer, and a client has read, at `read_s`, a key that no known transaction has written.
+    fn replay(read_s: u64) -> Outcomes {
+        let (id, node) = (TransactionId::from_parts(START_UNIX_MS, [1; 10]), NodeId::new(1));
+        let (key, value) = (Key::from("key"), Value::new(vec![1]));
+        let entries = vec![(key.clone(), value.clone())];
+        let (thunk, arguments) = (
+            ThunkId::of::<Put>(),
+            plimsoll::client::arguments(&Put { entries }).unwrap(),
+        );
+        let seen = Seen {
+            submitted: [(id, Submitted::Thunk { thunk, arguments })].into(),
+            sent_after: [(id, second(3))].into(),
+            ..Seen::default()
+        };
+        let timestamp = Timestamp {
+            hlc: second(read_s),
+            node,
+        };
+        let sight = Sight {
+            whose: "a read".to_owned(),
+            at: second(read_s),
+            entries: [(key, plimsoll::transaction::Versioned { timestamp, value })].into(),
+        };
+        let replica = ReplicaTrace {
+            node,
+            group: GroupId::ROOT,
+            start: second(5),
+            end: second(6),
+            evaluated: Vec::new(),
+            state: Vec::new(),
+        };
+        let replay = Replay {
+            registries: &[Arc::new(Registry::with_builtins())],
+            kinds: &Kinds::default(),
+            seen: &seen,
+            replicas: &[replica],
+            layout: None,
+        };
+        replay.run(&[&sight], &mut Invariants::new(&[]))
+    }
+
+    #[test]
+    fn a_transaction_of_unknown_position_excuses_only_the_mismatches_that_it_may_precede() {
+        let counts = |outcomes: Outcomes| (outcomes.unexplained.len(), outcomes.undecided.len());
+        assert_eq!((counts(replay(2)), counts(replay(4))), ((1, 0), (0, 1)));
     }
 }

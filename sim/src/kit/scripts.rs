@@ -21,7 +21,7 @@ use super::memory::Memory;
 use super::seen::{Seen, Sight, Submitted, entries_of, everything};
 use super::timetable::Departure;
 use crate::client::{Ask, Ending, Event, Next, Noted, Reply, Script, Scripts, StagedScript, Turn, new_id};
-use plimsoll_core::internal::builds::{Called, build_of};
+use plimsoll_core::internal::builds::Called;
 
 /// How long a client rests that has nothing to submit, in microseconds.
 const REST_US: u64 = 50_000;
@@ -80,12 +80,14 @@ pub(super) struct Setting {
     pub(super) registry: Arc<Registry>,
     pub(super) staging: Staging,
     pub(super) kinds: Kinds,
+    /// Whether nodes may have another build than the client.
+    pub(super) meets_other_builds: bool,
 }
 
 impl Setting {
     /// Gives arguments their names, as a handle does for a node of another build.
     pub(super) fn name(&self, thunk: &ThunkId, arguments: &mut Value) {
-        if build_of(&self.registry).is_some()
+        if self.meets_other_builds
             && let Some(named) = Called(&self.registry, thunk, arguments).by_name()
         {
             *arguments = named;

@@ -3,6 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -14,23 +15,27 @@ use plimsoll_workload::check::{self, Checks, Verdict, Violation};
 use plimsoll_workload::random::Seed;
 
 use super::Kit;
+use super::features::judge_queries;
 use super::invariant::{Invariants, guarded};
 use super::kinds::Kinds;
 use super::prepared::Prepared;
-use super::replay::{Outcomes, Replay};
-use super::scripts::{FINAL_READ, KitScripts, Setting};
+use super::replay::{Outcomes, Replay, is_switch};
+use super::scripts::{Drawn, FINAL_READ, KitScripts, Setting};
 use super::seen::{Seen, Sight, Submitted};
 use super::state::State;
 use super::timetable::Departure;
 use super::told::Told;
+use super::words::seconds;
 use super::{story, trace};
 use crate::client::{Fleet, Latencies};
 use crate::page::{Story, faults_of};
-use crate::run::judge::{fail_if_any, judge_by};
+use crate::run::judge::{fail_if_any, judge_by, require_progress};
 use crate::run::{faults, settings};
 use crate::scenario::{Problem, Scenario};
-use crate::world::{Content, World};
-use plimsoll_core::internal::builds::{Active, set_build};
+use crate::world::stalls::Stall;
+use crate::world::subscriber::Neighbours;
+use crate::world::{Content, Release, World};
+use plimsoll_core::internal::builds::set_build;
 use plimsoll_core::internal::groups::implied_rules;
 
 /// The result of one run.
@@ -49,6 +54,7 @@ pub(super) struct SeedRun {
     pub(super) costs: BTreeMap<ThunkId, u64>,
     pub(super) faults: BTreeMap<String, u64>,
     pub(super) verdicts: Vec<(String, Verdict)>,
+    pub(super) stalls: Vec<Stall>,
     /// What happened, as text for people.
     pub(super) trace: String,
     /// What the page of a failure shows; empty if no check failed.
@@ -61,6 +67,22 @@ impl SeedRun {
     /// Adds a check that has failed.
     pub(super) fn fail(&mut self, check: &'static str, why: String) {
         self.verdicts.push((check.to_owned(), fail_if_any(check, vec![why], 0)));
+    }
+
+    /// Says what a run that has passed leaves open. The test harness hides what `eprintln!` prints in
+    /// a test that passes, so this writes to standard error itself.
+    pub(super) fn warn(&self, seed: u64, test: Option<&str>) {
+        let undecided = self.verdicts.iter().filter_map(|(name, verdict)| match verdict {
+            Verdict::Unknown { why, .. } => Some(format!("{name} could not decide: {why}")),
+            Verdict::Pass | Verdict::Fail(_) => None,
+        });
+        for warning in self.stalls.iter().map(Stall::to_string).chain(undecided) {
+            let _ = writeln!(
+                std::io::stderr(),
+                "warning: seed {seed} of {}: {warning}",
+                test.unwrap_or("a kit")
+            );
+        }
     }
 
     /// Returns each check that failed, and why.
@@ -101,20 +123,27 @@ impl Kit {
             .concat();
         }
         let (scenario, topology) = (&placed, placed.check()?);
-        let setting = |(kinds, number): (&Kinds, u64)| {
+        let compile = |kinds: &Kinds, number: u64| {
             let mut registry = kinds.registry();
             topology.layout().inspect(|layout| layout.divide(&mut registry));
-            if self.next.is_some() {
+            if self.features.has_live_queries {
+                registry.query::<Neighbours>().expect("its name is free");
+            }
+            if self.has_builds() {
                 set_build(&mut registry, number);
             }
+            Arc::new(registry)
+        };
+        let setting = |(kinds, number): (&Kinds, u64)| {
             Rc::new(Setting {
-                registry: Arc::new(registry),
+                registry: compile(kinds, number),
+                meets_other_builds: self.next.is_some(),
                 staging: self.staging.clone(),
                 kinds: kinds.clone(),
             })
         };
         let builds = Vec::from_iter([&self.kinds].into_iter().chain(&self.next).zip(0..).map(setting));
-        let registries = Vec::from_iter(builds.iter().map(|build| Arc::clone(&build.registry)));
+        let mut registries = Vec::from_iter(builds.iter().map(|build| Arc::clone(&build.registry)));
         let seen = Rc::new(RefCell::new(Seen::default()));
         let scripts = KitScripts {
             sources: Rc::clone(&self.sources),
@@ -147,16 +176,27 @@ impl Kit {
         let mut clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, random);
         self.next.as_ref().inspect(|_| clients.await_switch());
         let mut world = World::new(scenario, Seed(seed), clients, &registries[0])?;
-        if let Ok(both) = registries.clone().try_into() {
+        if let Some(next) = &self.next {
+            let deployed = if self.features.is_compiled_separately {
+                registries.extend((2..=topology.node_count() as u64).map(|number| compile(next, number)));
+                Release::PerNode(registries[1..].to_vec())
+            } else {
+                Release::Shared(Arc::clone(&registries[1]))
+            };
             let (seen, count) = (Rc::clone(&seen), setup.len());
             world.deploy_in_turns(
-                both,
+                [Release::Shared(Arc::clone(&registries[0])), deployed],
                 !scenario.faults.crash.is_empty(),
                 Seed(seed).stream("kit.deploys"),
                 Box::new(move || seen.borrow().replies.len() >= count),
             );
         }
-        let jobs = world.note_jobs();
+        if let Some(spread) = self.features.damage {
+            world.let_rot(spread, Seed(seed).stream("rot"));
+        }
+        let queries =
+            (self.features.has_live_queries).then(|| world.add_reading_subscriber(Seed(seed).stream("subscriber")));
+        let (jobs, stalls) = (world.note_jobs(), world.note_stalls());
         let mut ends = Vec::new();
         let mut on_end = |node, content: &Content| ends.push(sight_of(node, content));
         let mut virtual_us = 0;
@@ -180,10 +220,14 @@ impl Kit {
             // Restarts come on top of the faults that a cluster must survive without a pause.
             checks = checks.without("liveness");
         }
-        let mut verdicts: Vec<(String, Verdict)> = judge_by(checks, scenario, &run, &recorder, unanswered, &[])
-            .into_iter()
-            .map(|(name, verdict)| (name.to_owned(), verdict))
-            .collect();
+        let (mut verdicts, stalls) = (
+            judge_by(checks, scenario, &run, &recorder, unanswered, &[]),
+            stalls.take(),
+        );
+        if self.fails_on_stall {
+            require_progress(&mut verdicts, scenario, &recorder, &stalls);
+        }
+        let mut verdicts = Vec::from_iter(verdicts.into_iter().map(|(name, verdict)| (name.to_owned(), verdict)));
         let unprepared: Vec<String> = unprepared.into_iter().collect();
         verdicts.push(("set-up".to_owned(), fail_if_any("not-prepared", unprepared, 0)));
         seen.sights.extend(ends);
@@ -203,6 +247,7 @@ impl Kit {
                 .as_ref()
                 .map(|_| ("deploy".to_owned(), of_switches(&seen, &outcomes))),
         );
+        verdicts.extend(queries.map(|runs| ("queries".to_owned(), judge_queries(&runs.take(), &outcomes))));
         verdicts.extend(by_invariant);
         let planned = faults_of(scenario, f64::INFINITY);
         let has_failed = verdicts.iter().any(|(_, verdict)| verdict.is_fail());
@@ -222,7 +267,16 @@ impl Kit {
             },
             departures: seen.departures.clone(),
             verdicts,
+            stalls,
         })
+    }
+
+    /// Whether the nodes have builds. The first switch declares all tables at once, so a set-up that
+    /// writes rows before it registers a table runs without, like an embedded database.
+    fn has_builds(&self) -> bool {
+        let is_table = |step: &Drawn| self.kinds.registered.iter().any(|table| table.thunk() == step.thunk);
+        let are_tables_first = !self.setup.iter().skip_while(|step| is_table(step)).any(is_table);
+        self.next.is_some() || are_tables_first && !self.features.is_pinned
     }
 
     /// Replays the run. Returns also the verdict of each of the user's own rules.
@@ -260,13 +314,16 @@ impl Kit {
 
 /// The verdicts of the checks `replay` and `exactly-once`.
 fn of_replay(outcomes: &Outcomes) -> [(String, Verdict); 2] {
-    let explained = match outcomes.unplaced {
-        0 => fail_if_any("unexplained", outcomes.unexplained.clone(), 0),
-        size => Verdict::Unknown {
-            why: "every replica caught up past some transactions from a snapshot, so their timestamps are unknown"
-                .to_owned(),
-            size,
+    let explained = match (outcomes.unknown_from, &outcomes.undecided[..]) {
+        (Some(from), [first, ..]) if outcomes.unexplained.is_empty() => Verdict::Unknown {
+            why: format!(
+                "every replica caught up from a snapshot past transactions whose timestamps are therefore unknown. The \
+                 run is explained up to {:.3} s, and they may account for what differs later, first: {first}",
+                seconds(from)
+            ),
+            size: outcomes.undecided.len(),
         },
+        _ => fail_if_any("unexplained", outcomes.unexplained.clone(), 0),
     };
     let placed = fail_if_any("misplaced", outcomes.misplaced.clone(), 0);
     [("replay".to_owned(), explained), ("exactly-once".to_owned(), placed)]
@@ -303,10 +360,7 @@ fn sight_of(node: NodeId, content: &Content) -> Sight {
 
 /// Fails if the tables of a build were refused.
 fn of_switches(seen: &Seen, outcomes: &Outcomes) -> Verdict {
-    let switches = seen
-        .records
-        .values()
-        .filter(|one| one.footprint.may_write(&Active::key()));
+    let switches = seen.records.values().filter(|one| is_switch(one));
     let refusals = switches.filter_map(|switch| match &outcomes.outcomes.get(&switch.id)?.1 {
         Outcome::Aborted(Abort::Refused(why)) => Some(format!("a switch was refused: {why}")),
         _ => None,

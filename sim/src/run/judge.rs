@@ -10,6 +10,7 @@ use plimsoll_workload::{Data, WorkloadConfig, WorkloadKind, groups_of, judged_as
 
 use crate::client::Recorder;
 use crate::scenario::{CutConfig, GapConfig, Scenario, ThroughputConfig};
+use crate::world::stalls::Stall;
 use crate::world::{Ending, Rule, Run};
 
 /// How many violations one check of this module names. The last one says how many more there are.
@@ -83,6 +84,37 @@ pub(crate) fn judge_by(
         verdicts.insert("work", work(recorder));
     }
     verdicts
+}
+
+/// Adds the check `progress`, which fails on a stall, and fails a run whose final reads were not
+/// answered or that did no work. Beyond the budget a cluster may stop, so nothing is required there.
+pub(crate) fn require_progress(
+    verdicts: &mut BTreeMap<&'static str, Verdict>,
+    scenario: &Scenario,
+    recorder: &Recorder,
+    stalls: &[Stall],
+) {
+    if scenario.faults.beyond_budget {
+        return;
+    }
+    verdicts.insert(
+        "progress",
+        fail_if_any("stall", stalls.iter().map(Stall::to_string).collect(), 0),
+    );
+    let counts = &recorder.counts;
+    if counts.submitted > 0 && counts.committed == 0 {
+        let why = format!("none of {} transactions was committed", counts.submitted);
+        verdicts.insert("work", fail_if_any("no-work", vec![why], 0));
+    }
+    // A reader that is cut off until the end may never get an answer.
+    let reads = cut_for_ever(scenario)
+        .is_none()
+        .then_some(("final-reads", "unanswered"));
+    for (check, anomaly) in reads.into_iter().chain([("work", "no-work")]) {
+        if let Some(Verdict::Unknown { why, .. }) = verdicts.get(check) {
+            verdicts.insert(check, fail_if_any(anomaly, vec![why.clone()], 0));
+        }
+    }
 }
 
 /// The checkers of all workloads of a run. Each looks at its own kind of data only.
@@ -368,6 +400,28 @@ mod tests {
                 .all(|(name, verdict)| *name == "work" || verdict.is_pass()),
             "{verdicts:#?}"
         );
+    }
+
+    #[test]
+    fn where_progress_is_required_no_work_and_unanswered_final_reads_are_failures() {
+        let failing = |scenario: &Scenario, recorder: &Recorder, unanswered| {
+            let mut verdicts = judge(scenario, &settled_run(), recorder, unanswered, Vec::new());
+            require_progress(&mut verdicts, scenario, recorder, &[]);
+            verdicts.retain(|_, verdict| verdict.is_fail());
+            Vec::from_iter(verdicts.into_keys())
+        };
+        let (within, mut recorder) = (scenario(""), Recorder::new(2, 0..1));
+        assert_eq!(failing(&within, &recorder, Some(0)), ["work"]);
+        assert_eq!(
+            failing(&scenario("[faults]\nbeyond_budget = true"), &recorder, None),
+            [""; 0]
+        );
+        (recorder.counts.reads_answered, recorder.counts.submitted) = (1, 1);
+        assert_eq!(failing(&within, &recorder, Some(0)), ["work"]);
+        recorder.counts.committed = 1;
+        assert_eq!(failing(&within, &recorder, Some(0)), [""; 0]);
+        assert_eq!(failing(&within, &recorder, Some(2)), ["final-reads"]);
+        assert_eq!(failing(&within, &recorder, None), ["final-reads"]);
     }
 
     #[test]

@@ -30,7 +30,7 @@ use crate::topology::Topology;
 
 /// How long a node counts as impaired after it has started again, in seconds. In this time it
 /// catches up, and an epoch begins.
-const CATCHING_UP_S: f64 = 2.0;
+pub(crate) const CATCHING_UP_S: f64 = 2.0;
 
 /// How long a crash that waits for a sync, a frame or a resignation may take to happen, in seconds.
 const TRIGGER_S: f64 = 2.0;
@@ -63,6 +63,41 @@ pub fn check(scenario: &Scenario) -> Result<(), Problem> {
         topology,
     }
     .check(scenario)
+}
+
+/// Which nodes the faults of a scenario impair at each moment, whether or not they exceed the budget.
+pub(crate) struct Health {
+    ledger: Ledger,
+    impaired: Vec<Impaired>,
+}
+
+impl Health {
+    /// Returns `None` if the valid `scenario` is beyond the budget on purpose, or by the faults of
+    /// its whole network.
+    pub(crate) fn of(scenario: &Scenario) -> Option<Self> {
+        let (faults, ledger) = (&scenario.faults, Ledger::new(scenario));
+        let chances = [faults.loss, faults.duplicate, faults.reorder, faults.late];
+        (!faults.beyond_budget && chances.iter().all(|chance| *chance <= CHANCE_MAX)).then(|| Self {
+            impaired: ledger.impaired(scenario),
+            ledger,
+        })
+    }
+
+    pub(crate) fn impaired_at(&self, moment_s: f64) -> BTreeSet<usize> {
+        let now = self
+            .impaired
+            .iter()
+            .filter(|one| (one.from_s..one.until_s).contains(&moment_s));
+        now.map(|one| one.node).collect()
+    }
+
+    /// Whether every group has a majority without these nodes.
+    pub(crate) fn has_majorities(&self, impaired: &BTreeSet<usize>) -> bool {
+        self.ledger.topology.groups().all(|group| {
+            let seats = BTreeSet::from_iter(impaired.iter().filter_map(|node| self.ledger.seat(group, *node)));
+            2 * seats.len() < self.ledger.seats(group)
+        })
+    }
 }
 
 /// The data for checking many scenarios of one world.
@@ -138,24 +173,31 @@ impl Ledger {
         }
     }
 
-    /// Checks that at most a minority of a group is impaired at a time.
-    fn check_minority(&self, scenario: &Scenario, group: GroupId, impaired: &[Impaired]) -> Result<(), String> {
-        let (faults, of_group) = (&scenario.faults, self.topology.nodes_of(group));
-        let members = self.members.min(of_group.len());
-        let has_copies = !faults.copy_disk.is_empty() || faults.lose_disk.iter().any(|loss| loss.copied_s.is_some());
-        let all_count = self.topology.layout().is_none() || has_copies;
-        let is_clock = |one: &Impaired| faults.clock_step.iter().any(|step| step.at_s == one.from_s);
-        let seating = self.topology.layout().and_then(|layout| layout.seating());
-        // Who may hold a group's seat: one node, or any in a zone.
-        let seat = |node: usize| match seating {
+    /// How many members a group has in its first epoch.
+    fn seats(&self, group: GroupId) -> usize {
+        self.members.min(self.topology.nodes_of(group).len())
+    }
+
+    /// The seat in a group that a node may hold: its own, or that of its zone.
+    fn seat(&self, group: GroupId, node: usize) -> Option<usize> {
+        match self.topology.layout().and_then(|layout| layout.seating()) {
             Some(_) if group == GroupId::ROOT => Some(node),
             Some(seating) => Some(
                 seating
                     .zone_of(self.topology.id_of(node))
-                    .map_or(node % members, |zone| zone as usize - 1),
+                    .map_or(node % self.seats(group), |zone| zone as usize - 1),
             ),
-            None => of_group.contains(&node).then_some(node),
-        };
+            None => self.topology.nodes_of(group).contains(&node).then_some(node),
+        }
+    }
+
+    /// Checks that at most a minority of a group is impaired at a time.
+    fn check_minority(&self, scenario: &Scenario, group: GroupId, impaired: &[Impaired]) -> Result<(), String> {
+        let (faults, members) = (&scenario.faults, self.seats(group));
+        let has_copies = !faults.copy_disk.is_empty() || faults.lose_disk.iter().any(|loss| loss.copied_s.is_some());
+        let all_count = self.topology.layout().is_none() || has_copies;
+        let is_clock = |one: &Impaired| faults.clock_step.iter().any(|step| step.at_s == one.from_s);
+        let seat = |node| self.seat(group, node);
         let counts = |one: &&Impaired| all_count || one.until_s.is_infinite() || is_clock(one);
         for moment_s in impaired.iter().map(|one| one.from_s) {
             let now = || {

@@ -28,6 +28,9 @@ const BEGIN_S: f64 = 1.0;
 /// All faults end this long before the end of the load, in seconds.
 const END_BEFORE_S: f64 = 1.0;
 
+/// The failure timeouts that are drawn. A scenario that sets a longer one keeps it.
+const SUSPECT_AFTER_MS: Range<f64> = 600.0..1_500.0;
+
 const YEAR_MS: f64 = 365.0 * 86_400_000.0;
 
 /// The least age of a disk's copy when its node crashes, in seconds. In this time the node has told
@@ -129,7 +132,11 @@ fn draw_conditions(scenario: &mut Scenario, swarm: &SwarmConfig, random: &mut St
     let kept_bytes = least_bytes * libm::exp(random.unit() * libm::log(256.0));
     let profile = &mut world.profile;
     profile.records_kept_bytes = Some(kept_bytes as usize);
-    profile.suspect_after_ms = Some(600.0 + random.unit() * 900.0);
+    let suspect_after_ms = SUSPECT_AFTER_MS.start + random.unit() * (SUSPECT_AFTER_MS.end - SUSPECT_AFTER_MS.start);
+    let longer_ms = profile
+        .suspect_after_ms
+        .filter(|given_ms| *given_ms > SUSPECT_AFTER_MS.end);
+    profile.suspect_after_ms = longer_ms.or(Some(suspect_after_ms));
     profile.ceiling_ahead_ms = Some(200.0 + random.unit() * 1_800.0);
     // With groups a tick costs several times as much to simulate.
     let usual_ms = if world.groups.is_some() {

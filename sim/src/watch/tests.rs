@@ -1,6 +1,7 @@
 //! Sessions, driven by the orders that the page sends.
 
 use super::*;
+use crate::run::run;
 
 const SCENARIO: &str = "
 [world]

@@ -32,8 +32,25 @@ enum Manner {
     Regretted,
 }
 
+/// A release of the program.
+pub(crate) enum Release {
+    /// One executable for all nodes.
+    Shared(Arc<Registry>),
+    /// Each node has compiled its own. The operator stays with such a release.
+    PerNode(Vec<Arc<Registry>>),
+}
+
+impl Release {
+    fn build_for(&self, node: usize) -> &Arc<Registry> {
+        match self {
+            Self::Shared(build) => build,
+            Self::PerNode(builds) => &builds[node],
+        }
+    }
+}
+
 pub(super) struct Operator {
-    builds: [Arc<Registry>; 2],
+    releases: [Release; 2],
     random: Stream,
     /// Whether the set-up is done, which is written for the first build.
     is_set_up: Box<dyn Fn() -> bool>,
@@ -46,17 +63,17 @@ pub(super) struct Operator {
 }
 
 impl<C: Clients> World<C> {
-    /// The nodes must have begun with the first of these builds.
+    /// The nodes must have begun with the first of these releases.
     pub(crate) fn deploy_in_turns(
         &mut self,
-        builds: [Arc<Registry>; 2],
+        releases: [Release; 2],
         cuts_power: bool,
         mut random: Stream,
         is_set_up: Box<dyn Fn() -> bool>,
     ) {
         self.keeps_journals = (!cuts_power || random.below(3) > 0).then_some(true);
         self.operator = Some(Operator {
-            builds,
+            releases,
             random,
             is_set_up,
             deploys: 0,
@@ -99,10 +116,15 @@ impl<C: Clients> World<C> {
             self.restart_with(
                 time_us,
                 node,
-                &operator.builds[1 - operator.deploys % 2],
+                operator.releases[1 - operator.deploys % 2].build_for(node),
                 (trigger, 1_000),
             );
-        } else if let Some((_, node, build)) = blocked {
+        } else if let Some((_, node, build)) = blocked
+            // A machine can be given only its own build of a release that each one compiles.
+            && let Some(awaited) = (operator.releases.iter())
+                .map(|release| release.build_for(node))
+                .find(|registry| builds::build_of(registry) == Some(build))
+        {
             // Each new epoch may have voided a record.
             let epoch_us = self
                 .outside
@@ -114,16 +136,7 @@ impl<C: Clients> World<C> {
                 .take_if(|since_us| time_us - epoch_us.max(*since_us) >= PATIENCE_US)
                 .is_some()
             {
-                let awaited = operator
-                    .builds
-                    .iter()
-                    .find(|registry| builds::build_of(registry) == Some(build));
-                self.restart_with(
-                    time_us,
-                    node,
-                    awaited.expect("no other build has run"),
-                    (Trigger::Now, 50_000),
-                );
+                self.restart_with(time_us, node, awaited, (Trigger::Now, 50_000));
                 // Voiding needs every holder in the root group, as in all real clusters.
                 let root = self.outside.topology.nodes_of(GroupId::ROOT);
                 let can_void = seen.iter().all(|(node, _)| root.contains(node));
@@ -138,8 +151,9 @@ impl<C: Clients> World<C> {
         } else if (self.phase == Phase::Load || !operator.left.is_empty() && !self.clients.is_idle())
             && time_us >= operator.next_us
             && (operator.is_set_up)()
+            && !(operator.left.is_empty() && matches!(operator.releases[operator.deploys % 2], Release::PerNode(_)))
             // Among mixed builds of which none is active, every replica would run its own code.
-            && (self.outside.faults.contains_key("switch") || !builds::has_program(&operator.builds[0]))
+            && (self.outside.faults.contains_key("switch") || !builds::has_program(operator.releases[0].build_for(0)))
         {
             let is_hasty = operator.manner == Manner::Hasty && !operator.left.is_empty();
             if is_ready || is_hasty || time_us >= operator.next_us + PATIENCE_US {
@@ -187,7 +201,7 @@ impl<C: Clients> World<C> {
             self.restart_with(
                 time_us,
                 node,
-                &operator.builds[operator.deploys % 2],
+                operator.releases[operator.deploys % 2].build_for(node),
                 (trigger, down_us),
             );
             operator.next_us = operator.next_us.max(time_us + down_us);

@@ -31,6 +31,7 @@ mod relays;
 mod requests;
 pub(crate) mod rot;
 mod section;
+pub(crate) mod stalls;
 mod storage;
 mod stranger;
 pub(crate) mod subscriber;
@@ -54,6 +55,7 @@ use plimsoll_workload::random::Seed;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use crash::Crash;
+pub(crate) use deploys::Release;
 pub use event::{EventKind, TraceEntry};
 pub(crate) use host::Glance;
 pub use machines::ThreadSummary;
@@ -116,6 +118,7 @@ pub struct World<C> {
     rot: Option<rot::Rot>,
     subscriber: Option<subscriber::Subscriber>,
     reads: reads::Reads,
+    stalls: stalls::StallMonitor,
 }
 
 /// The phase of the run.
@@ -199,6 +202,7 @@ impl<C: Clients> World<C> {
             rot: None,
             subscriber: None,
             reads: reads::Reads::new(scenario, seed),
+            stalls: stalls::StallMonitor::new(scenario),
         })
     }
 
@@ -248,6 +252,11 @@ impl<C: Clients> World<C> {
     /// Returns a map that the run fills with the transactions that nodes submit for the schedule.
     pub(crate) fn note_jobs(&mut self) -> outside::Noted {
         self.outside.of_schedule.get_or_insert_default().clone()
+    }
+
+    /// Counts something among the faults of the run and their consequences.
+    pub(crate) fn count(&mut self, kind: &'static str) {
+        *self.outside.faults.entry(kind).or_default() += 1;
     }
 
     /// Checks that a node which reports ready answers strict reads.
@@ -394,6 +403,7 @@ impl<C: Clients> World<C> {
                 let request = self.outside.requests.take(slot);
                 self.note(time_us, EventKind::Request, node.into(), request.call);
                 self.outside.record(|tape| tape.on_request(time_us, request.call));
+                self.stalls.on_request(time_us, node.into(), &request);
                 self.hosts[usize::from(node)].on_request(time_us, request, &mut self.outside);
             }
             Event::Response { slot } => {
@@ -402,6 +412,7 @@ impl<C: Clients> World<C> {
                 self.check_testimonies(&response.body);
                 self.note(time_us, EventKind::Response, client as u32, content);
                 self.outside.record(|tape| tape.on_response(time_us, &response));
+                self.stalls.on_response(time_us, &response);
                 self.on_response(time_us, client, response);
             }
             Event::Look => self.on_look(time_us),
@@ -431,6 +442,7 @@ impl<C: Clients> World<C> {
                         host.reach_all(time_us, &mut self.outside);
                     }
                 }
+                self.look_for_a_stall(time_us);
                 self.operate(time_us);
                 self.spread_rot(time_us);
                 self.step_subscriber(time_us);

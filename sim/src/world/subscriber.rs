@@ -2,9 +2,11 @@
 //! as the feed vouches for it. A run ends only when all are current.
 //!
 //! It writes keys of its own, and seldom: on those of the workload, the next write would hide a
-//! missed one.
+//! missed one. A kit must know every transaction, so there the workload writes these keys.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use plimsoll::driver::Answer;
 use plimsoll::executor::SnapshotError;
@@ -12,6 +14,7 @@ use plimsoll::key::{Direction, Key, KeyRange, Value};
 use plimsoll::thunk::{Delete, Evaluation, Put, QueryFn};
 use plimsoll::time::{Hlc, Monotonic, Timestamp};
 use plimsoll::transaction::Abort;
+use plimsoll_core::internal::builds::Build;
 use plimsoll_core::internal::engine::Call;
 use plimsoll_core::internal::reads::{self, Due, Interest, Queried, Sieve, Subscriptions};
 use plimsoll_workload::random::Stream;
@@ -30,6 +33,9 @@ const KEYS: u64 = 12;
 const PATIENCE_US: u64 = 3_500_000;
 
 type Entries = Vec<(Key, Value)>;
+
+/// The snapshot of each result and the build that computed it, shared with the owner of a world.
+pub(crate) type QueryRuns = Rc<RefCell<Vec<(Hlc, Option<Build>)>>>;
 
 /// Reads a key, and the first entries on one side of it. The key's value says how many.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -102,6 +108,8 @@ pub(super) struct Subscriber {
     calls: BTreeMap<u64, (Asked, u64)>,
     /// The machine that serves the feed, and what it knows of the keys.
     feed: (usize, Interest),
+    is_writer: bool,
+    runs: QueryRuns,
 }
 
 /// What a subscriber acts on.
@@ -163,6 +171,8 @@ impl Subscriber {
             last: 0,
             calls: BTreeMap::new(),
             feed: Default::default(),
+            is_writer: true,
+            runs: QueryRuns::default(),
         }
     }
 
@@ -299,6 +309,7 @@ impl Subscriber {
     }
 
     fn on_run(&mut self, site: &mut Site<'_>, id: u64, Queried { result, basis }: Queried) {
+        self.runs.borrow_mut().push((basis.at, basis.build));
         let Some(own) = self
             .queries
             .get_mut(&id)
@@ -337,6 +348,13 @@ impl<C: Clients> World<C> {
         self.subscriber = Some(Subscriber::new(random));
     }
 
+    /// Adds a subscriber that leaves the writes to the clients. Returns a list that the run fills.
+    pub(crate) fn add_reading_subscriber(&mut self, random: Stream) -> QueryRuns {
+        let subscriber = self.subscriber.insert(Subscriber::new(random));
+        subscriber.is_writer = false;
+        Rc::clone(&subscriber.runs)
+    }
+
     /// The subscriber takes its answers, some of them late, and asks again.
     pub(super) fn step_subscriber(&mut self, time_us: u64) {
         let members = Vec::from_iter(self.subscriber.iter().flat_map(|_| self.members()).map(Host::place));
@@ -360,7 +378,7 @@ impl<C: Clients> World<C> {
         while self.phase == Phase::Load && (own.queries.len() < QUERIES || own.random.chance(0.15)) {
             own.replace_a_query();
         }
-        if self.phase == Phase::Load && own.random.chance(0.4) {
+        if self.phase == Phase::Load && own.is_writer && own.random.chance(0.4) {
             own.write(&mut site);
         }
         own.ask(&mut site);

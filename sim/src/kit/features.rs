@@ -1,0 +1,73 @@
+//! What Plimsoll's own swarms add to a kit.
+
+use plimsoll::time::Hlc;
+use plimsoll_core::internal::builds::Build;
+use plimsoll_workload::check::Verdict;
+
+use super::replay::Outcomes;
+use super::words::seconds;
+use super::{Kit, Passed};
+use crate::run::judge::fail_if_any;
+use crate::swarm;
+use crate::world::rot::Spread;
+
+/// Features of a kit's runs that its public methods do not offer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KitFeatures {
+    /// A client keeps live queries over the keys `live/0` to `live/b`, which the workload should write.
+    pub has_live_queries: bool,
+    /// The stores are damaged again and again.
+    pub damage: Option<Spread>,
+    /// Every node compiles the deployed program itself, so that each has a build of its own. That
+    /// program is deployed once, and stays.
+    pub is_compiled_separately: bool,
+    /// Nodes have no build unless they deploy, for seeds that tests have pinned for their trace.
+    pub is_pinned: bool,
+}
+
+/// Gives a kit these features.
+pub fn with_features(kit: Kit, features: KitFeatures) -> Kit {
+    Kit { features, ..kit }
+}
+
+/// Runs one seed once, and does not shrink a failure.
+///
+/// # Errors
+///
+/// Each check that failed, and why.
+pub fn run_once(kit: &Kit, seed: u64) -> Result<Passed, Vec<(String, String)>> {
+    let run = kit.judged(&swarm::draw(&kit.undrawn(), seed), seed, None);
+    let (failures, mut passed) = (run.failures(), Passed::default());
+    passed.add(seed, run);
+    if failures.is_empty() { Ok(passed) } else { Err(failures) }
+}
+
+/// Fails on a query that ran in another build than the one that is active in its snapshot. `runs`
+/// are the snapshot and the build of each result.
+pub(super) fn judge_queries(runs: &[(Hlc, Option<Build>)], outcomes: &Outcomes) -> Verdict {
+    let mut mismatches = Vec::new();
+    let mut undecided = 0;
+    for (at, build) in runs {
+        let switch = outcomes.switches.iter().rfind(|(switched, _)| switched <= at);
+        let Some(((switched, active), build)) = switch.zip(*build).filter(|((_, active), build)| active != build)
+        else {
+            continue;
+        };
+        if !outcomes.is_decided(*at) {
+            undecided += 1;
+            continue;
+        }
+        mismatches.push(format!(
+            "a query ran in build {build} on the snapshot at {:.3} s, but build {active} is active since {:.3} s",
+            seconds(*at),
+            seconds(*switched)
+        ));
+    }
+    match (mismatches.is_empty(), undecided) {
+        (true, size @ 1..) => Verdict::Unknown {
+            why: "a switch of builds may be among the transactions of unknown position".to_owned(),
+            size,
+        },
+        _ => fail_if_any("inactive-build", mismatches, 0),
+    }
+}

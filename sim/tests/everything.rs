@@ -1,0 +1,189 @@
+//! One swarm that draws all features together. Tenants with typed tables, indexes, expiry, jobs and
+//! staged transactions run in the worlds and under the faults of the bundled swarms, which change
+//! the members too. Each seed adds groups, live queries, deploys and damage, or leaves them out.
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
+
+use std::collections::BTreeMap;
+
+use plimsoll::prelude::*;
+use plimsoll_sim::internal::{KitFeatures, Spread, run_once, with_features};
+use plimsoll_sim::scenario::{ClientKind, FaultClass, Scenario};
+use plimsoll_sim::{Kit, bundled, swarm};
+use plimsoll_workload::WorkloadKind;
+use plimsoll_workload::random::Seed;
+
+use crate::partitions::{PRICES, build, check_books};
+use crate::{chosen_seeds, some_of};
+
+/// What a seed adds to its world and its faults.
+#[derive(Clone, Copy, Debug)]
+struct Draw {
+    seed: u64,
+    has_groups: bool,
+    deploys: bool,
+    features: KitFeatures,
+}
+
+impl Draw {
+    fn of(seed: u64) -> Self {
+        let mut random = Seed(seed).stream("everything");
+        let [has_groups, deploys, is_separate, has_live_queries, is_damaged] =
+            [0.3, 0.5, 0.3, 0.6, 0.3].map(|share| random.chance(share));
+        let features = KitFeatures {
+            has_live_queries,
+            damage: is_damaged.then_some(Spread::AllButOne),
+            is_compiled_separately: deploys && is_separate,
+            is_pinned: false,
+        };
+        Self {
+            seed,
+            has_groups,
+            deploys,
+            features,
+        }
+    }
+
+    /// Leaves out what provokes the known faults at the end of this file.
+    fn avoiding_known_faults(mut self) -> Self {
+        self.features.has_live_queries &= !self.deploys;
+        self.features.is_compiled_separately = false;
+        self
+    }
+
+    fn scenario(self) -> Scenario {
+        use FaultClass::*;
+        let mut scenario = bundled::load(if self.has_groups { "groups-swarm" } else { "swarm" }, &[]).unwrap();
+        // With this kind no keys of the bundled workloads are placed in groups.
+        scenario.workload.kind = WorkloadKind::Transfer;
+        scenario.world.load_s = if self.deploys { 12.0 } else { 8.0 };
+        let config = scenario.swarm.as_mut().unwrap();
+        // A run costs by its ticks, so these are few and long.
+        config.ticks_ms = Some(if self.has_groups { [25.0, 30.0] } else { [15.0, 20.0] });
+        // Damage spares one replica, and a fault that lasts could take that last good copy away.
+        let is_damaged = self.features.damage.is_some();
+        let lasting = [
+            DiskRot,
+            DiskLost,
+            DiskRestored,
+            DiskCopied,
+            OtherGenesis,
+            MembershipChange,
+            NumberReused,
+        ];
+        config.classes.retain(|class| !is_damaged || !lasting.contains(class));
+        let mut drawn = swarm::draw(&scenario, self.seed);
+        drawn
+            .faults
+            .crash
+            .retain(|crash| !is_damaged || crash.restart_after_s.is_some());
+        drawn.world.client = ClientKind::Library;
+        drawn
+            .world
+            .groups
+            .iter_mut()
+            .for_each(|groups| groups.rules = vec![PRICES.shared()]);
+        drawn
+    }
+
+    fn kit(self) -> Kit {
+        let watched = |kit: Kit| kit.weighted(2, |random| set_watched(random.below(12), random.below(8)));
+        let mut kit = watched(build::<false>());
+        if self.deploys {
+            kit = kit.deploying(watched(build::<true>()));
+        }
+        let drawn = self.scenario();
+        with_features(kit, self.features)
+            .fail_on_stall()
+            .at_end("the books agree", |state, _| check_books(state))
+            .scenario(move |scenario| {
+                (scenario.world, scenario.faults) = (drawn.world.clone(), drawn.faults.clone());
+                scenario.workload.clients_per_region = 8_usize.div_ceil(drawn.world.regions.len());
+                scenario.workload.retry_wait_ms = 100.0;
+            })
+    }
+}
+
+/// Writes a key that the live queries read, or deletes it.
+#[thunk(writes(Key::new(format!("live/{number:x}"))))]
+fn set_watched(tx: &mut Evaluation<'_>, number: u64, length: u64) -> Result<(), Abort> {
+    let key = Key::new(format!("live/{number:x}"));
+    match length {
+        6.. => tx.delete(&key),
+        _ => tx.put(&key, Value::new(vec![0; length as usize])),
+    }
+}
+
+/// Runs every draw, and returns how often each fault or consequence happened.
+fn sweep(draws: impl IntoIterator<Item = Draw>) -> BTreeMap<String, u64> {
+    let (mut counts, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
+    for draw in draws {
+        match run_once(&draw.kit(), draw.seed) {
+            Ok(passed) => {
+                println!(
+                    "{draw:?}: {} commits; undecided: {:?}",
+                    passed.committed, passed.undecided
+                );
+                for (kind, times) in passed.faults {
+                    *counts.entry(kind).or_default() += times;
+                }
+            }
+            Err(checks) => failed.extend(
+                checks
+                    .iter()
+                    .map(|(check, why)| format!("{draw:?}\n  {check}: {why:.600}")),
+            ),
+        }
+    }
+    println!("{counts:?}");
+    assert!(failed.is_empty(), "\n{}", failed.join("\n"));
+    counts
+}
+
+fn default_draw(seed: u64) -> Draw {
+    Draw::of(seed).avoiding_known_faults()
+}
+
+/// `SEEDS=everything:1..99` runs other seeds, and `SEEDS=unfiltered:1..99` avoids no known fault.
+#[test]
+fn all_features_hold_together() {
+    for (name, seeds) in chosen_seeds("everything:1..5") {
+        sweep(seeds.map(if name == "unfiltered" { Draw::of } else { default_draw }));
+    }
+}
+
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn all_features_hold_together_in_many_seeds() {
+    let seeds = some_of(1..301);
+    let counts = sweep(seeds.clone().map(default_draw));
+    for kind in ["switch", "live-result", "disk-rot", "membership-change", "move"] {
+        assert!(seeds.end < 100 || counts.contains_key(kind), "{kind} never happened");
+    }
+}
+
+/// Runs those seeds with deploys that may provoke a fault. Any change of the product changes the
+/// trace of a seed, so a single one would soon miss it.
+fn sweep_until_one_fails(may_provoke: fn(&Draw) -> bool) {
+    let plain = |draw: &Draw| draw.deploys && !draw.has_groups && draw.features.damage.is_none();
+    for draw in (1..500).map(Draw::of).filter(plain).filter(may_provoke) {
+        sweep([draw]);
+    }
+}
+
+/// A node admits a query before it has applied a switch, and runs it on a snapshot after the switch.
+/// Seed 10 shows it.
+#[test]
+#[ignore = "a known fault of the product"]
+#[should_panic(expected = "queries: a query ran in build")]
+fn a_query_runs_only_in_the_build_that_is_active_in_its_snapshot() {
+    sweep_until_one_fails(|draw| draw.features.has_live_queries && !draw.features.is_compiled_separately);
+}
+
+/// One of the separately compiled builds becomes active, and then its only node is lost.
+/// Seed 61 shows it.
+#[test]
+#[ignore = "a known fault of the product"]
+#[should_panic(expected = "progress: nothing was committed")]
+fn separately_compiled_nodes_go_on_without_any_one_of_them() {
+    sweep_until_one_fails(|draw| draw.features.is_compiled_separately && !draw.features.has_live_queries);
+}

@@ -1,0 +1,88 @@
+//! A healthy majority that commits nothing fails a run that asks for it, and is reported otherwise.
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
+use plimsoll::thunk::Increment;
+use plimsoll_sim::internal::{Options, run_once};
+use plimsoll_sim::report::{Judgement, Report};
+use plimsoll_sim::scenario::Scenario;
+use plimsoll_sim::{Kit, bundled};
+
+/// Three nodes, of which these are paused from the first second to the fourteenth.
+fn with_paused(nodes: &[u32], suspect_after_ms: u32) -> Scenario {
+    let pauses = Vec::from_iter(
+        nodes
+            .iter()
+            .map(|node| format!("{{ place = {node}, at_s = 1, for_s = 13 }}")),
+    );
+    let text = format!(
+        "[world]
+        regions = ['here']
+        nodes_per_region = 3
+        rtt_ms.here.here = 20
+        load_s = 15
+        profile = {{ active_tick_ms = 20, suspect_after_ms = {suspect_after_ms} }}
+        [workload]
+        clients_per_region = 3
+        arrivals.closed.think_ms = 100
+        deadline_ms = 1000
+        [faults]
+        pause = [{}]",
+        pauses.join(", ")
+    );
+    Scenario::parse("paused.toml", &text, &[]).unwrap()
+}
+
+fn report(scenario: &Scenario, fails_on_stall: bool) -> Report {
+    let options = Options {
+        fails_on_stall,
+        ..Options::default()
+    };
+    options.run("paused", scenario, 1, |_| {}, &mut |_| {}).unwrap().report
+}
+
+#[test]
+fn a_stall_that_ends_is_reported_and_fails_only_a_run_that_asks() {
+    let scenario = with_paused(&[1], 600_000);
+    let lenient = report(&scenario, false);
+    assert_eq!((lenient.judgement(), lenient.faults["stall"]), (Judgement::Pass, 1));
+    let strict = report(&scenario, true);
+    assert_eq!(
+        Vec::from_iter(strict.violations.iter().map(|found| &found.check)),
+        ["progress"]
+    );
+}
+
+#[test]
+fn neither_a_failover_nor_a_lost_majority_is_a_stall() {
+    for paused in [&[1][..], &[1, 2]] {
+        let report = report(&with_paused(paused, 800), true);
+        assert_eq!(
+            (report.checks["progress"], report.judgement()),
+            (Judgement::Pass, Judgement::Pass)
+        );
+    }
+}
+
+#[test]
+fn a_kit_counts_a_stall_and_fails_on_it_if_asked() {
+    let paused = with_paused(&[1], 600_000);
+    let kit = Kit::new()
+        .workload(|_| Increment {
+            key: "counter".into(),
+            amount: 1,
+        })
+        .scenario(move |scenario| (scenario.world, scenario.faults) = (paused.world.clone(), paused.faults.clone()));
+    assert_eq!(run_once(&kit, 1).unwrap().faults["stall"], 1);
+    let failed = run_once(&kit.fail_on_stall(), 1).unwrap_err();
+    assert_eq!(Vec::from_iter(failed.iter().map(|(check, _)| check)), ["progress"]);
+}
+
+#[test]
+fn the_swarm_fails_with_a_failure_timeout_of_ten_minutes() {
+    let scenario = bundled::load("swarm", &["world.profile.suspect_after_ms=600000".to_owned()]).unwrap();
+    let stalls = |seed| {
+        let finished = Options::of("swarm", &scenario).run("swarm", &scenario, seed, |_| {}, &mut |_| {});
+        finished.unwrap().report.checks["progress"] == Judgement::Fail
+    };
+    assert!((1..21).any(stalls));
+}

@@ -214,7 +214,9 @@ pub(crate) fn world(
     let mut fleet = Fleet::new(settings(scenario, topology, seed), scripts);
     fleet.wrapping = (!has_old_records).then(|| Arc::clone(&registry));
     let mut world = World::new(scenario, seed, fleet, &registry)?;
-    if has_old_records && features == Features::Drawn {
+    if !has_old_records {
+        world.use_current_paths();
+    } else if features == Features::Drawn {
         world.count("old-records");
     }
     if features.has_live_queries(seed) {

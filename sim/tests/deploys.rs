@@ -259,6 +259,7 @@ fn builds_take_turns_unaided() {
             "{:?}",
             passed.faults
         );
+        assert!(passed.faults.contains_key("relayed-call"), "{:?}", passed.faults);
     }
 }
 

@@ -176,6 +176,9 @@ impl Kit {
         let mut clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, random);
         self.next.as_ref().inspect(|_| clients.await_switch());
         let mut world = World::new(scenario, Seed(seed), clients, &registries[0])?;
+        if !self.features.is_pinned {
+            world.use_current_paths();
+        }
         if let Some(next) = &self.next {
             let deployed = if self.features.is_compiled_separately {
                 registries.extend((2..=topology.node_count() as u64).map(|number| compile(next, number)));

@@ -24,10 +24,6 @@ use crate::port::{Answer, ClientRequest, ClientResponse, Clients, RequestBody, R
 use crate::queue::Slab;
 use crate::scenario::{Layout, Scenario};
 
-/// Whether clients run the machines in a world that has not chosen. Without them, each read is one
-/// request, and a strict one takes a promise.
-const IS_ENABLED_BY_DEFAULT: bool = false;
-
 /// Clients count their calls from 1, so numbers from here on are free for the requests of pages.
 const PAGE_REQUESTS_FROM: u64 = 1 << 48;
 
@@ -40,6 +36,7 @@ const SHORT_PAGE_DELAY_US_MAX: u64 = 200_000;
 
 /// The reads of all clients.
 pub(super) struct Reads {
+    /// Without the machines each read is one request, and a strict one takes a promise.
     is_enabled: bool,
     /// What each handle knows of its witnesses.
     witnesses: BTreeMap<Handle, Witnesses>,
@@ -110,7 +107,7 @@ impl Reads {
     pub(super) fn new(scenario: &Scenario, seed: Seed) -> Self {
         let machine = scenario.world.machine.as_ref();
         Self {
-            is_enabled: IS_ENABLED_BY_DEFAULT,
+            is_enabled: false,
             witnesses: BTreeMap::new(),
             open: BTreeMap::new(),
             requests: BTreeMap::new(),

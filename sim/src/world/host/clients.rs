@@ -3,14 +3,15 @@
 use plimsoll::client;
 use plimsoll::client::failover::Miss;
 use plimsoll::driver::{Answer, LocalReader, Page};
-use plimsoll::executor::{self, Known};
+use plimsoll::executor::Known;
 use plimsoll::groups::Route;
 use plimsoll::id::NodeId;
 use plimsoll::id::TransactionId;
-use plimsoll::protocol::{ChangeError, Query, ReadMode, Refusal, Reply};
+use plimsoll::protocol::{ChangeError, Query, Refusal, Reply};
 use plimsoll::thunk::Thunk;
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::internal::client::{PageRequest, Paged, PartialRead};
 use plimsoll_core::internal::engine::{Call, Done, Input, Question, Relayed, RunReader};
 use plimsoll_workload::trial::Thread;
 
@@ -28,37 +29,37 @@ use plimsoll_core::internal::reads::{Testimony, testimony};
 const READ_EVERY_US: u64 = 100;
 
 /// A client's read, which gets all its pages in one answer.
-pub(super) struct Reading {
-    rest: Query,
-    /// What earlier pages had, and whether the last one ended within a range.
-    found: Option<(executor::Answer, bool)>,
+pub(super) enum Reading {
+    First(Query),
+    Later(PartialRead),
 }
 
 impl Running {
     /// Returns the whole answer, or queues the call for the next page of a read.
-    fn turn_page(&mut self, caller: Caller, mut answer: Answer) -> Option<Answer> {
+    fn join_pages(&mut self, caller: Caller, mut answer: Answer) -> Option<Answer> {
         let Caller::Client { client, call, .. } = caller else {
             return Some(answer);
         };
         let (Some(reading), Answer::Rows(Ok(page), _)) = (self.reads.remove(&(client, call)), &mut answer) else {
             return Some(answer);
         };
-        if let Some((before, is_within)) = reading.found {
-            let more = std::mem::replace(&mut page.found, before);
-            page.found.append(more, is_within);
+        let (found, end) = (std::mem::take(&mut page.found), page.end.take());
+        let paged = match reading {
+            Reading::First(query) => Paged::first(&query, page.at, found, end),
+            Reading::Later(partial) => partial.on_page(found, end),
+        };
+        match paged {
+            Paged::Whole(found) => {
+                page.found = found;
+                Some(answer)
+            }
+            Paged::Partial(partial) => {
+                let PageRequest { mode, query } = partial.request().clone();
+                self.reads.insert((client, call), Reading::Later(partial));
+                self.calls.push((caller, Call::Read { mode, query }));
+                None
+            }
         }
-        let Some(end) = &page.end else { return Some(answer) };
-        let (mode, query) = (ReadMode::At(page.at), reading.rest.behind(end));
-        let found = Some((std::mem::take(&mut page.found), end.within.is_some()));
-        self.reads.insert(
-            (client, call),
-            Reading {
-                rest: query.clone(),
-                found,
-            },
-        );
-        self.calls.push((caller, Call::Read { mode, query }));
-        None
     }
 
     /// Converts a request to a call.
@@ -166,8 +167,7 @@ impl Host {
         match &mut asked {
             Call::Read { mode, query } => {
                 *mode = outside.planted.map_or(*mode, |planted| planted.read_mode(*mode));
-                let (rest, found) = (query.clone(), None);
-                running.reads.insert((client, call), Reading { rest, found });
+                running.reads.insert((client, call), Reading::First(query.clone()));
             }
             Call::Submit { transaction, .. }
                 if outside.planted.is_some_and(|planted| planted.answers_early(self.place)) =>
@@ -275,7 +275,7 @@ impl Host {
     /// Passes an answer on, at `at_us`.
     pub(super) fn answer(&mut self, at_us: u64, caller: Caller, answer: Answer, outside: &mut Outside) {
         let whole = match &mut self.running {
-            Some(running) => running.turn_page(caller, answer),
+            Some(running) => running.join_pages(caller, answer),
             None => Some(answer),
         };
         let Some(answer) = whole else {

@@ -8,6 +8,7 @@ mod remedies;
 mod site;
 mod tables;
 mod troubles;
+mod vouching;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -399,7 +399,7 @@ fn hidden_fields() -> Vec<Remedy> {
             ],
         ),
         Remedy(
-            Error(lacking, "`.version(2).evolved_from_version::<Old>(1)`"),
+            Error(lacking, "evolved_from_version::<Old>(1)`, which drops it"),
             program(table::<Total>().version(2).evolved_from_version::<Flat<Euros>>(1)),
             vec![(taxed, cents(300)), (untaxed, cents(300))],
         ),

@@ -247,8 +247,9 @@ fn audit<K, V: Serialize + DeserializeOwned, I>(
         .and_then(|version| table.best_earlier(stored, version))
         && let Some(field) = fit.ignored.first()
     {
+        let loss = if codec::is_revised() { ", which drops it" } else { "" };
         return Err(Problem::new(format!(
-            "has the field `{}`, which the earlier type lacks; add it there, or {}",
+            "has the field `{}`, which the earlier type lacks; add it there, or {}{loss}",
             field.escape_debug(),
             table.ask_for_version()
         )));

@@ -1,8 +1,8 @@
 //! Reads whose result is larger than one answer. The first page decides on the snapshot, and every
 //! later page is read at that snapshot, from whichever replica has it.
 //!
-//! [`Paged`] joins the pages into one answer, and [`PageCursor`] serves a caller that takes them one
-//! by one. Neither does any I/O, so the library and the simulator run the same code.
+//! [`Paged`] joins the pages into one answer, and [`PageCursor`] serves a caller that takes them
+//! one by one. Neither does any I/O, so the library and the simulator run the same code.
 
 use crate::executor::Answer;
 use crate::query::{PageEnd, Query, ReadMode};

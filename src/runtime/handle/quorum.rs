@@ -1,5 +1,5 @@
-//! Runs [quorum reads](plimsoll_core::internal::client::QuorumRead): sends what an attempt asks for,
-//! and passes the answers back to it.
+//! Runs [quorum reads](plimsoll_core::internal::client::QuorumRead): sends what an attempt asks
+//! for, and passes the answers back to it.
 //!
 //! Replicas of this process testify through shared memory, and others while the read is under way.
 //! See `docs/internals/protocol.md#quorum-reads`.

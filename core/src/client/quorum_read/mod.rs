@@ -128,8 +128,8 @@ enum Stage<T> {
 }
 
 impl<T> QuorumRead<T> {
-    /// Begins an attempt, unless it is unlikely to pay. `local` yields the testimony of each replica
-    /// of the caller's process, as of now, since one from before the read proves nothing. `others`
+    /// Begins an attempt, unless it is unlikely to pay. `local` yields what each replica
+    /// of the caller's process testifies now, since an earlier testimony proves nothing. `others`
     /// lists the remaining nodes.
     pub fn begin(
         witnesses: &mut Witnesses,
@@ -216,8 +216,8 @@ impl<T> QuorumRead<T> {
         }
     }
 
-    /// Notes that the read has failed. A lasting reason will fail the read with a promise too, which
-    /// then reports it.
+    /// Notes that the read has failed. A lasting reason will fail the read with a promise too,
+    /// which then reports it.
     pub fn on_read_failed(&mut self) {
         self.fail(Verdict::FallBack);
     }

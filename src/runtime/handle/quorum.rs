@@ -30,6 +30,14 @@ impl<T> Attempt<'_, T> {
     fn machine(&mut self) -> &mut QuorumRead<T> {
         self.machine.as_mut().expect("it is not being dropped")
     }
+
+    fn on_read(&mut self, result: Result<Dated<T>, ReadError>) {
+        match result {
+            Ok(dated) => self.machine().on_result(dated),
+            Err(ReadError::Deadline(deadline)) => self.machine().on_read_timed_out(deadline),
+            Err(_) => self.machine().on_read_failed(),
+        }
+    }
 }
 
 impl<T> Drop for Attempt<'_, T> {
@@ -132,7 +140,13 @@ impl Shared {
         let (mut reading, mut hearing) = (pin!(Fuse::terminated()), pin!(Fuse::terminated()));
         loop {
             match attempt.machine().step(|bound| self.has_evaluated_here(bound)) {
-                Step::Read(mode) => reading.set(read(mode).fuse()),
+                Step::Read(mode) => {
+                    reading.set(read(mode).fuse());
+                    // Polling sends it. Behind the request for testimony it would cost another packet.
+                    if let Some(result) = reading.as_mut().now_or_never() {
+                        attempt.on_read(result);
+                    }
+                }
                 Step::Ask(node) => requested.push_back(request_testimony(network, node)),
                 Step::Wait => {
                     if hearing.is_terminated()
@@ -142,11 +156,7 @@ impl Shared {
                     }
                     tokio::select! {
                         biased;
-                        result = &mut reading => match result {
-                            Ok(dated) => attempt.machine().on_result(dated),
-                            Err(ReadError::Deadline(deadline)) => attempt.machine().on_read_timed_out(deadline),
-                            Err(_) => attempt.machine().on_read_failed(),
-                        },
+                        result = &mut reading => attempt.on_read(result),
                         (node, testimony) = &mut hearing => {
                             attempt.machine().on_testimony(&mut self.witnesses(), node, testimony);
                         }

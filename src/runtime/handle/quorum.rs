@@ -142,7 +142,7 @@ impl Shared {
             match attempt.machine().step(|bound| self.has_evaluated_here(bound)) {
                 Step::Read(mode) => {
                     reading.set(read(mode).fuse());
-                    // Polling sends it. Behind the request for testimony it would cost another packet.
+                    // Polling sends it, ahead of the requests for testimony.
                     if let Some(result) = reading.as_mut().now_or_never() {
                         attempt.on_read(result);
                     }

@@ -86,6 +86,33 @@ fn names_of_versions(disk: &SimulatedDisk) -> Vec<String> {
 }
 
 #[test]
+fn a_snapshot_that_begins_on_a_full_disk_waits_for_space() {
+    let workload = Workload::new(short().transactions);
+    let [target, source] = [10, 50].map(|count| flushed_after(&workload, count));
+    let (mut state, mut peer) = (open(&target, &workload), open(&source, &workload));
+    let old = held(&state);
+    let request = SnapshotRequest {
+        epoch: Epoch::FIRST,
+        above: state.executor().versions().evaluated(),
+        bound: None,
+        cursor: Vec::new(),
+    };
+    let first = peer.piece(&request).unwrap().unwrap()().unwrap();
+    target.set_capacity(Some(target.used()));
+    for _ in 0..3 {
+        let taken = state.add(&first).expect("a full disk is no failure");
+        assert!(
+            matches!(&taken, ChunkTaken::More { next, .. } if next.is_empty()),
+            "{taken:?}"
+        );
+    }
+    assert_eq!(held(&state), old);
+    target.set_capacity(None);
+    install(&mut peer, &mut state).unwrap();
+    assert_eq!(held(&state), held(&peer));
+}
+
+#[test]
 fn a_crash_in_any_operation_of_an_installation_leaves_the_old_state_or_the_new_one() {
     let workload = Workload::new(short().transactions);
     let disks = [10, 30, 50].map(|count| flushed_after(&workload, count));

@@ -523,12 +523,16 @@ impl ReplicaState for DiskState {
             return Ok(waiting);
         }
         let (disk, current, options) = (&self.disk, self.current, self.options);
-        self.intake.add(bytes, || {
+        let taken = self.intake.add(bytes, || {
             remove_versions(&**disk, 1 - current)?;
             let mut versions = open_versions(disk, 1 - current, options.cache_bytes)?;
             versions.retain(options.retained_bytes);
             Ok(versions)
-        })
+        });
+        match taken {
+            Err(StoreError::Full { .. }) => Ok(self.put_off_first_piece(bytes)),
+            taken => taken.inspect(|_| self.is_cramped = false),
+        }
     }
 
     fn restore(&mut self, bound: Hlc) -> Result<(), StoreError> {

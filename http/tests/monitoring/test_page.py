@@ -82,12 +82,9 @@ def test_a_dead_link_between_two_other_nodes_is_red_until_it_is_back(page, clust
 
 def test_a_full_disk_is_red(page, cluster):
     cluster.harm(1, "full")
-    # More than the log has allocated in advance, but little more: a node that cannot begin a
-    # snapshot for lack of space stops, and the page would show that instead.
+    # More than the log has allocated in advance.
     for _ in range(100):
         cluster.request(0, "PUT", "/v1/kv/key", bytes(1_000_000))
-        if page.locator("#problems li", has_text="Enlarge the disk").count():
-            break
     problem(page, "n2: .*Enlarge the disk")
 
 

@@ -127,6 +127,7 @@ impl<S: ReplicaState> Replica<S> {
             received: state.received(),
             is_cramped: state.is_cramped(),
         };
-        (found.flaws > 0 || found.blocked.is_some() || found.received.is_some()).then_some(found)
+        let is_receiving = found.received.is_some() || found.is_cramped;
+        (found.flaws > 0 || found.blocked.is_some() || is_receiving).then_some(found)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{DiskState, NAMES, StateOptions, current, open_versions, own, remove_versions};
-use crate::executor::Computed;
+use crate::executor::{Chunk, Computed};
 use crate::handoff::ChunkTaken;
 use crate::names::tracing;
 use crate::store::disk::Disk;
@@ -111,6 +111,24 @@ impl DiskState {
             // Installing it writes what is still in memory.
             spilled => spilled.map(|()| self.disk.free_bytes().is_some_and(|free| free < needed / 4 * 3))?,
         };
+        self.note_cramped(is_cramped);
+        Ok(progress.next.filter(|_| is_cramped).map(|next| ChunkTaken::More {
+            bound,
+            next: next.to_bytes(),
+        }))
+    }
+
+    /// The answer to the first piece of a snapshot whose files cannot be created. The piece is then
+    /// asked for again at the pace of a lost one, whereas a refusal would ask at once.
+    pub(super) fn put_off_first_piece(&mut self, piece: &[u8]) -> ChunkTaken {
+        self.note_cramped(true);
+        Chunk::from_bytes(piece).map_or(ChunkTaken::Refused, |chunk| ChunkTaken::More {
+            bound: chunk.heading().bound,
+            next: Vec::new(),
+        })
+    }
+
+    fn note_cramped(&mut self, is_cramped: bool) {
         if is_cramped && !self.is_cramped {
             tracing::warn!(
                 directory = self.disk.path(),
@@ -118,9 +136,5 @@ impl DiskState {
             );
         }
         self.is_cramped = is_cramped;
-        Ok(progress.next.filter(|_| is_cramped).map(|next| ChunkTaken::More {
-            bound,
-            next: next.to_bytes(),
-        }))
     }
 }

@@ -32,6 +32,12 @@ pub trait Caller {
     fn sift(&self, found: &mut Changes) -> bool {
         !found.changes.is_empty()
     }
+
+    /// Whether the shell can pass this call on to a peer. One that was relayed here must not be.
+    #[doc(hidden)]
+    fn may_be_relayed(&self) -> bool {
+        false
+    }
 }
 
 /// A call to a replica. Each call is answered once, unless the replica stops before.

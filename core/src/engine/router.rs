@@ -133,9 +133,9 @@ impl<C: Caller> Engine<C> {
         (self.deploys.builds.shown, self.deploys.voids.stand_in) = (shown, stand_in);
     }
 
-    /// Allows [`Effect::Relay`] for these callers. A call that was relayed here must not be one.
-    pub fn relay_calls_of(&mut self, may_relay: fn(&C) -> bool) {
-        self.admission.relay.may_relay = Some(may_relay);
+    /// Allows [`Effect::Relay`] for the callers that [may be relayed](Caller::may_be_relayed).
+    pub fn allow_relaying(&mut self) {
+        self.admission.relay.is_allowed = true;
     }
 
     /// Plants a bug in the protocol, to show that a checker finds it.

@@ -41,6 +41,10 @@ impl driver::Caller for Caller {
         false
     }
 
+    fn may_be_relayed(&self) -> bool {
+        matches!(self, Self::Client { .. } | Self::Subscriber { .. })
+    }
+
     fn sift(&self, found: &mut Changes) -> bool {
         !found.changes.is_empty() || matches!(self, Self::Subscriber { waits: false, .. })
     }

@@ -89,6 +89,10 @@ impl driver::Caller for Caller {
         }
     }
 
+    fn may_be_relayed(&self) -> bool {
+        !matches!(self.origin, Origin::Peer)
+    }
+
     fn share(&self) -> Option<&Arc<ClientShare>> {
         self.share.as_ref()
     }

@@ -19,7 +19,7 @@ use super::worker::{self, Order, Outlets};
 use crate::driver::{LocalReader, LogWriter, MayBeFull, Reader, Worker};
 use crate::protocol::LogEntry;
 use crate::replica::ReplicaState;
-use crate::runtime::mail::calls::{Caller, Origin, Relay};
+use crate::runtime::mail::calls::{Caller, Relay};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Inbox;
 use crate::runtime::mail::transport::Transport;
@@ -104,7 +104,7 @@ where
     let mut engine = parts.engine;
     engine.watch_over(&worker);
     if parts.relay.is_some() {
-        engine.relay_calls_of(|caller| !matches!(caller.origin, Origin::Peer));
+        engine.allow_relaying();
     }
     let Inbox {
         events,

@@ -23,8 +23,8 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Relay<C> {
-    /// Whose calls may be relayed; `None` if the shell cannot relay.
-    pub(crate) may_relay: Option<fn(&C) -> bool>,
+    /// Whether the shell can reach peers with a call.
+    pub(crate) is_allowed: bool,
     /// Outcomes that wait for this replica, by the read that tells when it has caught up. Later
     /// requests have later deadlines.
     held: BTreeMap<RequestId, Held<C>>,
@@ -49,7 +49,7 @@ impl<C> Held<C> {
 impl<C: Caller> Relay<C> {
     pub(crate) fn new() -> Self {
         Self {
-            may_relay: None,
+            is_allowed: false,
             held: BTreeMap::new(),
         }
     }
@@ -63,7 +63,7 @@ impl<C: Caller> Relay<C> {
         vitals: &Vitals,
         now: Monotonic,
     ) -> Option<NodeId> {
-        let may_relay = self.may_relay?;
+        self.is_allowed.then_some(())?;
         let target = match check_build(cx, call) {
             Err(Refusal::Behind { .. }) => nearest_evaluator(cx, now),
             _ if cx.host.is_divided && matches!(call, Call::Submit { .. }) && !vitals.turns_away() => {
@@ -72,7 +72,7 @@ impl<C: Caller> Relay<C> {
             _ => None,
         };
         assert_ne!(target, Some(cx.id()), "a node does not relay to itself");
-        target.filter(|_| may_relay(caller))
+        target.filter(|_| caller.may_be_relayed())
     }
 
     pub(crate) fn on_relayed(

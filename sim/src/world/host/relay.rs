@@ -15,8 +15,7 @@ use crate::port::RequestBody;
 impl Host {
     pub(super) fn allow_relaying(&mut self, outside: &Outside) {
         if let Some(running) = self.running.as_mut().filter(|_| outside.relays.is_some()) {
-            let is_client = |caller: &Caller| matches!(caller, Caller::Client { .. } | Caller::Subscriber { .. });
-            running.engine.relay_calls_of(is_client);
+            running.engine.allow_relaying();
         }
     }
 

@@ -18,7 +18,15 @@ use paths::{Named, named_paths};
 const FLOORS: &[&[&str]] = &[
     &["encoding", "id", "key", "time", "limits", "names", "query", "role"],
     &["quorum", "lattice", "codec"],
-    &["transaction", "thunk", "table", "schedule", "groups", "handoff"],
+    &[
+        "transaction",
+        "record",
+        "thunk",
+        "table",
+        "schedule",
+        "groups",
+        "handoff",
+    ],
     &["store"],
     &["protocol", "executor"],
     &["client", "replica"],

@@ -7,13 +7,14 @@ use crate::executor::{Computed, Participant, SerialExecutor};
 use crate::id::{GroupId, NodeId};
 use crate::key::{Key, Value};
 use crate::protocol::{Recovered, Refusal};
+use crate::record::Header;
 use crate::replica::{DiskState, Identity, ReplicaState};
 use crate::store::disk::Disk;
 use crate::store::{StoreError, Versions};
 use crate::table::Definition;
 use crate::table::catalog::TableState;
 use crate::table::declaration::Declare;
-use crate::thunk::{Effects, Level, Registry, Restoring, Thunk, View, is_fenced_out, restore};
+use crate::thunk::{Effects, Level, Registry, Restoring, Thunk, View, restore};
 use crate::time::Hlc;
 use crate::time::Timestamp;
 use crate::transaction::{ThunkId, Transaction};
@@ -29,14 +30,15 @@ pub mod reads;
 pub mod restores;
 
 pub use crate::codec::value::annex::{annex_at, is_expired_row, plain_at};
+pub use crate::record::stamp;
 pub use crate::replica::inspection::{Depth, Inspection, missing, open_verified};
 pub use crate::replica::repair::{OTHER_CODE, lost, repair_versions};
 pub use crate::replica::salvage::{LogDamage, salvage};
 pub use crate::store::disk::stray::{is_empty_directory, is_stray_file};
 pub use crate::thunk::administer::Administer;
-pub use crate::thunk::marks::is_protected;
+pub use crate::thunk::job::MAINTENANCE_PREFIX;
+pub use crate::thunk::protected::is_protected;
 pub use crate::thunk::restore::{Erase, FENCED};
-pub use crate::thunk::stamp::stamp;
 
 /// The level with this number.
 pub const fn level(number: u32) -> Level {
@@ -203,7 +205,7 @@ pub fn first_hole<'a>(logs: impl Iterator<Item = &'a Recovered>, group: GroupId,
 /// The effects of a record that has met the fence of a restore, if it has. No journal has those.
 pub fn fenced_out(transaction: &Transaction, view: &dyn View) -> Option<Effects> {
     let marker = view.catalog(&Restoring::UNFINISHED.into())?;
-    (restore::is_fence(&marker) && is_fenced_out(transaction)).then(Effects::void)
+    (restore::is_fence(&marker) && Header::of(transaction).is_fenced_out()).then(Effects::void)
 }
 
 /// Gives up all snapshots below the evaluated bound.

@@ -22,6 +22,7 @@ pub mod quorum;
 // -- floor 2: transactions
 pub mod groups;
 pub mod handoff;
+mod record;
 pub mod schedule;
 pub mod table;
 pub mod thunk;

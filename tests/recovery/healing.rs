@@ -47,12 +47,16 @@ fn flip(file: &Path, place: impl FnOnce(&[u8]) -> usize) {
     file.write_all(&[bytes[at] ^ 4]).unwrap();
 }
 
-/// An embedded database of three replicas, whose rows are in sorted runs.
-struct Site(tempfile::TempDir, u32);
+/// An embedded database with so many groups and replicas, whose rows are in sorted runs.
+struct Site(tempfile::TempDir, u32, u32);
 
 impl Site {
     async fn new(groups: u32) -> Self {
-        let site = Self(tempfile::tempdir().unwrap(), groups);
+        Self::of(groups, 3).await
+    }
+
+    async fn of(groups: u32, replicas: u32) -> Self {
+        let site = Self(tempfile::tempdir().unwrap(), groups, replicas);
         let database = site.open().await;
         let entries = (0..ROWS)
             .map(|row| (key("row/", row), Value::new(vec![7; 60])))
@@ -72,7 +76,7 @@ impl Site {
 
     async fn open(&self) -> Plimsoll {
         Plimsoll::builder()
-            .replicas(3)
+            .replicas(self.2)
             .groups(self.1)
             .folder(self.0.path())
             .deadline(PATIENCE)
@@ -135,6 +139,18 @@ async fn a_scan_and_a_deletion_pass_although_every_replica_has_a_damaged_block()
         }
         assert_eq!(count(&database, "row/").await, left);
         site.heals(database, left).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sole_replica_stops_at_a_transaction_that_needs_a_damaged_row() {
+    for groups in [1, 2] {
+        let site = Site::of(groups, 1).await;
+        flip(&site.file(1, ".run"), |bytes| bytes.len() / 2);
+        let (database, range) = (site.open().await, KeyRange::new(key("row/", 0), key("row/", ROWS)));
+        let error = database.submit(&DeleteRange { range }).await.unwrap_err().to_string();
+        assert!(error.contains("the replica stopped"), "with {groups} groups: {error}");
+        database.shutdown().await;
     }
 }
 

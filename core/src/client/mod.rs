@@ -9,6 +9,7 @@ pub(crate) mod live;
 pub(crate) mod paging;
 pub(crate) mod quorum_read;
 pub mod staged;
+pub(crate) mod tables;
 
 use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::TransactionId;

@@ -7,20 +7,54 @@
 use crate::codec;
 use crate::engine::Frame;
 use crate::engine::peer::Envelope;
-use crate::id::{GroupId, RequestId};
+use crate::id::{GroupId, NodeId, RequestId};
+use crate::key::Value;
+use crate::protocol::host::{Notice, Shortage};
 use crate::protocol::message::{HostMessage, Message, ReadId};
 use crate::time::Hlc;
+
+/// A notice travels as the answer to this inquiry, which no front makes. So a node of level 3 drops
+/// it.
+const NOTICE: ReadId = ReadId {
+    at: Hlc::ZERO,
+    front: NodeId::new(0),
+    run: 0,
+    request: RequestId(0),
+};
+
+/// By the first byte of that answer.
+const SHORTAGES: [Option<Shortage>; 3] = [None, Some(Shortage::Memory), Some(Shortage::Disk)];
 
 impl From<Vec<Message>> for Frame {
     fn from(mut messages: Vec<Message>) -> Self {
         let envelope = messages.last().and_then(envelope_in);
         messages.pop_if(|_| envelope.is_some());
-        Self { messages, envelope }
+        let mut notices = Vec::new();
+        messages.retain(|message| notice_in(message).map(|notice| notices.push(notice)).is_none());
+        Self {
+            messages,
+            envelope,
+            notices,
+        }
     }
 }
 
 impl From<Frame> for Vec<Message> {
-    fn from(Frame { mut messages, envelope }: Frame) -> Self {
+    fn from(
+        Frame {
+            mut messages,
+            envelope,
+            notices,
+        }: Frame,
+    ) -> Self {
+        for (group, shortage) in notices {
+            let code = SHORTAGES
+                .iter()
+                .position(|known| *known == shortage)
+                .expect("all are listed");
+            let (id, answer) = (NOTICE, Box::new(Value::new([code as u8])));
+            messages.push(Message::Host(HostMessage::Inform { group, id, answer }));
+        }
         if let Some(envelope) = envelope {
             messages.push(Message::Host(HostMessage::Inform {
                 group: GroupId::ROOT,
@@ -50,12 +84,23 @@ fn envelope_in(message: &Message) -> Option<Box<Envelope>> {
     }
 }
 
+fn notice_in(message: &Message) -> Option<Notice> {
+    let Message::Host(HostMessage::Inform {
+        group,
+        id: NOTICE,
+        answer,
+    }) = message
+    else {
+        return None;
+    };
+    let code = answer.as_bytes().first().map_or(0, |code| usize::from(*code));
+    Some((*group, SHORTAGES.get(code).copied().flatten()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::peer::{PeerMessage, RepairMessage};
-    use crate::id::NodeId;
-    use crate::key::Value;
 
     fn inform(at: Hlc, bytes: &[u8]) -> Message {
         let (front, run, request) = (NodeId::new(2), 7, RequestId(0));
@@ -87,6 +132,19 @@ mod tests {
         };
         assert_eq!(bound, Hlc::from_bits(9));
         assert_eq!(Vec::from(frame), sent);
+    }
+
+    #[test]
+    fn notices_keep_their_released_bytes_and_may_stand_anywhere() {
+        let notice = |code| {
+            let (group, id, answer) = (GroupId::FIRST, NOTICE, Box::new(Value::new([code])));
+            Message::Host(HostMessage::Inform { group, id, answer })
+        };
+        let other = Message::Host(HostMessage::Group(GroupId::FIRST));
+        let frame = Frame::from(vec![notice(2), other.clone(), notice(1), notice(0)]);
+        let shortages = [Some(Shortage::Disk), Some(Shortage::Memory), None];
+        assert_eq!(frame.notices, shortages.map(|shortage| (GroupId::FIRST, shortage)));
+        assert_eq!(Vec::from(frame), [other, notice(2), notice(1), notice(0)]);
     }
 
     #[test]

@@ -157,18 +157,41 @@ impl Context {
 
     /// Sends a message to the engine of a peer, unless the node does not trust that peer.
     pub(crate) fn send<C>(&self, to: NodeId, message: PeerMessage, now: Now, effects: &mut Vec<Effect<C>>) {
-        if self.root.trusts(to) {
-            let (sender, incarnation) = (self.id(), self.root.run());
-            let frame = Frame {
-                messages: Vec::from_iter(self.root.introduction(to, now)),
-                envelope: Some(Box::new(Envelope {
-                    sender,
-                    incarnation,
-                    message,
-                })),
-            };
-            effects.push(Effect::Send { to, frame });
+        let (sender, incarnation) = (self.id(), self.root.run());
+        let envelope = Some(Box::new(Envelope {
+            sender,
+            incarnation,
+            message,
+        }));
+        effects.extend(self.sending(
+            to,
+            Frame {
+                envelope,
+                ..Frame::default()
+            },
+            now,
+        ));
+    }
+
+    /// Tells the fronts what the replicas here lack.
+    pub(crate) fn send_notices<C>(&mut self, now: Now, effects: &mut Vec<Effect<C>>) {
+        while let Some((to, notices)) = self.host.limits.to_send.pop_first() {
+            effects.extend(self.sending(
+                to,
+                Frame {
+                    notices,
+                    ..Frame::default()
+                },
+                now,
+            ));
         }
+    }
+
+    fn sending<C>(&self, to: NodeId, mut frame: Frame, now: Now) -> Option<Effect<C>> {
+        self.root.trusts(to).then(|| {
+            frame.messages.extend(self.root.introduction(to, now));
+            Effect::Send { to, frame }
+        })
     }
 
     /// Makes a replica that cannot evaluate the record at `at` continue from a peer's snapshot.

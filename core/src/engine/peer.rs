@@ -9,18 +9,21 @@ use std::sync::Arc;
 use crate::encoding::{Decode, Encode};
 use crate::executor::JournalCursor;
 use crate::id::{GroupId, NodeId};
+use crate::protocol::host::Notice;
 use crate::protocol::message::{Append, Fetch, Message};
 use crate::store::versions::mending::{RowsFound, RowsWanted};
 use crate::thunk::build::Active;
 use crate::time::Hlc;
 
 /// What one process sends to another at once. Transports convert it from and to a `Vec<Message>`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Frame {
     /// For the protocol, in order.
     pub(crate) messages: Vec<Message>,
     /// For the engine, which takes it after the protocol has validated the sender.
     pub(crate) envelope: Option<Box<Envelope>>,
+    /// What the sender's replicas lack, likewise for the engine.
+    pub(crate) notices: Vec<Notice>,
 }
 
 #[derive(Debug)]

@@ -40,9 +40,9 @@ use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{self, Host, HostEffects, HostInput, News, Restart};
 use crate::protocol::node::{Node, Standing};
 use crate::protocol::{self, Query, ReadMode, Reply};
+use crate::record::stamp;
 use crate::replica::ReplicaState;
 use crate::thunk::build::Build;
-use crate::thunk::stamp::stamp;
 use crate::thunk::{Level, Registry};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::Transaction;
@@ -329,9 +329,18 @@ impl<C: Caller> Engine<C> {
     fn on_frame(&mut self, step: &mut Step<'_, C>, from: NodeId, mut frame: Frame) {
         let (now, at) = (step.now, step.now.monotonic);
         self.repair.catch_up.on_frame(&self.cx, from, &mut frame, at);
-        let Frame { messages, envelope } = frame;
+        let Frame {
+            messages,
+            envelope,
+            notices,
+        } = frame;
         self.step_node(step, protocol::Input::Receive { from, messages });
         // The node has validated the sender by now.
+        for notice in notices {
+            if self.cx.root.trusts(from) {
+                self.cx.host.on_notice(from, notice, at);
+            }
+        }
         let Some(envelope) = envelope.filter(|_| self.cx.root.trusts(from)) else {
             return;
         };
@@ -584,6 +593,7 @@ impl<C: Caller> Engine<C> {
             self.on_host_effect(step, effect);
         }
         self.callers.prices.costly.clear();
+        self.cx.send_notices(step.now, step.effects);
         self.hand_out(step, out.tasks.drain(..));
         for read in out.gathered.drain(..) {
             let (cx, request) = (&mut self.cx, read.request);
@@ -604,8 +614,10 @@ impl<C: Caller> Engine<C> {
         let now = step.now.monotonic;
         match effect {
             protocol::Effect::Send { to, messages } => {
-                let envelope = None;
-                let frame = Frame { messages, envelope };
+                let frame = Frame {
+                    messages,
+                    ..Frame::default()
+                };
                 step.emit(Effect::Send { to, frame });
             }
             protocol::Effect::Persist { mark, entries } => self.log.add(mark, entries),

@@ -9,9 +9,9 @@ use super::chunk::{Chunk, ChunkCursor};
 use super::digest::DigestFold;
 use super::outcomes::Outcomes;
 use crate::limits::{KEY_BYTES_MAX, OUTPUT_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::record::marks::original_of;
 use crate::store::versions::{DiskVersions, Standing};
 use crate::store::{MemoryVersions, StoreError, Versions};
-use crate::thunk::marks::original_of;
 use crate::time::Hlc;
 use crate::transaction::Outcome;
 

@@ -15,10 +15,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use crate::codec;
 use crate::handoff::Voiding;
 use crate::key::Value;
+use crate::record::Kind;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
-use crate::thunk::build::{Build, is_switch};
-use crate::thunk::{Effects, Guarded, RESERVED_PREFIX, Wrapped};
+use crate::thunk::build::Build;
+use crate::thunk::{Effects, RESERVED_PREFIX};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Transaction;
 pub(crate) use files::Copied;
@@ -289,5 +290,5 @@ fn encode(effects: &Effects, bytes: &mut Vec<u8>) {
 }
 
 fn runs_users_code(Transaction { thunk, .. }: &Transaction) -> bool {
-    !thunk.name.starts_with(RESERVED_PREFIX) || Wrapped::is(thunk) || Guarded::is(thunk) || is_switch(thunk)
+    !thunk.name.starts_with(RESERVED_PREFIX) || matches!(Kind::of(thunk), Kind::Wrapped | Kind::Guarded | Kind::Switch)
 }

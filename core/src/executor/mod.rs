@@ -23,6 +23,7 @@ mod schedule;
 mod serial;
 mod steps;
 
+pub use crate::record::content_of;
 pub use assembly::{Assembly, ChunkError, Progress};
 pub use changes::{Changes, ChangesQuery, KeyChange, Place, Search, Sought};
 pub use checkpoint::{Checkpoint, Heading};
@@ -38,7 +39,7 @@ pub use resolve::{Known, Status};
 pub(crate) use schedule::Role;
 pub use schedule::{Schedule, Turn, merged};
 pub use serial::{Answer, DryRun, SerialExecutor, SnapshotError};
-pub use steps::{BatchRun, Computed, content_of, lacking};
+pub use steps::{BatchRun, Computed, lacking};
 
 /// The name of [`SnapshotError`] in the first release.
 #[deprecated(since = "0.2.0", note = "use `SnapshotError`")]

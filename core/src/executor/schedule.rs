@@ -20,6 +20,7 @@ use crate::groups::Layout;
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::query::{Query, Scan};
+use crate::record::Header;
 use crate::store::Portion;
 use crate::thunk::{Resolve, Wrapped};
 use crate::time::{Hlc, Timestamp};
@@ -377,6 +378,6 @@ pub fn merged<E>(
 /// The ids whose outcomes a transaction reads or decides.
 fn names(transaction: &Transaction) -> impl Iterator<Item = TransactionId> {
     let target = Resolve::is(&transaction.thunk).then(|| target_of(transaction).ok());
-    let previous = Wrapped::of_retry(transaction).and_then(|wrapped| wrapped.previous_id());
+    let previous = Header::of(transaction).call.long().and_then(Wrapped::previous_id);
     std::iter::once(transaction.id).chain(target.flatten()).chain(previous)
 }

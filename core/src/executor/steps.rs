@@ -19,13 +19,12 @@ use crate::handoff::{Batch, Evaluated};
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::VERSION_RETENTION;
+use crate::record::{Header, content_of};
 use crate::store::Versions;
-use crate::thunk::build::{Active, Build, Marked};
-use crate::thunk::is_void;
+use crate::thunk::build::{Active, Build};
 use crate::thunk::job::OWN_PREFIX;
 use crate::thunk::{
-    Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, Wrapped, expiry, is_fenced_out, required,
-    restore,
+    Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, expiry, required, restore,
 };
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Content, Ended, Outcome, Record, Settlement, ThunkId, Transaction};
@@ -217,12 +216,16 @@ impl Computed {
 
     /// The result of a record that was evaluated, as the first one of its id.
     pub fn evaluated(at: Timestamp, transaction: &Transaction, effects: Effects) -> Self {
+        Self::of_effects(at, &Header::of(transaction), effects)
+    }
+
+    pub(crate) fn of_effects(at: Timestamp, header: &Header<'_>, effects: Effects) -> Self {
         let takes_id = !matches!(effects.outcome, Outcome::Aborted(Abort::Void { .. }));
         Self {
             writes: effects.writes,
-            first_of: takes_id.then(|| content_of_record(transaction)),
+            first_of: takes_id.then(|| header.content()),
             cost: effects.cost,
-            ..Self::settled(at, transaction.id, (at, effects.outcome))
+            ..Self::settled(at, header.transaction.id, (at, effects.outcome))
         }
     }
 }
@@ -281,7 +284,7 @@ impl<V: Versions> SerialExecutor<V> {
             run.block(*timestamp, thunk);
             return None;
         }
-        match self.compute_record((*timestamp, &record.transaction), &run.journal, known) {
+        match self.compute_record((*timestamp, &Header::of(&record.transaction)), &run.journal, known) {
             // A result that depends on a failed read is worth nothing.
             _ if self.versions.failure().is_some() => {
                 run.step_back();
@@ -438,32 +441,32 @@ impl<V: Versions> SerialExecutor<V> {
 
     fn compute_record(
         &self,
-        (at, transaction): (Timestamp, &Transaction),
+        (at, header): (Timestamp, &Header<'_>),
         journal: &Journal,
         known: impl FnOnce(&dyn View) -> Option<Effects>,
     ) -> Result<Computed, UnknownThunk> {
-        if let Some(computed) = self.compute_unevaluated(at, transaction) {
+        if let Some(computed) = self.compute_without_thunk(at, header) {
             return Ok(computed);
         }
         let view = self.view(at);
-        let effects = self.effects((at, transaction), journal, &view, || known(&view))?;
-        Ok(Computed::evaluated(at, transaction, effects))
+        let effects = self.effects((at, header), journal, &view, || known(&view))?;
+        Ok(Computed::of_effects(at, header, effects))
     }
 
     /// What a thunk does over `view`. It runs only if neither the journal nor `known` has the
     /// effects.
     pub(crate) fn effects(
         &self,
-        (at, transaction): (Timestamp, &Transaction),
+        (at, header): (Timestamp, &Header<'_>),
         journal: &Journal,
         view: &dyn View,
         known: impl FnOnce() -> Option<Effects>,
     ) -> Result<Effects, UnknownThunk> {
-        if let Some(effects) = self.recall((at, transaction), journal) {
+        if let Some(effects) = self.recall((at, header), journal) {
             return Ok(effects);
         }
-        let run = || self.registry().evaluate(transaction, at, view);
-        let effects = match self.registry().foreign(transaction) {
+        let run = || self.registry().evaluate_parsed(header, at, view);
+        let effects = match self.registry().foreign(header.transaction) {
             None => known().map_or_else(run, Ok)?,
             Some(build) if journal.stands_in(at, build) => run().unwrap_or_else(|_| Effects::void()),
             Some(build) => {
@@ -474,28 +477,28 @@ impl<V: Versions> SerialExecutor<V> {
             }
         };
         if self.versions.failure().is_none() && !view.is_abandoned() {
-            journal.note(at, transaction, &effects);
+            journal.note(at, header.transaction, &effects);
         }
         Ok(effects)
     }
 
     /// The effects of a record that is void, or whose result is in the journal.
-    pub(crate) fn recall(&self, (at, transaction): (Timestamp, &Transaction), journal: &Journal) -> Option<Effects> {
-        match self.is_void(transaction) || Build::of(transaction).is_some_and(|build| journal.is_voided(at, build)) {
+    pub(crate) fn recall(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> Option<Effects> {
+        match self.is_void(header) || header.build().is_some_and(|build| journal.is_voided(at, build)) {
             true => Some(Effects::void()),
-            false => journal.recall(at, transaction),
+            false => journal.recall(at, header.transaction),
         }
     }
 
-    fn is_void(&self, transaction: &Transaction) -> bool {
-        is_void(transaction, self.active.as_ref().map(|active| active.build))
-            || self.is_fenced && is_fenced_out(transaction)
+    fn is_void(&self, header: &Header<'_>) -> bool {
+        header.is_void(self.active.as_ref().map(|active| active.build)) || self.is_fenced && header.is_fenced_out()
     }
 
     /// The other build for whose result a record has to wait, if its thunk is to run.
     pub(crate) fn awaited(&self, (at, transaction): (Timestamp, &Transaction), journal: &Journal) -> Option<Build> {
         let build = self.registry().foreign(transaction)?;
-        (self.recall((at, transaction), journal).is_none() && !journal.stands_in(at, build)).then_some(build)
+        (self.recall((at, &Header::of(transaction)), journal).is_none() && !journal.stands_in(at, build))
+            .then_some(build)
     }
 
     /// Returns the result of a record whose thunk need not run. An id that is too old is refused,
@@ -503,16 +506,21 @@ impl<V: Versions> SerialExecutor<V> {
     /// another id can be answered here. Returns `None` for all other records: they must be
     /// evaluated.
     pub fn compute_unevaluated(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
+        self.compute_without_thunk(at, &Header::of(transaction))
+    }
+
+    pub(crate) fn compute_without_thunk(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
+        let transaction = header.transaction;
         let resolved = || Computed::resolved(at, transaction, self.ledger().resolve(transaction, at));
-        self.compute_repeated(at, transaction)
+        self.compute_repeated(at, header)
             .or_else(|| Resolve::is(&transaction.thunk).then(resolved))
-            .or_else(|| self.compute_false_retry(at, transaction))
+            .or_else(|| self.compute_false_retry(at, header))
     }
 
     /// Refuses a record that claims to be a later attempt at another id and is none. Its thunk
     /// would see that id, and could take effect under it a second time.
-    fn compute_false_retry(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
-        let wrapped = Wrapped::of_retry(transaction)?;
+    fn compute_false_retry(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
+        let (transaction, wrapped) = (header.transaction, header.call.long()?);
         let previous = self.ledger().first(wrapped.previous_id()?).map(|ended| ended.outcome);
         let follows = matches!(previous, Some(Outcome::Aborted(abort)) if abort.ends_attempt());
         (!follows || wrapped.attempt_id() != Some(transaction.id)).then(|| {
@@ -522,8 +530,8 @@ impl<V: Versions> SerialExecutor<V> {
     }
 
     /// Returns the result of a record if its id alone decides it.
-    pub(super) fn compute_repeated(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
-        let id = transaction.id;
+    pub(super) fn compute_repeated(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
+        let id = header.transaction.id;
         let settled = |effective, outcome| Some(Computed::settled(at, id, (effective, outcome)));
         if let Err(abort) = Outcomes::check_age(id, at.hlc) {
             // The age comes first. When an expired outcome is forgotten depends on where batches
@@ -533,17 +541,15 @@ impl<V: Versions> SerialExecutor<V> {
         let Some(ended) = self.ledger().first(id) else {
             return settled(at, Outcome::Aborted(self.outcomes.before_restore(id, at.hlc)?));
         };
-        let content = content_of(&transaction.thunk, &transaction.arguments);
+        let content = header.call.content();
         // A guarded record does not say what it holds, so it may be this transaction without the
         // wrapper.
-        let was_guarded = || {
-            ended.content == content_of(&ThunkId::of::<Guarded>(), &Value::default())
-                && Wrapped::of(&transaction.thunk, &transaction.arguments).is_some_and(|wrapped| wrapped.yields())
-        };
+        let was_guarded =
+            || ended.content == content_of(&ThunkId::of::<Guarded>(), &Value::default()) && header.call.yields();
         // The first record of the id may have come before the first switch.
-        match ended.content.may_be(content) || ended.content == content_of_record(transaction) || was_guarded() {
+        match ended.content.may_be(content) || ended.content == header.content() || was_guarded() {
             true => settled(ended.effective, ended.outcome),
-            false if self.is_void(transaction) => settled(at, Effects::void().outcome),
+            false if self.is_void(header) => settled(at, Effects::void().outcome),
             false => settled(at, Outcome::Aborted(Abort::IdTaken { first: ended.effective })),
         }
     }
@@ -589,30 +595,4 @@ impl<V: Versions> SerialExecutor<V> {
 pub fn lacking(registry: &Registry, transaction: &Transaction) -> Option<ThunkId> {
     let lacking = required(transaction).find(|thunk| !Resolve::is(thunk) && !registry.contains(thunk));
     lacking.filter(|_| registry.foreign(transaction).is_none())
-}
-
-fn content_of_record(
-    Transaction {
-        thunk,
-        arguments,
-        footprint,
-        ..
-    }: &Transaction,
-) -> Content {
-    Marked::of(footprint).map_or_else(|| content_of(thunk, arguments), |mark| mark.content)
-}
-
-/// The content of a transaction, to recognise it under its id. All last stages of a staged
-/// transaction have the same content under one id, whatever their runs have seen: the first one
-/// that takes effect counts for all. The content of a skipped transaction is no longer known.
-pub fn content_of(thunk: &ThunkId, arguments: &Value) -> Content {
-    if Skipped::is(thunk) {
-        Content::UNKNOWN
-    } else if let Some(content) = Wrapped::content_of(thunk, arguments) {
-        content
-    } else if Guarded::is(thunk) {
-        Content::of(thunk, &Value::default())
-    } else {
-        Content::of(thunk, arguments)
-    }
 }

@@ -5,7 +5,7 @@
 use super::map::GroupMap;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange};
-use crate::thunk::marks::{CLAIM, Mark};
+use crate::record::marks::{CLAIM, Mark};
 use crate::transaction::Footprint;
 
 /// The right to touch some keys of one group.

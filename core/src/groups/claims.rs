@@ -13,8 +13,8 @@ use crate::codec::table_in;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange};
 use crate::limits::KEY_BYTES_MAX;
+use crate::record::marks::Mark;
 use crate::thunk::job::{self, OWN_PREFIX};
-use crate::thunk::marks::Mark;
 use crate::transaction::Footprint;
 
 /// More claims than this are replaced by their groups, because each access looks through them.

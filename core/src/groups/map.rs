@@ -15,8 +15,9 @@ use crate::id::GroupId;
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
 use crate::query::Query;
+use crate::record::marks;
 use crate::table::{name_in, range_of};
-use crate::thunk::{Level, Order, job, marks};
+use crate::thunk::{Level, Order, job, protected};
 use crate::transaction::Footprint;
 
 /// Follows the buckets of a span that 0.2.0 has no form for. No component begins at byte 0.
@@ -240,7 +241,7 @@ impl GroupMap {
 
     /// Whether every group has a copy of `key`, by a rule or as a part of the catalog.
     pub(crate) fn is_copied(&self, key: &Key) -> bool {
-        marks::is_copied(key) || self.is_shared(key)
+        protected::is_copied(key) || self.is_shared(key)
     }
 
     /// Whether all groups must take part in a write of `key`.

@@ -7,15 +7,15 @@ use super::claim::{Claim, Mode};
 use super::claims::Claims;
 use super::layout::Layout;
 use super::planted::GroupBug;
-use super::route::Route;
 use super::set::GroupSet;
 use crate::codec::encoded_len;
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, Value};
 use crate::limits::{FOOTPRINT_KEYS_MAX, RECORD_BYTES_MAX};
+use crate::record::marks::Mark;
+use crate::record::marks::Marked;
+use crate::record::{Header, Route};
 use crate::thunk::Destination;
-use crate::thunk::build::Marked;
-use crate::thunk::marks::Mark;
 use crate::thunk::{Collect, Guarded, Order, Registry, Reservations, Thunk, Wrapped};
 use crate::transaction::{Footprint, ThunkId, Transaction};
 
@@ -69,15 +69,11 @@ impl Layout {
 
     /// Gives a transaction without declared keys the footprint of these claims.
     pub(crate) fn mark_claims(&self, transaction: &mut Transaction, claims: &mut Claims) {
-        let (map, wrapped, build) = (
-            self.map(),
-            Wrapped::of_long(transaction),
-            Marked::of(&transaction.footprint),
-        );
-        let home = self.home_by_id(transaction.id, wrapped.as_ref(), || claims.groups(map));
+        let (map, Header { call, mark: build, .. }) = (self.map(), Header::of(transaction));
+        let home = self.home_by_id(transaction.id, call.long(), || claims.groups(map));
         let (runner, holds) = (
             claims.runner(map, home),
-            wrapped.is_some_and(|wrapped| wrapped.holder.is_some()),
+            call.long().is_some_and(|one| one.holder.is_some()),
         );
         loop {
             transaction.footprint = self
@@ -120,7 +116,7 @@ impl Layout {
         if Route::runner(&transaction.footprint).is_some() {
             return true;
         }
-        let wrapped = Wrapped::of_long(transaction).filter(Wrapped::yields);
+        let wrapped = Header::of(transaction).call.long().filter(|one| one.yields()).cloned();
         let Transaction {
             id, thunk, footprint, ..
         } = transaction;

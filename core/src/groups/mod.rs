@@ -15,12 +15,12 @@ mod marking;
 mod note;
 mod pairs;
 mod planted;
-mod route;
 mod rule;
 mod seating;
 mod set;
 
 pub use crate::id::GroupId;
+pub use crate::record::Route;
 pub(crate) use claim::{Claim, Mode, Region};
 pub(crate) use claims::{Claims, Lesson};
 #[doc(hidden)]
@@ -34,7 +34,6 @@ pub(crate) use note::{Fetch, Fetches, Note, Ran};
 pub use pairs::{Mismatch, PairSum};
 #[doc(hidden)]
 pub use planted::GroupBug;
-pub use route::Route;
 pub use rule::Rule;
 #[doc(hidden)]
 pub use seating::Seating;

@@ -5,8 +5,9 @@ use crate::id::NodeId;
 use crate::key::Value;
 use crate::protocol::Recovered;
 use crate::protocol::node::Stop;
+use crate::record::{Header, Submitted};
 use crate::replica::ReplicaState;
-use crate::thunk::{self, Effects, Registry, View};
+use crate::thunk::{Effects, Registry, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Content, ThunkId, Transaction};
 
@@ -63,7 +64,7 @@ impl Called<'_> {
 
     /// The content of its id behind the first switch, if that is another one than before.
     pub fn content(self) -> Option<Content> {
-        self.0.content_by_name(self.1, self.2)
+        self.0.content_by_name(&Submitted::parse(self.1, self.2))
     }
 }
 
@@ -89,7 +90,7 @@ pub fn void<'a>(
         .filter(|decree| at.hlc <= decree.start);
     let mut voidings = decrees.filter_map(|decree| Voiding::of_skip(decree.skipped?, |node| node == at.node));
     let is_voided = Build::of(transaction).is_some_and(|build| voidings.any(|voiding| voiding.covers(at, build)));
-    (is_voided || thunk::is_void(transaction, active_in(view).map(|active| active.build))).then(Effects::void)
+    (is_voided || Header::of(transaction).is_void(active_in(view).map(|active| active.build))).then(Effects::void)
 }
 
 /// Whether a registry has more than what is built in. A cluster's first switch needs that.

@@ -4,7 +4,8 @@ use super::{Administer, Erase};
 use crate::codec::decode_value;
 use crate::key::{Key, KeyRange, Value};
 use crate::query::{Query, Scan};
-use crate::thunk::{Restoring, Thunk, Wrapped, marks, unwrapped};
+use crate::record::Submitted;
+use crate::thunk::{Restoring, Thunk, protected, unwrapped};
 use crate::transaction::ThunkId;
 
 /// The value of the marker during an import. It only pauses jobs.
@@ -17,7 +18,7 @@ pub fn is_of_restore(marker: &Value) -> bool {
 
 /// Whether a call, in or out of a wrapper, is of a thunk that restores use. This decodes little.
 pub fn may_restore(thunk: &ThunkId, arguments: &Value) -> bool {
-    let inner = Wrapped::plain_thunk(thunk, arguments).unwrap_or_else(|| unwrapped(thunk, arguments).0);
+    let inner = Submitted::parse(thunk, arguments).thunk;
     matches!(&*inner.name, Administer::NAME | Restoring::NAME | Erase::NAME)
 }
 
@@ -54,7 +55,7 @@ pub fn marking(thunk: &ThunkId, arguments: &Value) -> Option<Marking> {
 
 /// A read that finds nothing if the database is empty enough for a restore.
 pub fn any_data() -> Query {
-    let ranges = marks::unprotected(&KeyRange::from(Key::default()).of_users());
+    let ranges = protected::unprotected(&KeyRange::from(Key::default()).of_users());
     Query {
         keys: Vec::new(),
         ranges: ranges.into_iter().map(|range| Scan::forward(range, 1)).collect(),

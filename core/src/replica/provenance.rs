@@ -14,10 +14,11 @@ use super::identity::{Identity, load_sealed, save_sealed};
 use super::notes::Notes;
 use crate::codec::encode_plain;
 use crate::encoding::{Decode, Encode};
+use crate::record::Header;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 use crate::thunk::build::Build;
-use crate::thunk::{Level, Registry, is_of_program};
+use crate::thunk::{Level, Registry};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Transaction;
 
@@ -114,7 +115,7 @@ impl Provenance {
             self.program.is_some_and(|last| Some(last.build) == build),
             Build::of(transaction),
         );
-        mark.is_none() && !is_of_program(transaction)
+        mark.is_none() && !Header::of(transaction).call.is_of_program()
             || mark.map_or(is_last && at.hlc > self.since, |mark| Some(mark) == build)
             || is_last && self.inherited.contains(&at)
     }

@@ -1,5 +1,5 @@
-//! Builds of a program: the mark by which a record names the one that runs it, and the one that the
-//! state names as active. See `docs/internals/protocol.md#builds`.
+//! Builds of a program, and the one that the state names as active. See
+//! `docs/internals/protocol.md#builds`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,23 +8,19 @@ use bincode::{Decode, Encode};
 
 use crate::codec;
 use crate::key::{Key, Value};
-use crate::transaction::{Content, Footprint, ThunkId, Transaction};
+use crate::transaction::ThunkId;
 
-/// A mark sorts behind every other key of the system, so it is always the last read.
-const MARK: [u8; 3] = [0xff; 3];
-const BUILD_BYTES: usize = 6;
-/// What a mark holds that names no build.
-const NO_BUILD: Build = Build([0; BUILD_BYTES]);
+pub(crate) const BUILD_BYTES: usize = 6;
 const DECLARED: &str = "plimsoll.build.";
 const SWITCH: &str = "plimsoll.switch";
 /// The version of a switch that declares its tables by the rules of level 5.
-pub(super) const REVISED_SWITCH: u32 = 2;
+pub(crate) const REVISED_SWITCH: u32 = 2;
 /// It lies among the keys of levels, which every group keeps and no backup holds.
 const ACTIVE: &[u8] = b"\xff\xfflevel.build";
 
 /// Identifies an executable together with what it registers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
-pub struct Build([u8; BUILD_BYTES]);
+pub struct Build(pub(crate) [u8; BUILD_BYTES]);
 
 impl Build {
     pub(crate) fn of_hash(hash: u64) -> Self {
@@ -34,12 +30,6 @@ impl Build {
 
     pub(crate) fn bits(self) -> u64 {
         self.0.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte))
-    }
-
-    /// The build whose code a record needs.
-    pub fn of(transaction: &Transaction) -> Option<Self> {
-        let build = Marked::of(&transaction.footprint)?.build?;
-        (!super::skipped::Skipped::is(&transaction.thunk)).then_some(build)
     }
 
     /// What a node of this build declares among its thunks once it has applied so many switches.
@@ -76,59 +66,6 @@ impl FromStr for Build {
         let bits = u64::from_str_radix(text, 16).ok().filter(|_| is_id);
         bits.map(Self::of_hash)
             .ok_or("the id of a build has 12 hexadecimal digits; see `plimsoll status`")
-    }
-}
-
-/// What the node that admits a call adds to its footprint.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Marked {
-    /// `None` if every replica runs the call with its own code.
-    pub(crate) build: Option<Build>,
-    /// It is the same under every build, and a follower could not compute it.
-    pub(crate) content: Content,
-}
-
-impl Marked {
-    pub(crate) fn of(footprint: &Footprint) -> Option<Self> {
-        let (build, content) = footprint
-            .reads
-            .last()?
-            .as_bytes()
-            .strip_prefix(&MARK)?
-            .split_first_chunk()?;
-        Some(Self {
-            build: Some(Build(*build)).filter(|build| *build != NO_BUILD),
-            content: Content::from_bits(u32::from_be_bytes(content.try_into().ok()?)),
-        })
-    }
-
-    /// Takes the mark off, and whatever a client's guards have put in its place.
-    pub(crate) fn take(footprint: &mut Footprint) -> Option<Self> {
-        let mark = Self::of(footprint);
-        while footprint
-            .reads
-            .pop_if(|key| key.as_bytes().starts_with(&MARK))
-            .is_some()
-        {}
-        mark
-    }
-
-    pub(crate) fn put(self, footprint: &mut Footprint) {
-        footprint.reads.push(Key::new(
-            [
-                &MARK[..],
-                &self.build.unwrap_or(NO_BUILD).0,
-                &self.content.bits().to_be_bytes(),
-            ]
-            .concat(),
-        ));
-    }
-}
-
-impl Footprint {
-    /// The reads without the mark of a build, which belongs to no group and counts for no limit.
-    pub(crate) fn unmarked_reads(&self) -> &[Key] {
-        &self.reads[..self.reads.len() - usize::from(Marked::of(self).is_some())]
     }
 }
 

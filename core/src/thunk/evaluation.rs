@@ -13,10 +13,10 @@ use uuid::Uuid;
 
 use super::access::{Access, Touch};
 use super::cost::Metered;
-use super::invocation::{Invocation, Rules};
+use super::invocation::Invocation;
 use super::job::JobId;
 use super::live::is_hidden;
-use super::marks::{self, Mark};
+use super::protected;
 use super::unwind::catch;
 use super::view::Portion;
 use super::writes::Writes;
@@ -25,6 +25,8 @@ use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::record::Rules;
+use crate::record::marks::Mark;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
 
@@ -79,7 +81,16 @@ impl<'a> Evaluation<'a> {
     /// The context of `transaction` at `now`, over the snapshot just below.
     #[deprecated(since = "0.2.0", note = "use `Registry::evaluate`")]
     pub fn new(transaction: &'a Transaction, now: Timestamp, view: &'a dyn View) -> Self {
-        let invocation = Invocation::of(transaction, now, Rules::Bare);
+        let invocation = Invocation {
+            id: transaction.id,
+            thunk: &transaction.thunk,
+            arguments: &transaction.arguments,
+            now,
+            rules: Rules::Bare,
+            cost: 0,
+            run: None,
+            is_marked: super::build::Build::of(transaction).is_some(),
+        };
         Self::of(
             &invocation,
             Access::Declared(&transaction.footprint),
@@ -602,8 +613,8 @@ impl<'a> Evaluation<'a> {
     fn write(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         self.check(Touch::Writes(key))?;
         let deletes_failure = || value.is_none() && self.rules >= Rules::Level5 && super::job::failures().contains(key);
-        if marks::is_protected(key) && self.rules >= Rules::Stamped && !self.is_privileged && !deletes_failure() {
-            return Err(self.fail(Abort::Refused(marks::protection(&self.thunk, key))));
+        if protected::is_protected(key) && self.rules >= Rules::Stamped && !self.is_privileged && !deletes_failure() {
+            return Err(self.fail(Abort::Refused(protected::protection(&self.thunk, key))));
         }
         self.write_unchecked(key, value)
     }

@@ -9,15 +9,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::access::Access;
-use super::build::Build;
 use super::cost::{Effects, Metered};
-use super::invocation::{Invocation, Rules};
+use super::invocation::Invocation;
 use super::{Evaluation, FootprintError, Guards, Registry, Reservations, Thunk, UnknownThunk, View};
-use crate::codec;
 use crate::id::TransactionId;
 use crate::key::Value;
+use crate::record::Header;
 use crate::time::Timestamp;
-use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
+use crate::transaction::{Abort, Footprint, Outcome, ThunkId};
 
 /// A thunk with guards. Its output is that of the thunk. Handles submit it only while a member
 /// runs a release that knows no other wrapper.
@@ -82,11 +81,6 @@ impl Guarded {
         &*thunk.name == Self::NAME && thunk.version == Self::VERSION
     }
 
-    /// The guarded thunk in these arguments; `None` for another thunk, and for malformed arguments.
-    pub(crate) fn of(thunk: &ThunkId, arguments: &Value) -> Option<Self> {
-        Self::is(thunk).then(|| codec::decode_value(arguments).ok())?
-    }
-
     /// The guarded thunk.
     pub fn guarded(&self) -> ThunkId {
         ThunkId {
@@ -119,38 +113,29 @@ impl Guarded {
         registry.footprint_within_wrapper(&self.guarded(), &self.arguments, &self.found)
     }
 
-    /// Evaluates `transaction`, whose thunk is this one, at `now` over `view`. If the guarded thunk
-    /// is not registered, it returns an error, and nothing is known of the outcome.
+    /// Evaluates the record that holds this at `now` over `view`. If the guarded thunk is not
+    /// registered, it returns an error, and nothing is known of the outcome.
     pub(super) fn evaluate_in(
+        &self,
         registry: &Registry,
-        transaction: &Transaction,
+        header: &Header<'_>,
         now: Timestamp,
         view: &dyn View,
     ) -> Result<Effects, UnknownThunk> {
         let mut metered = Metered::new(view, 0);
         let aborted = |abort| Ok(Effects::aborted(abort, 0));
-        let guarded: Self = match codec::decode_value(&transaction.arguments) {
-            Ok(guarded) => guarded,
-            Err(error) => return aborted(Abort::Malformed(format!("arguments: {error}"))),
-        };
-        let footprint = match guarded.inner_footprint(registry) {
+        let footprint = match self.inner_footprint(registry) {
             Ok(footprint) => footprint,
             Err(FootprintError::UnknownThunk(unknown)) => return Err(unknown),
             Err(error) => return aborted(Abort::Malformed(error.to_string())),
         };
-        let reservations = match guarded.admit(&footprint, &mut metered, now) {
+        let reservations = match self.admit(&footprint, &mut metered, now) {
             Ok(reservations) => reservations,
             Err(abort) => return Ok(Effects::aborted(abort, metered.cost())),
         };
         let invocation = Invocation {
-            id: transaction.id,
-            thunk: &guarded.guarded(),
-            arguments: &guarded.arguments,
-            now,
-            rules: Rules::Bare,
             cost: metered.cost(),
-            run: None,
-            is_marked: Build::of(transaction).is_some(),
+            ..Invocation::of(header, &self.arguments, now)
         };
         let mut effects = registry.invoke(&invocation, &Access::Declared(&footprint), view)?;
         if let Outcome::Aborted(Abort::Undeclared { key, .. }) = &effects.outcome
@@ -158,7 +143,7 @@ impl Guarded {
         {
             effects.outcome = Outcome::Aborted(Abort::KeyMissed { key: key.clone() });
         }
-        if let (Outcome::Committed(_), Some(holder)) = (&effects.outcome, guarded.holder) {
+        if let (Outcome::Committed(_), Some(holder)) = (&effects.outcome, self.holder) {
             let mut reservations = reservations;
             if reservations.release(holder) {
                 effects.writes.insert(Reservations::key(), reservations.encode());

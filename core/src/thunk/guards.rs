@@ -91,7 +91,7 @@ impl Guards {
     }
 
     /// Adds the guarded keys and ranges to `footprint`, because the check reads them again.
-    pub(super) fn added_to(&self, footprint: Footprint) -> Footprint {
+    pub(crate) fn added_to(&self, footprint: Footprint) -> Footprint {
         let footprint = footprint.read_all(self.keys().cloned());
         self.ranges().cloned().fold(footprint, Footprint::scan)
     }

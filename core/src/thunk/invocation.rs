@@ -1,29 +1,11 @@
 //! One evaluation of a thunk, apart from the record that it came in.
 
-use super::build::Build;
 use super::job::Run;
 use crate::id::TransactionId;
 use crate::key::Value;
+use crate::record::{Header, Rules};
 use crate::time::Timestamp;
-use crate::transaction::{ThunkId, Transaction};
-
-/// The rules by which a record is evaluated. A logged record has the same outcome in every release,
-/// so a rule changes only for records that say so.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rules {
-    /// A scan pays for all own writes in its range, a reason does not name its type, and a NaN is
-    /// stored with the bits that it has.
-    Bare,
-    /// Those of a [wrapped](super::Wrapped) thunk: a scan pays for what it reads, and a reason
-    /// names its type.
-    Wrapped,
-    /// Those of a wrapper that its coordinator has stamped: rows are exact, and the keys of the
-    /// catalog and the schedule are protected.
-    Stamped,
-    /// Those of a wrapper with the stamp of level 5: besides, a thunk may delete the failure of a
-    /// job, and decode its arguments by position.
-    Level5,
-}
+use crate::transaction::ThunkId;
 
 /// One evaluation of a thunk, whatever record it came in.
 pub(super) struct Invocation<'a> {
@@ -41,16 +23,18 @@ pub(super) struct Invocation<'a> {
 }
 
 impl<'a> Invocation<'a> {
-    pub(super) fn of(transaction: &'a Transaction, now: Timestamp, rules: Rules) -> Self {
+    /// The evaluation of the submitted thunk, which has these `arguments`.
+    pub(super) fn of(header: &'a Header<'_>, arguments: &'a Value, now: Timestamp) -> Self {
+        let call = &header.call;
         Self {
-            id: transaction.id,
-            thunk: &transaction.thunk,
-            arguments: &transaction.arguments,
+            id: call.retry().map_or(header.transaction.id, |retry| retry.id),
+            thunk: &call.thunk,
+            arguments,
             now,
-            rules,
+            rules: call.rules(),
             cost: 0,
-            run: None,
-            is_marked: Build::of(transaction).is_some(),
+            run: call.run(),
+            is_marked: header.build().is_some(),
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::transaction::ThunkId;
 /// What the keys of all four tables begin with, and those of the catalog.
 pub(crate) const OWN_PREFIX: &str = "~plimsoll.";
 /// What the names of the thunks that maintain tables begin with.
-pub(crate) const MAINTENANCE_PREFIX: &str = "plimsoll.table";
+pub const MAINTENANCE_PREFIX: &str = "plimsoll.table";
 /// Each [`Job`] by its id.
 pub(crate) const JOBS: &str = "~plimsoll.jobs";
 /// The last [`Failure`] of each job.
@@ -70,7 +70,7 @@ pub(super) fn is_derived(key: &Key) -> bool {
 }
 
 /// The keys of all failures. No job depends on them, so programs may delete them.
-pub(super) fn failures() -> KeyRange {
+pub(crate) fn failures() -> KeyRange {
     KeyRange::prefix(key_in(FAILURES, &[]))
 }
 

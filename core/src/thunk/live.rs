@@ -1,10 +1,10 @@
 //! A snapshot without the values that have expired.
 
-use super::invocation::Rules;
 use super::view::{Portion, View};
 use crate::codec::{has_expired, is_expired_row};
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
+use crate::record::Rules;
 use crate::time::Hlc;
 use crate::transaction::Versioned;
 

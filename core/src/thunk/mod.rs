@@ -31,22 +31,18 @@ mod invocation;
 pub(crate) mod job;
 mod level;
 mod live;
-pub(crate) mod marks;
 mod operator;
 mod partitions;
+pub(crate) mod protected;
 pub(crate) mod query;
 mod registry;
-mod required;
 mod reservation;
 mod resolve;
 mod schedule;
 mod shown;
-mod skipped;
-pub(crate) mod stamp;
 mod twice;
 mod unwind;
 mod view;
-mod wrapped;
 mod writes;
 
 pub use builtin::{
@@ -61,6 +57,10 @@ pub use evaluation::Evaluation;
 pub(crate) use evaluation::other_type;
 
 pub use crate::key::Direction;
+pub(crate) use crate::record::{Keys, Retry, Stages};
+pub use crate::record::{Skipped, required};
+#[doc(hidden)]
+pub use crate::record::{Wrapped, is_submitted_by_nodes, unwrapped};
 pub(crate) use builtin::administer::{self, needs_stamp};
 pub(crate) use builtin::restore;
 pub use formats::FormatError;
@@ -81,19 +81,11 @@ pub use rand::{
 };
 pub(crate) use registry::{Destination, Maintenance};
 pub use registry::{FootprintError, RESERVED_PREFIX, Registry, RegistryError, ThunkList, UnknownThunk};
-pub use required::required;
-pub(crate) use required::{is_fenced_out, is_of_program, is_void};
-#[doc(hidden)]
-pub use required::{is_submitted_by_nodes, unwrapped};
 pub use reservation::{Reservation, Reservations, Reserve};
 pub use resolve::{Resolution, Resolve};
 pub(crate) use schedule::RunFailed;
-pub use skipped::Skipped;
 pub(crate) use unwind::catch;
 pub use view::{Portion, View};
-#[doc(hidden)]
-pub use wrapped::Wrapped;
-pub(crate) use wrapped::{Keys, Retry, Stages};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::access::Access;
 use super::build::Build;
 use super::cost::{Effects, Metered};
-use super::invocation::{Invocation, Rules};
+use super::invocation::Invocation;
 use super::live::Live;
 use super::unwind::catch;
 use super::view::{Portion, View};
@@ -16,6 +16,7 @@ use super::{Evaluation, Thunk};
 use crate::codec;
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
+use crate::record::Rules;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Versioned};
 

@@ -22,19 +22,18 @@ use ahash::RandomState;
 use indexmap::IndexMap;
 
 use super::access::Access;
-use super::build::{Build, is_switch};
+use super::build::Build;
 use super::cost::{Effects, Metered};
-use super::invocation::{Invocation, Rules};
+use super::invocation::Invocation;
 use super::live::Live;
 use super::partitions::Partitions;
 use super::twice;
 use super::unwind::catch;
-use super::{
-    Evaluation, Guarded, Level, Order, Reserve, Resolve, RunFailed, Skipped, Thunk, View, Wrapped, register_builtins,
-};
+use super::{Evaluation, Level, Order, Reserve, Resolve, RunFailed, Thunk, View, Wrapped, register_builtins};
 use crate::codec::{self, DecodeError, Dialect, EncodeError};
 use crate::key::{Key, Value};
 use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
+use crate::record::{Header, Kind, Rules, Submitted};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 use arguments::Arguments;
@@ -284,7 +283,7 @@ impl Registry {
 
     /// Whether `thunk` can be evaluated.
     pub fn contains(&self, thunk: &ThunkId) -> bool {
-        self.thunks.contains_key(thunk) || Skipped::is(thunk) || is_switch(thunk)
+        self.thunks.contains_key(thunk) || matches!(Kind::of(thunk), Kind::Skipped | Kind::Switch)
     }
 
     /// The footprint of `thunk` with these arguments, [in order](Footprint::in_order).
@@ -295,16 +294,16 @@ impl Registry {
     /// system, or the thunk cannot be guarded. A panic of the thunk's code is caught, and is an
     /// error too.
     pub fn footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
-        let malformed = |error| FootprintError::Arguments {
-            thunk: thunk.clone(),
-            error,
-        };
-        if self.wraps && Wrapped::is(thunk) {
-            return Wrapped::decode(arguments).map_err(malformed)?.footprint(self);
-        }
-        if Guarded::is(thunk) {
-            let guarded: Guarded = codec::decode_value(arguments).map_err(malformed)?;
-            return guarded.whole_footprint(self);
+        let call = Submitted::parse(thunk, arguments);
+        if self.unwraps(call.kind) {
+            return match (call.wrapped(), call.guarded()) {
+                (Some(wrapped), _) => wrapped.footprint(self),
+                (_, Some(guarded)) => guarded.whole_footprint(self),
+                (None, None) => Err(FootprintError::Arguments {
+                    thunk: thunk.clone(),
+                    error: call.error().expect("a wrapper is parsed or malformed").clone(),
+                }),
+            };
         }
         let footprint = self.own_footprint(thunk, arguments)?;
         match footprint.system_key() {
@@ -325,7 +324,7 @@ impl Registry {
         arguments: &Value,
         discovered: &Footprint,
     ) -> Result<Footprint, FootprintError> {
-        let is_wrapper = Wrapped::is(thunk) || Guarded::is(thunk);
+        let is_wrapper = Kind::of(thunk).is_wrapper();
         if is_wrapper || Resolve::is(thunk) || *thunk == ThunkId::of::<Reserve>() || Order::is_given_by(thunk) {
             return Err(FootprintError::NotGuardable { thunk: thunk.clone() });
         }
@@ -364,24 +363,34 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<Effects, UnknownThunk> {
-        let mut effects = self.evaluate_record(transaction, now, view)?;
+        self.evaluate_parsed(&Header::of(transaction), now, view)
+    }
+
+    pub(crate) fn evaluate_parsed(
+        &self,
+        header: &Header<'_>,
+        now: Timestamp,
+        view: &dyn View,
+    ) -> Result<Effects, UnknownThunk> {
+        let mut effects = self.evaluate_record(header, now, view)?;
         view.conclude(&mut effects.outcome, &mut effects.writes);
         Ok(effects)
     }
 
-    fn evaluate_record(
-        &self,
-        transaction: &Transaction,
-        now: Timestamp,
-        view: &dyn View,
-    ) -> Result<Effects, UnknownThunk> {
-        if is_switch(&transaction.thunk) {
-            return Ok(self.switch(transaction, now, view));
+    /// Whether records of this kind are wrappers that it looks into.
+    fn unwraps(&self, kind: Kind) -> bool {
+        kind == Kind::Guarded || kind == Kind::Wrapped && self.wraps
+    }
+
+    fn evaluate_record(&self, header: &Header<'_>, now: Timestamp, view: &dyn View) -> Result<Effects, UnknownThunk> {
+        let Header { transaction, call, .. } = header;
+        match call.kind {
+            Kind::Switch => return Ok(self.switch(header, now, view)),
+            Kind::Skipped => return Ok(Effects::aborted(Abort::Skipped, 0)),
+            Kind::Wrapped if !self.wraps => return Err(self.unknown(&transaction.thunk)),
+            Kind::Bare | Kind::Wrapped | Kind::Guarded => {}
         }
-        let rules = match Wrapped::is(&transaction.thunk) {
-            true => Wrapped::rules(&transaction.arguments),
-            false => Rules::Bare,
-        };
+        let rules = call.rules();
         // The program's footprint function may run too, before the thunk.
         let _unrevised = (rules < Rules::Level5).then(codec::unrevised);
         let view = &Live {
@@ -389,15 +398,15 @@ impl Registry {
             now: now.hlc,
             rules,
         };
-        match &transaction.thunk {
-            thunk if Skipped::is(thunk) => Ok(Effects::aborted(Abort::Skipped, 0)),
-            thunk if Guarded::is(thunk) => Guarded::evaluate_in(self, transaction, now, view),
-            thunk if self.wraps && Wrapped::is(thunk) => Wrapped::evaluate_in(self, transaction, now, view),
-            _ => self.invoke(
-                &Invocation::of(transaction, now, Rules::Bare),
-                &Access::Declared(&transaction.footprint),
-                view,
-            ),
+        if let Some(wrapped) = call.wrapped() {
+            wrapped.evaluate_in(self, header, now, view)
+        } else if let Some(guarded) = call.guarded() {
+            guarded.evaluate_in(self, header, now, view)
+        } else if let Some(error) = call.error() {
+            Ok(Effects::aborted(Abort::Malformed(format!("arguments: {error}")), 0))
+        } else {
+            let invocation = Invocation::of(header, &transaction.arguments, now);
+            self.invoke(&invocation, &Access::Declared(&transaction.footprint), view)
         }
     }
 
@@ -414,32 +423,23 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<(Effects, Footprint), UnknownThunk> {
-        let Transaction {
-            thunk,
-            arguments,
-            footprint,
-            ..
-        } = transaction;
         if let Some(queried) = self.run_query(transaction, (now.hlc, view), None) {
             return Ok(queried.into_effects());
         }
-        let wrapped = Wrapped::of(thunk, arguments).filter(|wrapped| !wrapped.yields());
-        let mut invocation = match &wrapped {
-            None if is_switch(thunk) => {
-                return Ok(self.declare_all((transaction, now), Access::Noted(Footprint::new()), view));
+        let (header, footprint) = (&Header::of(transaction), &transaction.footprint);
+        match header.call.kind {
+            Kind::Switch => return Ok(self.declare_all((header, now), Access::Noted(Footprint::new()), view)),
+            Kind::Bare => {}
+            Kind::Wrapped if !header.call.yields() && header.call.error().is_none() => {}
+            Kind::Wrapped | Kind::Guarded | Kind::Skipped => {
+                return Ok((self.evaluate_parsed(header, now, view)?, Footprint::new()));
             }
-            Some(wrapped) => Invocation {
-                id: wrapped.retry.map_or(transaction.id, |retry| retry.id),
-                thunk: &wrapped.thunk,
-                arguments: &wrapped.arguments,
-                ..Invocation::of(transaction, now, Wrapped::rules(arguments))
-            },
-            None if Skipped::is(thunk) || Guarded::is(thunk) || Wrapped::is(thunk) => {
-                return Ok((self.evaluate(transaction, now, view)?, Footprint::new()));
-            }
-            None => Invocation::of(transaction, now, Rules::Bare),
+        }
+        let arguments = header.call.arguments();
+        let invocation = Invocation {
+            is_marked: self.build.is_some(),
+            ..Invocation::of(header, &arguments, now)
         };
-        invocation.is_marked = self.build.is_some();
         let (thunk, view) = (
             invocation.thunk,
             &Live {
@@ -520,13 +520,18 @@ impl Registry {
     }
 
     pub(super) fn code(&self, thunk: &ThunkId) -> Result<&dyn Code, UnknownThunk> {
-        self.thunks.get(thunk).map(Arc::as_ref).ok_or_else(|| {
-            let of_name = self.thunks.keys().filter(|known| known.name == thunk.name);
-            UnknownThunk {
-                thunk: thunk.clone(),
-                versions: of_name.map(|known| known.version).collect(),
-            }
-        })
+        self.thunks
+            .get(thunk)
+            .map(Arc::as_ref)
+            .ok_or_else(|| self.unknown(thunk))
+    }
+
+    fn unknown(&self, thunk: &ThunkId) -> UnknownThunk {
+        let of_name = self.thunks.keys().filter(|known| known.name == thunk.name);
+        UnknownThunk {
+            thunk: thunk.clone(),
+            versions: of_name.map(|known| known.version).collect(),
+        }
     }
 }
 

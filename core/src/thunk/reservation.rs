@@ -19,12 +19,12 @@ use crate::encoding::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use super::cost::Metered;
-use super::marks::Mark;
 use super::{Evaluation, Thunk};
 use crate::codec;
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::limits::{RESERVATION_BYTES_MAX, RESERVATION_MAX, RESERVATIONS_MAX};
+use crate::record::marks::Mark;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint};
 

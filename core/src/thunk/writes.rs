@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use super::cost::Metered;
-use super::invocation::Rules;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::ENTRY_COST;
+use crate::record::Rules;
 use crate::transaction::Abort;
 
 /// How many gaps are remembered. Every write looks at all of them.

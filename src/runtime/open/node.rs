@@ -380,7 +380,7 @@ impl NodeBuilder {
             return Err(error);
         }
         tasks.spawn(super::failed_builds::retry(Arc::downgrade(&database.shared)));
-        tasks.spawn(tables::reconcile(Arc::downgrade(&database.shared)));
+        tasks.spawn(tables::keep_up(Arc::downgrade(&database.shared)));
         Ok(database)
     }
 }

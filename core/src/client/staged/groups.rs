@@ -3,7 +3,7 @@
 use super::{Course, Last};
 use crate::groups::{GroupSet, Layout};
 use crate::id::GroupId;
-use crate::thunk::marks::is_copied;
+use crate::thunk::protected::is_copied;
 use crate::thunk::{Guards, job};
 use crate::transaction::Footprint;
 

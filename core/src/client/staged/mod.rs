@@ -32,7 +32,7 @@ use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::RESERVATION_MAX;
 use crate::protocol::{Query, ReadMode};
-use crate::thunk::marks::Mark;
+use crate::record::marks::Mark;
 use crate::thunk::{Guarded, Guards, Keys, Refuse, Registry, Reservations, Reserve, Retry, Stages, Thunk, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};

@@ -7,8 +7,9 @@ use crate::engine::call::Call;
 use crate::engine::context::Context;
 use crate::engine::state::snapshot::is_of_data;
 use crate::protocol::{ReadMode, Refusal};
+use crate::record::{Header, Submitted};
 use crate::thunk::job::MAINTENANCE_PREFIX;
-use crate::thunk::{Level, Order, Resolve, Wrapped, is_fenced_out, is_of_program, needs_stamp};
+use crate::thunk::{Level, Order, Resolve, Wrapped, needs_stamp};
 use crate::time::Now;
 
 const RESTORING: &str = "it serves no data until a restore has finished; if that was interrupted, run it again";
@@ -78,10 +79,10 @@ pub(super) fn check_build(cx: &Context, call: &Call) -> Result<(), Refusal> {
     let (Call::Submit { transaction, .. } | Call::DryRun { transaction, .. }) = call else {
         return Ok(());
     };
-    if !cx.follows(cx.id()) || !is_of_program(transaction) {
+    let call = cx.follows(cx.id()).then(|| Header::of(transaction).call);
+    let Some(thunk) = call.filter(Submitted::is_of_program).map(|call| call.thunk) else {
         return Ok(());
-    }
-    let thunk = transaction.submitted_thunk();
+    };
     if !thunk.name.starts_with(MAINTENANCE_PREFIX) {
         return Err(Refusal::Behind { node: cx.id() });
     }
@@ -94,7 +95,9 @@ pub(super) fn check_build(cx: &Context, call: &Call) -> Result<(), Refusal> {
 fn check_fence(cx: &Context, call: &Call) -> Result<(), Refusal> {
     let is_refused = cx.applied.is_fenced
         && match call {
-            Call::Submit { transaction, .. } | Call::DryRun { transaction, .. } => is_fenced_out(transaction),
+            Call::Submit { transaction, .. } | Call::DryRun { transaction, .. } => {
+                Header::of(transaction).is_fenced_out()
+            }
             Call::Read { query, .. } => is_of_data(query),
             _ => false,
         };

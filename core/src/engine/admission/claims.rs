@@ -11,10 +11,9 @@ use crate::id::RequestId;
 use crate::key::Key;
 use crate::names::tracing;
 use crate::protocol::{Refusal, Reply};
+use crate::record::{Header, Kind, Submitted, stamp};
 use crate::table::range_of;
-use crate::thunk::build::is_switch;
 use crate::thunk::job::MAINTENANCE_PREFIX;
-use crate::thunk::stamp::stamp;
 use crate::thunk::{Keys, Level, RESERVED_PREFIX, Wrapped};
 use crate::time::Hlc;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
@@ -62,9 +61,11 @@ pub(crate) enum ClaimStep {
 
 /// Whether this front has to choose claims for the transaction.
 pub(super) fn needs_claims(cx: &Context, transaction: &Transaction) -> bool {
-    cx.host.is_divided
-        && (is_switch(&transaction.thunk)
-            || Wrapped::is_open(transaction) && Wrapped::of_long(transaction).is_none_or(|one| one.group().is_none()))
+    cx.host.is_divided && is_open_everywhere(&Header::of(transaction).call)
+}
+
+fn is_open_everywhere(call: &Submitted<'_>) -> bool {
+    call.kind == Kind::Switch || call.is_open() && call.long().is_none_or(|one| one.group().is_none())
 }
 
 /// Warns of tables whose partitions the cluster's map does not know.
@@ -92,26 +93,28 @@ impl Claiming {
             return Some(transaction);
         }
         Claim::strip(&mut transaction.footprint);
-        if needs_claims(cx, &transaction) {
+        let submitted = Header::of(&transaction).call;
+        if is_open_everywhere(&submitted) {
             let call = self.first_claims(cx, transaction);
             assert!(self.calls.insert(request, call).is_none(), "{request:?} is new");
             self.due.push_back(request);
             return None;
         }
         // Built-in thunks are alike in all builds, and their records hold what they write.
-        let is_declared = |one: Wrapped| one.keys == Keys::Declared && !one.thunk.name.starts_with(RESERVED_PREFIX);
-        if cx.level() >= Level::CLAIMS
-            && Wrapped::of(&transaction.thunk, &transaction.arguments).is_some_and(is_declared)
-        {
+        let is_declared = submitted.kind == Kind::Wrapped
+            && !submitted.is_open()
+            && submitted.long().is_none_or(|one| one.keys == Keys::Declared);
+        if cx.level() >= Level::CLAIMS && is_declared && !submitted.thunk.name.starts_with(RESERVED_PREFIX) {
             cx.host.layout().mark_runner(&mut transaction);
         }
         Some(transaction)
     }
 
     fn first_claims(&self, cx: &Context, transaction: Transaction) -> ClaimedCall {
-        let (map, registry, thunk) = (cx.host.layout().map(), &cx.registry, transaction.submitted_thunk());
+        let submitted = Header::of(&transaction).call;
+        let (map, registry, thunk) = (cx.host.layout().map(), &cx.registry, submitted.thunk.clone());
         let (mut claims, history) = (Claims::default(), self.history.get(&thunk));
-        let tries_from = match Wrapped::of(&transaction.thunk, &transaction.arguments) {
+        let tries_from = match submitted.wrapped() {
             Some(wrapped) if !thunk.name.starts_with(MAINTENANCE_PREFIX) => {
                 let mut declared =
                     wrapped.with_guards(registry.footprint(&thunk, &wrapped.arguments).unwrap_or_default());
@@ -214,7 +217,7 @@ impl ClaimedCall {
         self.was_tried = true;
         let mut tried = self.transaction.clone();
         // The snapshot may be older than that of the stages, so their guards could fail.
-        if let Some(wrapped) = Wrapped::of_long(&tried) {
+        if let Some(wrapped) = Header::of(&self.transaction).call.long().cloned() {
             let stages = None;
             tried.arguments = Wrapped { stages, ..wrapped }.encode();
             stamp(&mut tried, level);

@@ -27,7 +27,8 @@ use crate::limits::{
     CLIENT_COST_PER_SECOND, CLIENT_OPEN_COST_MAX, CLIENT_RESERVATIONS_MAX, COSTLY_FROM, EVALUATION_COST_MAX, LONG_FROM,
     RECORD_BYTE_COST, RESERVATION_MAX,
 };
-use crate::thunk::{Guarded, Reserve, Thunk, Wrapped};
+use crate::record::Submitted;
+use crate::thunk::{Reserve, Thunk};
 use crate::time::Monotonic;
 use crate::transaction::ThunkId;
 
@@ -71,22 +72,19 @@ pub struct Intent {
 impl Intent {
     /// The intent of a transaction of this thunk with these arguments, which may be invalid.
     pub fn of(thunk: &ThunkId, arguments: &Value) -> Self {
-        let (mut submitted, mut reserves, mut releases) = (thunk.clone(), None, None);
-        if *thunk.name == *Reserve::NAME {
-            if let Ok(reserve) = decode_value::<Reserve>(arguments) {
-                let lasts = Duration::from_millis(reserve.lasts_ms).min(RESERVATION_MAX);
-                match reserve.is_release() {
-                    true => releases = Some(reserve.holder),
-                    false => reserves = Some((reserve.holder, lasts)),
-                }
+        let call = Submitted::parse(thunk, arguments);
+        let (mut reserves, mut releases) = (None, call.holder());
+        if *thunk.name == *Reserve::NAME
+            && let Ok(reserve) = decode_value::<Reserve>(arguments)
+        {
+            let lasts = Duration::from_millis(reserve.lasts_ms).min(RESERVATION_MAX);
+            match reserve.is_release() {
+                true => releases = Some(reserve.holder),
+                false => reserves = Some((reserve.holder, lasts)),
             }
-        } else if let Some(wrapped) = Wrapped::of(thunk, arguments) {
-            (submitted, releases) = (wrapped.thunk, wrapped.holder);
-        } else if let Some(guarded) = Guarded::of(thunk, arguments) {
-            (submitted, releases) = (guarded.guarded(), guarded.holder());
         }
         Self {
-            thunk: submitted,
+            thunk: call.thunk,
             bytes: arguments.as_bytes().len(),
             reserves,
             releases,

@@ -13,16 +13,17 @@ use crate::codec::plain_value;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::PeerMessage;
-use crate::executor::content_of;
 use crate::id::NodeId;
 use crate::names::tracing;
 use crate::protocol::host::HostInput;
 use crate::protocol::node::{Node, Standing};
 use crate::protocol::{Doubt, Input, Refusal, Reply};
 use crate::quorum::majority;
-use crate::thunk::build::{self, Active, Build, Marked};
-use crate::thunk::stamp::stamp;
-use crate::thunk::{Level, is_of_program};
+use crate::record::Submitted;
+use crate::record::marks::Marked;
+use crate::record::stamp;
+use crate::thunk::Level;
+use crate::thunk::build::{self, Active, Build};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 
@@ -90,13 +91,12 @@ impl Builds {
         let is_bound = is_switch || cx.active.is_some();
         if let Some(build) = cx.registry.build().or(cx.active_build())
             && (is_bound || self.marks_from_start)
-            && (is_switch || is_of_program(transaction))
+            && let call = Submitted::parse(&transaction.thunk, &transaction.arguments)
+            && (is_switch || call.is_of_program())
         {
             // Separately compiled members never switch, and must not depend on one of them.
             let build = (is_bound || self.switch_at.is_some() || !cx.root.has_mixed_builds()).then_some(build);
-            let (thunk, arguments) = (&transaction.thunk, &transaction.arguments);
-            let by_name = cx.registry.content_by_name(thunk, arguments);
-            let content = by_name.unwrap_or_else(|| content_of(thunk, arguments));
+            let content = cx.registry.content_by_name(&call).unwrap_or_else(|| call.content());
             Marked { build, content }.put(&mut transaction.footprint);
         }
     }

@@ -15,6 +15,7 @@ use crate::engine::state::speculation::{Read, Speculation};
 use crate::executor::Computed;
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange};
+use crate::record::Header;
 use crate::replica::ReplicaState;
 use crate::store::{History, Portion, Versions};
 use crate::thunk::View;
@@ -64,12 +65,13 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     }
     let (mut case, journal) = (task.case.take(), shared.pipeline().journal());
     let (at, transaction) = (task.at, &task.record.transaction);
+    let header = &Header::of(transaction);
     // A failure shows only while the state stays locked.
     let has_failed = Cell::new(false);
     let check = |state: &S| has_failed.update(|was| was || state.executor().versions().failure().is_some());
     let unevaluated = || {
         let state = shared.read();
-        let found = state.executor().compute_unevaluated(at, transaction);
+        let found = state.executor().compute_without_thunk(at, header);
         check(&state);
         found
     };
@@ -81,7 +83,7 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
         if is_own
             && unevaluated().is_none()
             && !journal.has(at)
-            && let Ok(effects) = task.registry.evaluate(transaction, at, view)
+            && let Ok(effects) = task.registry.evaluate_parsed(header, at, view)
         {
             speculation.end(effects);
         }
@@ -95,10 +97,10 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     // A result is useless if a read has failed. The worker will notice the failure.
     let is_sound = || !own.is_beyond.get() && !has_failed.get() && own.snapshot.checked(()).is_ok();
     let run = |view: &dyn View| {
-        let recalled = shared.read().executor().recall((at, transaction), journal);
+        let recalled = shared.read().executor().recall((at, header), journal);
         recalled.or_else(|| {
             is_own.then(announce)?;
-            let effects = task.registry.evaluate(transaction, at, view).ok()?;
+            let effects = task.registry.evaluate_parsed(header, at, view).ok()?;
             (!view.is_abandoned() && is_sound() && task.is_current())
                 .then(|| journal.note(at, transaction, &effects))?;
             Some(effects)
@@ -113,7 +115,7 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
             // A case shows only what the schedule has waited for.
             case.attempt(transaction, &own.snapshot, run)
         }
-        None => unevaluated().or_else(|| Some(Computed::evaluated(at, transaction, run(&own)?))),
+        None => unevaluated().or_else(|| Some(Computed::of_effects(at, header, run(&own)?))),
     };
     if is_sound() {
         task.end(case, result);

@@ -22,12 +22,13 @@ use crate::protocol::host::News;
 use crate::protocol::message::ReadId;
 use crate::protocol::{Input, SyncMark};
 use crate::query::Query;
+use crate::record::Header;
+use crate::record::marks::copy_of;
 use crate::replica::{Recent, ReplicaState};
 use crate::store::versions::mending::Mending;
 use crate::store::{History, StoreError, Versions};
 use crate::thunk::build::Build;
 use crate::thunk::job::Outlook;
-use crate::thunk::marks::copy_of;
 use crate::thunk::{Restoring, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{ThunkId, Transaction};
@@ -446,7 +447,7 @@ fn next_of<S: ReplicaState>(
                 }
                 pipeline.notes().begin_record((at, group), upto);
                 let known = || may_adopt.then(|| adopt(&own))?;
-                let effects = executor.effects((at, transaction), pipeline.journal(), view, known);
+                let effects = executor.effects((at, &Header::of(transaction)), pipeline.journal(), view, known);
                 Some(effects.expect("a group stops before a record whose code is not declared"))
             });
             let result = executor

@@ -12,7 +12,7 @@ use crate::groups::{Claim, Contribution, Fetch, Fetches, GroupSet, Mode, Note, V
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, KEY_BYTES_MAX};
-use crate::thunk::marks::{Mark, copy_of, original_of};
+use crate::record::marks::{Mark, copy_of, original_of};
 use crate::thunk::{Effects, Portion, View};
 use crate::transaction::{Abort, Outcome, Transaction, Versioned};
 
@@ -95,7 +95,7 @@ impl<'a> Claimed<'a> {
     fn may_write(&self, key: &Key) -> bool {
         let Whole { own, footprint, .. } = &self.whole;
         (footprint.may_write(key) || self.is_claimed(key, Mode::Blind))
-            && (!own.map.is_for_all(key) || Mark::among(&footprint.reads).any(|mark| mark == Mark::Everywhere))
+            && (!own.map.is_for_all(key) || Mark::Everywhere.is_in(footprint))
     }
 
     /// The ranges around `key` that may be scanned in `group`.

@@ -25,6 +25,7 @@ use crate::handoff::{Batch, Gift, Reach};
 use crate::id::GroupId;
 use crate::limits::{AHEAD_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX};
 use crate::query::Query;
+use crate::record::Header;
 use crate::store::Versions;
 use crate::thunk::{Effects, View};
 use crate::time::{Hlc, Timestamp};
@@ -120,7 +121,7 @@ impl Participant {
         self.first().filter(|first| first.hlc <= upto)?;
         self.next_by(executor, |at, transaction, view| {
             announce(at);
-            let effects = executor.effects((at, transaction), &journal, view, || None);
+            let effects = executor.effects((at, &Header::of(transaction)), &journal, view, || None);
             Some(effects.expect("a group stops before a record whose code is not declared"))
         })
     }

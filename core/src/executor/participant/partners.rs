@@ -16,10 +16,10 @@ use crate::handoff::{Batch, Gift, Reach};
 use crate::id::GroupId;
 use crate::key::Key;
 use crate::limits::{BATCH_RECORDS_MAX, CONTRIBUTION_BYTES_MAX, COSTLY_FROM};
+use crate::record::marks::Mark;
 use crate::store::Versions;
 use crate::thunk::Order;
 use crate::thunk::job::OWN_PREFIX;
-use crate::thunk::marks::Mark;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Record, Settlement, Transaction};
 
@@ -191,7 +191,7 @@ impl Partners {
     pub(crate) fn role_of(&self, transaction: &Transaction) -> Role {
         let (footprint, map) = (&transaction.footprint, self.layout.map());
         let is_order = |key: &Key| key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || Order::is_under(key);
-        let has_mark = |wanted| Mark::among(&footprint.reads).any(|mark| mark == wanted);
+        let has_mark = |mark: Mark| mark.is_in(footprint);
         let has_keys = || {
             let mut keys = footprint.unmarked_reads().iter().chain(&footprint.writes);
             keys.any(|key| map.owner(key) == self.group && Mark::of(key) != Some(Mark::Home(self.group)))

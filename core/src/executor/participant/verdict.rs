@@ -20,8 +20,9 @@ use crate::id::GroupId;
 use crate::key::{Key, Value};
 use crate::limits::CONTRIBUTION_BYTES_MAX;
 use crate::query::Scan;
+use crate::record::Header;
+use crate::record::marks::{Mark, copy_of, original_of};
 use crate::store::Versions;
-use crate::thunk::marks::{Mark, copy_of, original_of};
 use crate::thunk::{Collect, Effects, Level, Order, Resolve, Thunk, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Content, Ended, Transaction};
@@ -93,7 +94,7 @@ impl Case {
                 found.known = Some(Computed::passed(at, transaction.id).writing(deleted));
             }
             Kind::Routed(route) if self.is_new && route.home == self.group => {
-                found.known = executor.compute_repeated(at, transaction);
+                found.known = executor.compute_repeated(at, &Header::of(transaction));
                 found.is_answer = found.known.is_some();
             }
             Kind::Forget(_) | Kind::Routed(_) => {}
@@ -238,7 +239,7 @@ impl Case {
         state: &dyn View,
     ) -> Computed {
         let (group, view) = (self.group, self.view(transaction, state));
-        if Mark::among(&transaction.footprint.reads).any(|mark| mark == Mark::Everywhere) {
+        if Mark::Everywhere.is_in(&transaction.footprint) {
             let copies = copies(&view, &computed);
             computed = computed.writing(copies);
         }

@@ -6,7 +6,6 @@ use super::super::message::{HostMessage, Message, ReadId};
 use super::super::{Input, Refusal, SyncMark};
 use super::Step;
 use super::group::Holding;
-use super::limits::NOTICE;
 use super::pairs::Sums;
 use super::tasks::{News, Seen, Task};
 use crate::codec;
@@ -178,9 +177,7 @@ impl Step<'_> {
                 tasks.push((group, Task::Inquired(ReadId { at, ..id }, *question)));
             }
             HostMessage::Inform { group, id, answer } if speaks_for(group) => {
-                if id == NOTICE {
-                    self.host.limits.on_notice((group, from), &answer, self.now.monotonic);
-                } else if self.is_own(id) {
+                if self.is_own(id) {
                     self.out.tasks.push((group, Task::Informed(id.request, *answer)));
                 }
             }

@@ -5,29 +5,21 @@
 
 use std::collections::BTreeMap;
 
-use super::super::message::{HostMessage, ReadId};
 use super::super::node::Node;
 use super::{Host, Step};
-use crate::id::{GroupId, NodeId, RequestId};
-use crate::key::Value;
+use crate::id::{GroupId, NodeId};
 use crate::quorum::majority;
-use crate::time::{Hlc, Monotonic};
-
-/// A notice travels as the answer to this inquiry, which no front makes. So a node of level 3 drops
-/// it.
-pub(super) const NOTICE: ReadId = ReadId {
-    at: Hlc::ZERO,
-    front: NodeId::new(0),
-    run: 0,
-    request: RequestId(0),
-};
+use crate::time::Monotonic;
 
 /// What a replica lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shortage {
-    Memory = 1,
-    Disk = 2,
+    Memory,
+    Disk,
 }
+
+/// What a member tells the fronts of one of its replicas: its shortage, or that it has none now.
+pub(crate) type Notice = (GroupId, Option<Shortage>);
 
 /// What the driver has told a host, and what other members have.
 #[derive(Clone, Debug)]
@@ -39,6 +31,8 @@ pub(crate) struct Limits {
     pub(crate) gathered_bytes: usize,
     /// The shortage of each replica, those here included, and when it was last announced.
     pub(super) noticed: BTreeMap<(GroupId, NodeId), (Shortage, Monotonic)>,
+    /// The notices that the engine has yet to send, by front.
+    pub(crate) to_send: BTreeMap<NodeId, Vec<Notice>>,
 }
 
 impl Limits {
@@ -47,18 +41,19 @@ impl Limits {
         unflushed_bytes: usize::MAX,
         gathered_bytes: usize::MAX,
         noticed: BTreeMap::new(),
+        to_send: BTreeMap::new(),
     };
-
-    pub(super) fn on_notice(&mut self, replica: (GroupId, NodeId), notice: &Value, now: Monotonic) {
-        match notice.as_bytes() {
-            [1, ..] => self.noticed.insert(replica, (Shortage::Memory, now)),
-            [2, ..] => self.noticed.insert(replica, (Shortage::Disk, now)),
-            _ => self.noticed.remove(&replica),
-        };
-    }
 }
 
 impl Host {
+    /// Takes a notice. Only a member of a group may speak for it.
+    pub(crate) fn on_notice(&mut self, from: NodeId, (group, shortage): Notice, now: Monotonic) {
+        match shortage.filter(|_| self.is_divided && self.layout.members(group).contains(&from)) {
+            Some(shortage) => self.limits.noticed.insert((group, from), (shortage, now)),
+            None => self.limits.noticed.remove(&(group, from)),
+        };
+    }
+
     /// Lets each group keep the records for which the others leave room, and at least its share.
     pub(crate) fn bound_records(&mut self, root: &mut Node, bytes: usize, replayed_bytes: usize) {
         let kept: usize = self.all(root).map(|(_, node)| node.records_bytes_kept()).sum();
@@ -103,18 +98,18 @@ impl Step<'_> {
     pub(super) fn look_at_limits(&mut self) {
         let (host, own, now) = (&mut *self.host, self.root.id(), self.now.monotonic);
         let unflushed = host.unflushed(self.root, host.limits.unflushed_bytes);
-        let Limits {
-            noticed,
-            own: of_process,
-            ..
-        } = &mut host.limits;
-        noticed.retain(|_, (_, at)| now.since(*at) < 2 * self.root.profile().suspect_after);
+        let patience = 2 * self.root.profile().suspect_after;
+        host.limits.noticed.retain(|_, (_, at)| now.since(*at) < patience);
         for group in host.layout.held_by(own).iter() {
-            let shortage = of_process.or(unflushed.contains(&group).then_some(Shortage::Memory));
-            let is_due = shortage.is_some() || noticed.contains_key(&(group, own));
-            for front in host.layout.fronts().iter().filter(|_| is_due) {
-                let (id, answer) = (NOTICE, Box::new(Value::new([shortage.map_or(0, |kind| kind as u8)])));
-                host.frames.add(*front, HostMessage::Inform { group, id, answer }, 0);
+            let shortage = host
+                .limits
+                .own
+                .or(unflushed.contains(&group).then_some(Shortage::Memory));
+            if shortage.is_some() || host.limits.noticed.contains_key(&(group, own)) {
+                host.on_notice(own, (group, shortage), now);
+                for front in host.layout.fronts().iter().filter(|front| **front != own) {
+                    host.limits.to_send.entry(*front).or_default().push((group, shortage));
+                }
             }
         }
     }

@@ -46,7 +46,7 @@ use frames::Frames;
 use group::Group;
 use issuing::Issuing;
 use limits::Limits;
-pub(crate) use limits::Shortage;
+pub(crate) use limits::{Notice, Shortage};
 use pairs::Pairs;
 use reading::Reading;
 

@@ -5,8 +5,8 @@ use super::{GroupState, Node};
 use crate::handoff::Voiding;
 use crate::id::NodeId;
 use crate::protocol::declared::Declarations;
+use crate::record::Header;
 use crate::thunk::build::Build;
-use crate::thunk::is_of_program;
 use crate::time::{Hlc, Monotonic, Timestamp};
 use crate::transaction::Transaction;
 
@@ -22,7 +22,7 @@ pub(super) enum Unmarked {
 
 impl Unmarked {
     pub(super) fn holds_back(self, transaction: &Transaction) -> bool {
-        self != Self::Run && Build::of(transaction).is_none() && is_of_program(transaction)
+        self != Self::Run && Build::of(transaction).is_none() && Header::of(transaction).call.is_of_program()
     }
 }
 

@@ -29,8 +29,8 @@ pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
 use super::level::Raise;
-use super::wrapped::Declaration;
 use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
+use crate::record::Declaration;
 use administer::Administer;
 
 /// Adds every thunk of this module, [`Resolve`], and the thunks of staged transactions to

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{decode_plain, encode_plain, has_expired};
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
-use crate::thunk::{Evaluation, Thunk, expiry, marks};
+use crate::thunk::{Evaluation, Thunk, expiry, protected};
 use crate::transaction::{Abort, Footprint, ThunkId};
 
 /// Removes all keys of a range, however many there are.
@@ -123,7 +123,7 @@ pub struct Restoring {
 
 impl Restoring {
     /// The key that a database has until the restore has ended.
-    pub const UNFINISHED: &'static str = marks::RESTORING;
+    pub const UNFINISHED: &'static str = protected::RESTORING;
 
     pub(crate) fn key() -> Key {
         Key::new([&SYSTEM_PREFIX[..], b"restored"].concat())

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::orders::{DeleteRanges, Order, Restoring};
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange, Value};
-use crate::thunk::marks::{self, RESTORING};
+use crate::record::marks;
+use crate::thunk::protected::{self, RESTORING};
 use crate::thunk::{Direction, Evaluation, Thunk};
 use crate::transaction::{Abort, Footprint};
 
@@ -42,15 +43,15 @@ pub(crate) fn is_data<'a>(
     mut keys: impl Iterator<Item = &'a Key>,
     mut ranges: impl Iterator<Item = &'a KeyRange>,
 ) -> bool {
-    keys.any(|key| !key.is_system() && !marks::is_protected(key))
-        || ranges.any(|range| !range.start().is_system() && !marks::protected().iter().any(|own| own.covers(range)))
+    keys.any(|key| !key.is_system() && !protected::is_protected(key))
+        || ranges.any(|range| !range.start().is_system() && !protected::protected().iter().any(|own| own.covers(range)))
 }
 
 /// Fences an empty database, or takes the fence over.
 pub(crate) fn begin(evaluation: &mut Evaluation<'_>, fence: &Value) -> Result<(), Abort> {
     let marker = Key::from(RESTORING);
     if !evaluation.get(&marker)?.is_some_and(|found| is_fence(&found)) {
-        for range in marks::unprotected(&KeyRange::from(Key::default()).of_users()) {
+        for range in protected::unprotected(&KeyRange::from(Key::default()).of_users()) {
             if !evaluation.scan(&range, 1, Direction::Forward)?.is_empty() {
                 return Err(Abort::Refused(
                     "the database is not empty; restore into a new one".to_owned(),

@@ -9,10 +9,10 @@ use super::Registry;
 use crate::codec::{self, Annexed, call};
 use crate::key::Value;
 use crate::limits::RECORD_BYTES_MAX;
+use crate::record::{Kind, Submitted, Wrapped};
 use crate::thunk::Thunk;
 use crate::thunk::build::{Active, Described};
 use crate::thunk::unwind::catch;
-use crate::thunk::wrapped::Wrapped;
 use crate::transaction::{Content, ThunkId};
 
 /// How many bytes of samples and names a switch stores.
@@ -79,17 +79,24 @@ impl Registry {
         rewrite: impl FnOnce(&ThunkId, &dyn Arguments, &Value) -> Option<Value>,
     ) -> Option<Value> {
         let rewrite = |thunk, arguments| catch(|| rewrite(thunk, self.arguments(thunk)?, arguments)).ok()?;
-        let Some(wrapped) = Wrapped::of(thunk, arguments) else {
+        let call = Submitted::parse(thunk, arguments);
+        let Some(wrapped) = call.wrapped() else {
             return rewrite(thunk, arguments);
         };
         let arguments = rewrite(&wrapped.thunk, &wrapped.arguments)?;
-        Some(Wrapped { arguments, ..wrapped }.encode())
+        Some(
+            Wrapped {
+                arguments,
+                ..wrapped.into_owned()
+            }
+            .encode(),
+        )
     }
 
     /// `None` unless this is a call of the program's, and `Some(None)` if its type is opaque.
     pub(crate) fn signature(&self, thunk: &ThunkId, arguments: &Value) -> Option<Option<u64>> {
-        let inner = Wrapped::plain_thunk(thunk, arguments).or_else(|| Some(Wrapped::of(thunk, arguments)?.thunk));
-        Some(self.arguments(inner.as_ref().unwrap_or(thunk))?.sampled().signature)
+        let call = Some(Submitted::parse(thunk, arguments)).filter(|call| call.kind != Kind::Guarded)?;
+        Some(self.arguments(&call.thunk)?.sampled().signature)
     }
 
     pub(crate) fn by_name(&self, thunk: &ThunkId, arguments: &Value) -> Option<Value> {
@@ -113,12 +120,10 @@ impl Registry {
 
     /// What identifies a call under its id in every build and version; `None` for staged
     /// transactions and those of Plimsoll, whose content does not depend on the build anyway.
-    pub(crate) fn content_by_name(&self, thunk: &ThunkId, arguments: &Value) -> Option<Content> {
-        let wrapped = Wrapped::of(thunk, arguments).filter(|wrapped| !wrapped.is_staged());
-        let (thunk, arguments) = wrapped
-            .as_ref()
-            .map_or((thunk, arguments), |inner| (&inner.thunk, &inner.arguments));
-        let hash = catch(|| self.arguments(thunk)?.hash(arguments)).ok()??;
+    pub(crate) fn content_by_name(&self, call: &Submitted<'_>) -> Option<Content> {
+        let is_staged = call.kind == Kind::Guarded || call.long().is_some_and(Wrapped::is_staged);
+        let (thunk, own) = (&call.thunk, self.arguments(&call.thunk).filter(|_| !is_staged)?);
+        let hash = catch(|| own.hash(&call.arguments())).ok()??;
         Some(Content::of_bytes(thunk.name.as_bytes(), 0, &hash.to_le_bytes()))
     }
 

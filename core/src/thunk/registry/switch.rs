@@ -3,12 +3,13 @@
 use super::{RESERVED_PREFIX, Registry, run_once};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::THUNKS_MAX;
+use crate::record::Header;
 use crate::thunk::access::Access;
-use crate::thunk::build::{Active, Build, REVISED_SWITCH};
+use crate::thunk::build::{Active, Build};
 use crate::thunk::cost::Effects;
-use crate::thunk::invocation::{Invocation, Rules};
+use crate::thunk::invocation::Invocation;
 use crate::thunk::live::Live;
-use crate::thunk::marks::RESTORING;
+use crate::thunk::protected::RESTORING;
 use crate::thunk::view::View;
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Transaction};
@@ -38,7 +39,8 @@ impl Registry {
     }
 
     /// Evaluates a switch. Several nodes may submit one, so it must follow the one that they knew.
-    pub(super) fn switch(&self, transaction: &Transaction, now: Timestamp, view: &dyn View) -> Effects {
+    pub(super) fn switch(&self, header: &Header<'_>, now: Timestamp, view: &dyn View) -> Effects {
+        let transaction = header.transaction;
         let switches = |value: Option<&Value>| value.and_then(Active::of).map_or(0, |active| active.switches);
         if switches(Some(&transaction.arguments)) != switches(view.catalog(&Active::key()).as_ref()) + 1 {
             return Effects::aborted(
@@ -50,21 +52,18 @@ impl Registry {
             );
         }
         let access = Access::Within(&[KeyRange::from(Key::default())], None);
-        self.declare_all((transaction, now), access, view).0
+        self.declare_all((header, now), access, view).0
     }
 
     pub(super) fn declare_all(
         &self,
-        (transaction, now): (&Transaction, Timestamp),
+        (header, now): (&Header<'_>, Timestamp),
         access: Access<'_>,
         stored: &dyn View,
     ) -> (Effects, Footprint) {
-        let rules = match transaction.thunk.version {
-            REVISED_SWITCH.. => Rules::Level5,
-            _ => Rules::Stamped,
-        };
+        let (transaction, rules) = (header.transaction, header.call.rules());
         run_once(
-            &Invocation::of(transaction, now, rules),
+            &Invocation::of(header, &transaction.arguments, now),
             access,
             &Live {
                 stored,

@@ -2,14 +2,28 @@
 
 use super::{FootprintError, Registry, UnknownThunk};
 use crate::key::{Key, KeyRange};
+use crate::record::Header;
 use crate::thunk::access::Access;
-use crate::thunk::build::Build;
 use crate::thunk::cost::{Effects, Metered};
 use crate::thunk::evaluation::system_key;
 use crate::thunk::invocation::Invocation;
-use crate::thunk::{Keys, Reservations, View, Wrapped};
+use crate::thunk::{Keys, Reservations, Stages, View, Wrapped};
 use crate::time::Timestamp;
-use crate::transaction::{Abort, Footprint, Outcome, Transaction};
+use crate::transaction::{Abort, Footprint, Outcome};
+
+impl Stages {
+    /// Checks that the state just below `now` is as the stages saw it.
+    fn check(&self, view: &mut Metered<'_>, now: Timestamp) -> Result<(), Abort> {
+        self.guards.check(view, now)?;
+        match &self.expiry {
+            Some((end, key)) if *end <= now.hlc => Err(Abort::Stale {
+                at: self.guards.at(),
+                keys: vec![key.clone()],
+            }),
+            _ => Ok(()),
+        }
+    }
+}
 
 impl Wrapped {
     /// The footprint of the record. It fails like [`Registry::footprint`].
@@ -39,66 +53,57 @@ impl Wrapped {
         })
     }
 
-    /// Evaluates `transaction`, whose thunk is the wrapper. It fails like [`Registry::evaluate`].
+    /// Evaluates the record that holds this wrapper. It fails like [`Registry::evaluate`].
     pub(super) fn evaluate_in(
+        &self,
         registry: &Registry,
-        transaction: &Transaction,
+        header: &Header<'_>,
         now: Timestamp,
         view: &dyn View,
     ) -> Result<Effects, UnknownThunk> {
-        let malformed = |text| Ok(Effects::aborted(Abort::Malformed(text), 0));
-        let wrapped = match Self::decode(&transaction.arguments) {
-            Ok(wrapped) => wrapped,
-            Err(error) => return malformed(format!("arguments: {error}")),
-        };
+        let transaction = header.transaction;
         let own;
-        let access = match &wrapped.keys {
+        let access = match &self.keys {
             Keys::OpenWithin(ranges)
             | Keys::InGroup {
                 scope: Some(ranges), ..
-            } => Access::Within(ranges, wrapped.group()),
+            } => Access::Within(ranges, self.group()),
             Keys::Open | Keys::Scheduled(_) | Keys::InGroup { .. } => {
-                Access::Within(&[KeyRange::from(Key::default())], wrapped.group())
+                Access::Within(&[KeyRange::from(Key::default())], self.group())
             }
-            _ if !wrapped.yields() => Access::Declared(&transaction.footprint),
-            _ => match wrapped.own_footprint(registry) {
+            _ if !self.yields() => Access::Declared(&transaction.footprint),
+            _ => match self.own_footprint(registry) {
                 Ok(footprint) => {
                     own = footprint;
-                    match wrapped.keys.discovered() {
+                    match self.keys.discovered() {
                         Some(_) => Access::Discovered(&own),
                         None => Access::Declared(&own),
                     }
                 }
                 Err(FootprintError::UnknownThunk(unknown)) => return Err(unknown),
-                Err(error) => return malformed(error.to_string()),
+                Err(error) => return Ok(Effects::aborted(Abort::Malformed(error.to_string()), 0)),
             },
         };
         let mut guarded = Metered::new(view, 0);
-        if let Some(Err(abort)) = wrapped.stages.as_ref().map(|stages| stages.check(&mut guarded, now)) {
+        if let Some(Err(abort)) = self.stages.as_ref().map(|stages| stages.check(&mut guarded, now)) {
             return Ok(Effects::aborted(abort, guarded.cost()));
         }
         let invocation = Invocation {
-            id: wrapped.retry.map_or(transaction.id, |retry| retry.id),
-            thunk: &wrapped.thunk,
-            arguments: &wrapped.arguments,
-            now,
-            rules: Self::rules(&transaction.arguments),
             cost: guarded.cost(),
-            run: wrapped.keys.run(),
-            is_marked: Build::of(transaction).is_some(),
+            ..Invocation::of(header, &self.arguments, now)
         };
         let mut effects = registry.invoke(&invocation, &access, view)?;
         let abort = match &effects.outcome {
-            Outcome::Committed(_) if !wrapped.yields() || effects.writes.is_empty() && wrapped.holder.is_none() => None,
+            Outcome::Committed(_) if !self.yields() || effects.writes.is_empty() && self.holder.is_none() => None,
             Outcome::Committed(_) if !view.has_groups() => {
-                wrapped.meet(Reservations::key(), &mut effects, now, view).err()
+                self.meet(Reservations::key(), &mut effects, now, view).err()
             }
             Outcome::Committed(_) => {
                 let Footprint { reads, writes, .. } = &transaction.footprint;
                 let mut lists = reads.iter().chain(writes).filter(|key| Reservations::is_under(key));
-                lists.find_map(|list| wrapped.meet(list.clone(), &mut effects, now, view).err())
+                lists.find_map(|list| self.meet(list.clone(), &mut effects, now, view).err())
             }
-            Outcome::Aborted(abort) => wrapped.restated(abort),
+            Outcome::Aborted(abort) => self.restated(abort),
         };
         let cost = effects.cost;
         Ok(abort.map_or(effects, |abort| Effects::aborted(abort, cost)))

@@ -3,17 +3,18 @@
 //! A logged record evaluates alike in every release, and clients do not know the level. So the
 //! coordinator writes the rules into the record before it is logged.
 
-use super::build::is_switch;
-use super::job::failures;
-use super::{Delete, DeleteRange, DeleteRanges, Level, Operation, Operations, Refuse, Thunk, Wrapped, marks};
+use super::wrapped::Wrapped;
 use crate::codec::{decode_value, encode_value};
+use crate::thunk::build::{REVISED_SWITCH, is_switch};
+use crate::thunk::job::failures;
+use crate::thunk::{Delete, DeleteRange, DeleteRanges, Level, Operation, Operations, Refuse, Thunk, protected};
 use crate::transaction::{ThunkId, Transaction};
 
 /// Stamps a wrapper. A bare record has no room for a stamp, but declares what it writes: if that is
 /// protected, the record is replaced by one that does what the rules demand.
 pub fn stamp(transaction: &mut Transaction, level: Level) {
     if level >= Level::SECOND_STAMP && is_switch(&transaction.thunk) {
-        transaction.thunk.version = super::build::REVISED_SWITCH;
+        transaction.thunk.version = REVISED_SWITCH;
     }
     if Wrapped::is(&transaction.thunk) {
         return Wrapped::stamp(&mut transaction.arguments, level);
@@ -22,16 +23,20 @@ pub fn stamp(transaction: &mut Transaction, level: Level) {
         return;
     }
     let may_delete_failures = level >= Level::SECOND_STAMP;
-    if let Some(key) = transaction.footprint.writes.iter().find(|key| marks::is_protected(key))
+    if let Some(key) = transaction
+        .footprint
+        .writes
+        .iter()
+        .find(|key| protected::is_protected(key))
         && !(may_delete_failures && only_deletes_failures(transaction))
     {
-        let reason = marks::protection(&transaction.submitted_thunk(), key);
+        let reason = protected::protection(&transaction.submitted_thunk(), key);
         replace(transaction, &Refuse { reason });
     } else if transaction.thunk.name == DeleteRange::NAME
         && let Ok(DeleteRange { range }) = decode_value(&transaction.arguments)
         && !(may_delete_failures && failures().covers(&range))
     {
-        let ranges = marks::unprotected(&range.of_users());
+        let ranges = protected::unprotected(&range.of_users());
         if ranges != [range.of_users()] {
             replace(transaction, &DeleteRanges { ranges });
         }
@@ -40,7 +45,8 @@ pub fn stamp(transaction: &mut Transaction, level: Level) {
 
 /// Whether deleting failures of jobs is all that a bare record does to protected keys.
 fn only_deletes_failures(transaction: &Transaction) -> bool {
-    let puts_protected = |one: &Operation| matches!(one, Operation::Write(entry) if marks::is_protected(&entry.key));
+    let puts_protected =
+        |one: &Operation| matches!(one, Operation::Write(entry) if protected::is_protected(&entry.key));
     let only_deletes = match &*transaction.thunk.name {
         Delete::NAME => true,
         Operations::NAME => decode_value(&transaction.arguments)
@@ -48,7 +54,7 @@ fn only_deletes_failures(transaction: &Transaction) -> bool {
         _ => false,
     };
     let (failures, mut writes) = (failures(), transaction.footprint.writes.iter());
-    only_deletes && writes.all(|key| !marks::is_protected(key) || failures.contains(key))
+    only_deletes && writes.all(|key| !protected::is_protected(key) || failures.contains(key))
 }
 
 /// The footprint stays, because it says which group remembers the outcome.

@@ -1,13 +1,18 @@
-//! The keys of the system that a database with groups adds to footprints, and those that each group
-//! keeps for itself.
+//! The marks in a footprint: which build runs the record, and which groups take part in it.
 //!
-//! A skipped record loses its thunk and keeps its footprint. So whatever decides which groups take
-//! part in a record is written into the footprint, as reads of keys that never have a value.
+//! A skipped record loses its thunk and keeps its footprint. So these are written into the
+//! footprint, as reads of keys that never have a value. A group's copies of keys lie beside them.
 
-use super::job::OWN_PREFIX;
+use super::skipped::Skipped;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX};
-use crate::transaction::ThunkId;
+use crate::thunk::build::{BUILD_BYTES, Build};
+use crate::transaction::{Content, Footprint, Transaction};
+
+/// The mark of a build sorts behind every other key of the system, so it is always the last read.
+const MARK: [u8; 3] = [0xff; 3];
+/// What such a mark holds if it names no build.
+const NO_BUILD: Build = Build([0; BUILD_BYTES]);
 
 const PREFIX: [u8; 3] = [SYSTEM_PREFIX[0], SYSTEM_PREFIX[1], b'@'];
 const COPY: u8 = b'c';
@@ -15,13 +20,68 @@ const COPY: u8 = b'c';
 /// What the marks of claims begin with. The number of the group follows.
 pub(crate) const CLAIM: [u8; 4] = [PREFIX[0], PREFIX[1], PREFIX[2], b'k'];
 
-/// The key that a database has while a backup is restored into it.
-pub(super) const RESTORING: &str = "plimsoll.restoring";
+/// What the node that admits a call adds to its footprint.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Marked {
+    /// `None` if every replica runs the call with its own code.
+    pub(crate) build: Option<Build>,
+    /// It is the same under every build, and a follower could not compute it.
+    pub(crate) content: Content,
+}
 
-/// The tables of the catalog.
-const COPIED_TABLES: [&[u8]; 2] = [b"~plimsoll.tables\0", b"~plimsoll.indexes\0"];
+impl Marked {
+    pub(crate) fn of(footprint: &Footprint) -> Option<Self> {
+        let (build, content) = footprint
+            .reads
+            .last()?
+            .as_bytes()
+            .strip_prefix(&MARK)?
+            .split_first_chunk()?;
+        Some(Self {
+            build: Some(Build(*build)).filter(|build| *build != NO_BUILD),
+            content: Content::from_bits(u32::from_be_bytes(content.try_into().ok()?)),
+        })
+    }
 
-/// What such a key says.
+    /// Takes the mark off, and whatever a client's guards have put in its place.
+    pub(crate) fn take(footprint: &mut Footprint) -> Option<Self> {
+        let mark = Self::of(footprint);
+        while footprint
+            .reads
+            .pop_if(|key| key.as_bytes().starts_with(&MARK))
+            .is_some()
+        {}
+        mark
+    }
+
+    pub(crate) fn put(self, footprint: &mut Footprint) {
+        footprint.reads.push(Key::new(
+            [
+                &MARK[..],
+                &self.build.unwrap_or(NO_BUILD).0,
+                &self.content.bits().to_be_bytes(),
+            ]
+            .concat(),
+        ));
+    }
+}
+
+impl Footprint {
+    /// The reads without the mark of a build, which belongs to no group and counts for no limit.
+    pub(crate) fn unmarked_reads(&self) -> &[Key] {
+        &self.reads[..self.reads.len() - usize::from(Marked::of(self).is_some())]
+    }
+}
+
+impl Build {
+    /// The build whose code a record needs.
+    pub fn of(transaction: &Transaction) -> Option<Self> {
+        let build = Marked::of(&transaction.footprint)?.build?;
+        (!Skipped::is(&transaction.thunk)).then_some(build)
+    }
+}
+
+/// What a mark says of a record's groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mark {
     /// This group keeps the outcome of the id (I-34).
@@ -68,8 +128,12 @@ impl Mark {
     }
 
     /// The marks among these ascending keys.
-    pub(crate) fn among(keys: &[Key]) -> impl Iterator<Item = Self> {
+    pub(super) fn among(keys: &[Key]) -> impl Iterator<Item = Self> {
         keys.iter().rev().take_while(|key| key.is_system()).filter_map(Self::of)
+    }
+
+    pub(crate) fn is_in(self, footprint: &Footprint) -> bool {
+        Self::among(&footprint.reads).any(|mark| mark == self)
     }
 }
 
@@ -77,33 +141,6 @@ impl Mark {
 pub(crate) fn group_of(key: &Key) -> Option<GroupId> {
     let group = key.as_bytes().strip_prefix(&PREFIX)?.get(1)?;
     Some(GroupId::new((*group).into()))
-}
-
-/// Whether every group keeps a copy of this key, since it reads it without a declaration.
-pub(crate) fn is_copied(key: &Key) -> bool {
-    let key = key.as_bytes();
-    COPIED_TABLES.iter().any(|table| key.starts_with(table)) || key == RESTORING.as_bytes()
-}
-
-/// Whether only Plimsoll's own thunks may write this key, which everybody may read.
-#[inline]
-pub fn is_protected(key: &Key) -> bool {
-    key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || key.as_bytes() == RESTORING.as_bytes()
-}
-
-/// All those keys, ascending.
-pub(super) fn protected() -> [KeyRange; 2] {
-    [
-        KeyRange::new(RESTORING.into(), Key::from(RESTORING).next()),
-        KeyRange::prefix(OWN_PREFIX.into()),
-    ]
-}
-
-/// Why a thunk may not write such a key.
-pub(super) fn protection(thunk: &ThunkId, key: &Key) -> String {
-    format!(
-        "thunk {thunk} writes the key {key}, which belongs to Plimsoll's catalog, schedule or restore; use another key"
-    )
 }
 
 /// The key of a group's copy of `key`.
@@ -122,16 +159,4 @@ pub(crate) fn original_of(copy: &Key) -> Option<Key> {
         [COPY, _, key @ ..] => Some(Key::new(key)),
         _ => None,
     }
-}
-
-pub(crate) fn unprotected(range: &KeyRange) -> Vec<KeyRange> {
-    let end = range.end().expect("the keys of users end");
-    let (mut start, mut parts) = (range.start().clone(), Vec::new());
-    for protected in protected() {
-        parts.push(KeyRange::new(start.clone(), protected.start().min(end).clone()));
-        start = start.max(protected.end().expect("a text has a successor").clone());
-    }
-    parts.push(KeyRange::new(start, end.clone()));
-    parts.retain(|part| !part.is_empty());
-    parts
 }

@@ -2,24 +2,23 @@
 //! stages saw, and which attempt this is.
 //!
 //! Nodes declare the wrapper like any thunk. A cluster therefore refuses it while a member runs a
-//! release without it, and handles then submit bare and [guarded](super::Guarded) records, which
-//! every release evaluates to the same bytes.
+//! release without it, and handles then submit bare and [guarded](crate::thunk::Guarded)
+//! records, which every release evaluates to the same bytes.
 
-mod plain;
+pub(super) mod plain;
 
 use serde::{Deserialize, Serialize};
 
 use self::plain::{BOTH_STAMPS, Plain, STAMP};
-use super::cost::Metered;
-use super::invocation::Rules;
-use super::job::Run;
-use super::{Evaluation, Guards, Level, Thunk};
+use super::rules::Rules;
 use crate::codec::{self, DecodeError};
 use crate::encoding::{Decode, Encode};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, KeyRange, Value};
+use crate::thunk::job::Run;
+use crate::thunk::{Evaluation, Guards, Level, Thunk};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Content, Footprint, ThunkId, Transaction};
+use crate::transaction::{Abort, Footprint, ThunkId, Transaction};
 
 /// A thunk with its arguments, and the terms on which it is evaluated.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -68,8 +67,13 @@ impl Keys {
         Self::InGroup { group, scope, run }
     }
 
+    /// Whether the footprint does not say what the thunk may touch.
+    pub(super) fn are_open(&self) -> bool {
+        *self != Self::Declared && self.discovered().is_none()
+    }
+
     /// The keys that a dry run has found.
-    pub(super) fn discovered(&self) -> Option<&Footprint> {
+    pub(crate) fn discovered(&self) -> Option<&Footprint> {
         match self {
             Self::Discovered(found) | Self::DiscoveredRun(found, _) => Some(found),
             _ => None,
@@ -94,20 +98,6 @@ pub(crate) struct Stages {
     pub(crate) reason: Option<Value>,
     /// The first row to expire among those that the stages saw, and when it does.
     pub(crate) expiry: Option<(Hlc, Key)>,
-}
-
-impl Stages {
-    /// Checks that the state just below `now` is as the stages saw it.
-    pub(super) fn check(&self, view: &mut Metered<'_>, now: Timestamp) -> Result<(), Abort> {
-        self.guards.check(view, now)?;
-        match &self.expiry {
-            Some((end, key)) if *end <= now.hlc => Err(Abort::Stale {
-                at: self.guards.at(),
-                keys: vec![key.clone()],
-            }),
-            _ => Ok(()),
-        }
-    }
 }
 
 /// Links a later attempt to the first one.
@@ -171,11 +161,6 @@ impl Wrapped {
         Self::is(thunk).then(|| Self::decode(arguments).ok())?
     }
 
-    /// The thunk in a wrapper of the short encoding, without a copy of its arguments.
-    pub(crate) fn plain_thunk(thunk: &ThunkId, arguments: &Value) -> Option<ThunkId> {
-        Self::is(thunk).then(|| Plain::parse(arguments))??.thunk()
-    }
-
     pub(super) fn decode(arguments: &Value) -> Result<Self, DecodeError> {
         match Plain::parse(arguments).and_then(Plain::to_wrapped) {
             Some(wrapped) => Ok(wrapped),
@@ -224,19 +209,9 @@ impl Wrapped {
     /// Whether this is an open transaction, whose footprint does not say what it may write.
     pub fn is_open(transaction: &Transaction) -> bool {
         let Transaction { thunk, arguments, .. } = transaction;
-        let is_open = |wrapped: Self| wrapped.keys != Keys::Declared && wrapped.keys.discovered().is_none();
+        let is_open = |wrapped: Self| wrapped.keys.are_open();
         Self::is(thunk)
             && Plain::parse(arguments).map_or_else(|| Self::decode(arguments).is_ok_and(is_open), |plain| plain.is_open)
-    }
-
-    /// The wrapper of a transaction, unless that has the short encoding.
-    pub(crate) fn of_long(Transaction { thunk, arguments, .. }: &Transaction) -> Option<Self> {
-        (Self::is(thunk) && Plain::parse(arguments).is_none()).then(|| Self::decode(arguments).ok())?
-    }
-
-    /// The wrapper of a transaction that is a later attempt; `None` for all others.
-    pub(crate) fn of_retry(transaction: &Transaction) -> Option<Self> {
-        Self::of_long(transaction).filter(|wrapped| wrapped.retry.is_some())
     }
 
     /// The group in which it is open.
@@ -307,21 +282,8 @@ impl Wrapped {
         Some(Self { keys, ..self })
     }
 
-    /// What identifies a wrapped transaction under its id; `None` for any other. Runs of stages may
-    /// end in different thunks, so all staged transactions have one content.
-    pub(crate) fn content_of(thunk: &ThunkId, arguments: &Value) -> Option<Content> {
-        if let Some(plain) = Self::is(thunk).then(|| Plain::parse(arguments))? {
-            return Some(plain.content());
-        }
-        let wrapped = Self::decode(arguments).ok()?;
-        Some(match wrapped.stages {
-            Some(_) => Content::of(thunk, &Value::default()),
-            None => Content::of(&wrapped.thunk, &wrapped.arguments),
-        })
-    }
-
     /// Whether it yields to reservations. Without the wrapper, such a transaction is
-    /// [guarded](super::Guarded).
+    /// [guarded](crate::thunk::Guarded).
     pub(crate) fn yields(&self) -> bool {
         self.stages.is_some() || self.keys != Keys::Declared
     }
@@ -329,7 +291,7 @@ impl Wrapped {
 
 /// Stands for the wrapper in a registry, which evaluates it without this code.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Declaration;
+pub(crate) struct Declaration;
 
 impl Thunk for Declaration {
     const NAME: &'static str = Wrapped::NAME;

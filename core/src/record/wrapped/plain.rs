@@ -1,5 +1,5 @@
 //! The short encoding of a wrapper that is a first attempt without stages or scope, as nearly all
-//! are. Every replica looks into each record several times, which costs no copy in this form.
+//! are. It is parsed without a copy.
 //!
 //! Three bytes give the kind, the thunk's version and the length of its name. The name and the
 //! arguments follow.
@@ -17,11 +17,11 @@ pub(super) const STAMP: u8 = 4;
 pub(super) const BOTH_STAMPS: u8 = STAMP | 8;
 
 #[derive(Clone, Copy)]
-pub(super) struct Plain<'a> {
-    pub(super) is_open: bool,
+pub(in crate::record) struct Plain<'a> {
+    pub(in crate::record) is_open: bool,
     version: u32,
     name: &'a [u8],
-    arguments: &'a [u8],
+    pub(in crate::record) arguments: &'a [u8],
 }
 
 impl<'a> Plain<'a> {
@@ -46,7 +46,7 @@ impl<'a> Plain<'a> {
     }
 
     /// Returns `None` if these bytes are not in the short encoding.
-    pub(super) fn parse(encoded: &'a Value) -> Option<Self> {
+    pub(in crate::record) fn parse(encoded: &'a Value) -> Option<Self> {
         let ([kind, version, length], rest) = encoded.as_bytes().split_first_chunk()?;
         let kind @ (DECLARED | OPEN) = kind & !BOTH_STAMPS else {
             return None;
@@ -74,12 +74,12 @@ impl<'a> Plain<'a> {
     }
 
     /// Returns `None` if the name is no text.
-    pub(super) fn thunk(self) -> Option<ThunkId> {
+    pub(in crate::record) fn thunk(self) -> Option<ThunkId> {
         let (name, version) = (str::from_utf8(self.name).ok()?.into(), self.version);
         Some(ThunkId { name, version })
     }
 
-    pub(super) fn content(self) -> Content {
+    pub(in crate::record) fn content(self) -> Content {
         Content::of_bytes(self.name, self.version, self.arguments)
     }
 }
@@ -102,7 +102,7 @@ mod tests {
             let wrapped = Wrapped::new(thunk, arguments, keys);
             let encoded = wrapped.clone().encode();
             assert_eq!(encoded.as_bytes(), bytes);
-            assert_eq!(Wrapped::content_of(&Wrapped::id(), &encoded), Some(content));
+            assert_eq!(crate::record::content_of(&Wrapped::id(), &encoded), content);
             assert_eq!(Wrapped::decode(&encoded), Ok(wrapped));
             assert!(Wrapped::decode(&Value::new(&bytes[..4])).is_err());
         }

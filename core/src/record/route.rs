@@ -1,11 +1,9 @@
 //! The groups that a transaction touches. Every node computes them from the footprint and the map,
 //! so a record need not name them.
 
-use super::claim::Claim;
-use super::map::GroupMap;
-use super::set::GroupSet;
+use super::marks::Mark;
+use crate::groups::{Claim, GroupMap, GroupSet};
 use crate::id::GroupId;
-use crate::thunk::marks::Mark;
 use crate::thunk::{Order, Resolve};
 use crate::transaction::{Footprint, Transaction};
 

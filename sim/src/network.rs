@@ -227,6 +227,11 @@ impl Network {
         (!is_cut).then_some(at_us + link.one_way_us)
     }
 
+    /// When the last frame arrives that is on its way over this link.
+    pub(crate) fn drained_us(&self, from: usize, to: usize) -> u64 {
+        self.links[from * self.node_count + to].last_us
+    }
+
     /// For each cut of the scenario, how many frames it has lost.
     pub fn cut_frames(&self) -> &[u64] {
         &self.cut_frames

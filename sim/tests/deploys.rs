@@ -259,7 +259,8 @@ fn builds_take_turns_unaided() {
             "{:?}",
             passed.faults
         );
-        assert!(passed.faults.contains_key("relayed-call"), "{:?}", passed.faults);
+        let ahead = passed.faults.get("outcome-ahead-of-node").unwrap_or(&0);
+        assert!(passed.faults["relayed-call"] > 20 * ahead, "{:?}", passed.faults);
     }
 }
 

@@ -171,7 +171,7 @@ fn sweep_until_one_fails(may_provoke: fn(&Draw) -> bool) {
 }
 
 /// A node admits a query before it has applied a switch, and runs it on a snapshot after the switch.
-/// Seed 10 shows it.
+/// Seed 9 shows it.
 #[test]
 #[ignore = "a known fault of the product"]
 #[should_panic(expected = "queries: a query ran in build")]
@@ -186,12 +186,4 @@ fn a_query_runs_only_in_the_build_that_is_active_in_its_snapshot() {
 #[should_panic(expected = "progress: nothing was committed")]
 fn separately_compiled_nodes_go_on_without_any_one_of_them() {
     sweep_until_one_fails(|draw| draw.features.is_compiled_separately && !draw.features.has_live_queries);
-}
-
-/// All nodes share each executable here. The cause is not known yet.
-#[test]
-#[ignore = "an open stall"]
-#[should_panic(expected = "progress: nothing was committed")]
-fn commits_go_on_during_deploys_under_faults() {
-    sweep([default_draw(10)]);
 }

@@ -11,7 +11,9 @@ use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS, JobId};
 use plimsoll::table::catalog::TABLES;
 use plimsoll::table::{IndexedTable, Indexing};
+use plimsoll::thunk::DeleteRanges;
 use plimsoll::time::Hlc;
+use plimsoll_sim::clock::START_UNIX_MS;
 use plimsoll_sim::kit::{State, sometimes};
 use plimsoll_sim::{Kit, bundled};
 use serde::de::DeserializeOwned;
@@ -313,4 +315,32 @@ fn a_job_or_migration_that_panics_fails_the_test_and_a_refusal_does_not() {
             assert!(failed.contains(cause), "{failed}");
         }
     }
+}
+
+const NOTES: Table<u64, u64> = Table::new("notes");
+
+/// Notes in row 0 that the table was missing from the catalog.
+#[thunk]
+fn look_for_notes(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    let (is_listed, was_missing) = (TABLES.get(tx, NOTES.name())?.is_some(), NOTES.get(tx, 0)? == Some(1));
+    // By then every node has made the declaration of its start.
+    let is_late = tx.now().hlc.unix_millis() > START_UNIX_MS + 5_000;
+    sometimes("a lost table is declared again", is_listed && was_missing && is_late);
+    NOTES.put(tx, 0, &u64::from(!is_listed))
+}
+
+#[test]
+fn nodes_declare_a_table_again_whenever_the_catalog_loses_it() {
+    let lose = |_: &mut _| DeleteRanges {
+        ranges: vec![TABLES.all()],
+    };
+    Kit::new()
+        .registered(NOTES)
+        .weighted(100, |_| look_for_notes())
+        .weighted(1, lose)
+        .clients(2)
+        .seconds(10)
+        .sometimes("a lost table is declared again")
+        .seeds([1])
+        .run();
 }

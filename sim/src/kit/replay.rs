@@ -16,11 +16,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use plimsoll::client::admit;
+use plimsoll::codec::decode_plain;
 use plimsoll::groups::{GroupId, Layout, Route};
 use plimsoll::id::TransactionId;
-use plimsoll::key::{Key, Value};
+use plimsoll::key::{Direction, Key, KeyRange, Value};
 use plimsoll::limits::OUTCOME_WINDOW;
-use plimsoll::thunk::{Effects, Registry, View as _, unwrapped};
+use plimsoll::thunk::{DeleteRange, Effects, Portion, Registry, View as _, unwrapped};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Transaction;
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
@@ -316,6 +317,7 @@ impl Replay<'_> {
                 }
             }
         };
+        let writes = with_deleted_ranges(writes, replayed);
         let active = writes.get(&Active::key()).and_then(|value| Active::of(value.as_ref()?));
         result.switches.extend(active.map(|active| (at.hlc, active.build)));
         if let Some(Submitted::Thunk { thunk, arguments }) = self.seen.submitted.get(&id)
@@ -522,4 +524,16 @@ mod tests {
         let counts = |outcomes: Outcomes| (outcomes.unexplained.len(), outcomes.undecided.len());
         assert_eq!((counts(replay(2)), counts(replay(4))), ((1, 0), (0, 1)));
     }
+}
+
+/// Adds a deletion of each key in the ranges that these writes order the executor to delete.
+fn with_deleted_ranges(mut writes: BTreeMap<Key, Option<Value>>, state: &Replayed) -> BTreeMap<Key, Option<Value>> {
+    let order = writes.get(&DeleteRange::key()).cloned().flatten();
+    let ranges = order.and_then(|order| decode_plain::<Vec<KeyRange>>(order.as_bytes()).ok());
+    for range in ranges.unwrap_or_default() {
+        for (key, _) in state.scan(&range, Portion::of_entries(usize::MAX), Direction::Forward) {
+            writes.entry(key).or_insert(None);
+        }
+    }
+    writes
 }

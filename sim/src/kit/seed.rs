@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::thunk::{is_submitted_by_nodes, unwrapped};
+use plimsoll::thunk::unwrapped;
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_workload::check::{self, Checks, Verdict, Violation};
@@ -32,6 +32,7 @@ use crate::page::{Story, faults_of};
 use crate::run::judge::{fail_if_any, judge_by, require_progress};
 use crate::run::{faults, settings};
 use crate::scenario::{Problem, Scenario};
+use crate::world::is_of_nodes;
 use crate::world::stalls::Stall;
 use crate::world::subscriber::Neighbours;
 use crate::world::{Content, Release, World};
@@ -178,6 +179,8 @@ impl Kit {
         let mut world = World::new(scenario, Seed(seed), clients, &registries[0])?;
         if !self.features.is_pinned {
             world.use_current_paths();
+            world.set_read_machines(true);
+            world.keep_up_tables();
         }
         if let Some(next) = &self.next {
             let deployed = if self.features.is_compiled_separately {
@@ -210,7 +213,7 @@ impl Kit {
         let recorder = fleet.into_recorder();
         let mut seen = seen.borrow_mut();
         seen.records = jobs.take();
-        let own = seen.records.values().filter(|one| is_submitted_by_nodes(one)).cloned();
+        let own = seen.records.values().filter(|one| is_of_nodes(one)).cloned();
         let own = BTreeMap::from_iter(own.map(
             |Transaction {
                  id, thunk, arguments, ..

@@ -17,6 +17,11 @@ const OLD_RECORDS_EVERY: u64 = 10;
 const LIVE_QUERIES: f64 = 0.3;
 const LIBRARY_CLIENT: f64 = 0.5;
 
+/// A quorum read succeeds only between writes. So in this share of the seeds with the library's
+/// client, nearly all calls are reads.
+const MOSTLY_READS: f64 = 0.3;
+const READS_SHARE: f64 = 0.9;
+
 /// Ticks dominate the cost of simulating groups, so their short load gets this many times the clients.
 const GROUPS_CLIENTS_FACTOR: usize = 5;
 
@@ -76,6 +81,11 @@ impl Options {
         if self.features == Features::Drawn && draws_world {
             if Seed(seed).stream("swarm.client").chance(LIBRARY_CLIENT) {
                 drawn.world.client = ClientKind::Library;
+                if Seed(seed).stream("swarm.reads").chance(MOSTLY_READS) {
+                    let workload = &mut drawn.workload;
+                    let others = workload.snapshot_reads + workload.after_reads + workload.bounded_reads;
+                    workload.strict_reads = workload.strict_reads.max(READS_SHARE - others);
+                }
             }
             if drawn.world.groups.is_some() {
                 drawn.workload.clients_per_region *= GROUPS_CLIENTS_FACTOR;

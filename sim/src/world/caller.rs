@@ -32,6 +32,8 @@ pub(super) enum Caller {
     Probe,
     /// Another node, which has relayed the call of this number.
     Peer(u64),
+    /// The node's upkeep of its tables, and the number of its call.
+    Upkeep(u64),
     /// The client with live queries, and whether the call is a watch that waits for a change.
     Subscriber { call: u64, waits: bool },
 }

@@ -19,6 +19,7 @@ mod replicas;
 mod stores;
 mod threads;
 mod thunks;
+mod upkeep;
 mod worker;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -126,6 +127,7 @@ struct Running {
     calls_unread: usize,
     /// The reads under way, by client and call.
     reads: BTreeMap<(usize, u64), clients::Reading>,
+    keeper: Option<upkeep::Keeper>,
 }
 
 impl Running {
@@ -146,6 +148,7 @@ impl Running {
             calls: Vec::new(),
             calls_unread: 0,
             reads: BTreeMap::new(),
+            keeper: None,
         }
     }
 }

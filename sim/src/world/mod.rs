@@ -49,7 +49,10 @@ use plimsoll::protocol::LogEntry;
 use plimsoll::protocol::config::{Membership, NodeConfig, Start};
 use plimsoll::protocol::host::first_membership;
 use plimsoll::thunk::{Level, Registry};
+use plimsoll::thunk::{Thunk as _, is_submitted_by_nodes};
 use plimsoll::time::Hlc;
+use plimsoll::transaction::Transaction;
+use plimsoll_core::internal::{Administer, MAINTENANCE_PREFIX};
 use plimsoll_workload::check::WatermarkSample;
 use plimsoll_workload::random::Seed;
 use xxhash_rust::xxh3::xxh3_64;
@@ -117,6 +120,8 @@ pub struct World<C> {
     operator: Option<deploys::Operator>,
     rot: Option<rot::Rot>,
     subscriber: Option<subscriber::Subscriber>,
+    /// Whether nodes declare their tables and wake failed jobs.
+    keeps_up: bool,
     reads: reads::Reads,
     stalls: stalls::StallMonitor,
 }
@@ -132,6 +137,12 @@ enum Phase {
     Settle(Hlc),
     /// Every replica has reached it.
     Settled(Hlc),
+}
+
+/// Whether nodes submit such a transaction themselves: for jobs, tables or a switch.
+pub(crate) fn is_of_nodes(transaction: &Transaction) -> bool {
+    let name = transaction.submitted_thunk().name;
+    is_submitted_by_nodes(transaction) || name.starts_with(MAINTENANCE_PREFIX) || name == Administer::NAME
 }
 
 impl<C: Clients> World<C> {
@@ -201,6 +212,7 @@ impl<C: Clients> World<C> {
             operator: None,
             rot: None,
             subscriber: None,
+            keeps_up: false,
             reads: reads::Reads::new(scenario, seed),
             stalls: stalls::StallMonitor::new(scenario),
         })
@@ -252,6 +264,11 @@ impl<C: Clients> World<C> {
     /// Returns a map that the run fills with the transactions that nodes submit for the schedule.
     pub(crate) fn note_jobs(&mut self) -> outside::Noted {
         self.outside.of_schedule.get_or_insert_default().clone()
+    }
+
+    /// Makes the nodes declare their tables and wake failed jobs, as those of a cluster do.
+    pub(crate) fn keep_up_tables(&mut self) {
+        self.keeps_up = true;
     }
 
     /// Counts something among the faults of the run and their consequences.
@@ -446,6 +463,11 @@ impl<C: Clients> World<C> {
                 self.operate(time_us);
                 self.spread_rot(time_us);
                 self.step_subscriber(time_us);
+                if self.keeps_up && self.phase == Phase::Load {
+                    for host in &mut self.hosts {
+                        host.keep_up(time_us, &mut self.outside);
+                    }
+                }
                 if self.is_probed {
                     self.hosts
                         .iter_mut()

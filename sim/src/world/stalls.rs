@@ -20,6 +20,10 @@ use crate::swarm::budget::{CATCHING_UP_S, Health};
 /// changes in a row, between distant regions that lose a fifth of their frames.
 const STALL_US: u64 = 10_000_000;
 
+/// A stream that loses one frame again and again holds up all behind it. From this delay on, it
+/// counts as a poor link.
+const BLOCKED_US: u64 = 2_000_000;
+
 /// A node that has turned a transaction away counts as asked for this long.
 const REFUSAL_US: u64 = 1_000_000;
 
@@ -55,7 +59,8 @@ pub(super) struct StallMonitor {
     pending: BTreeMap<u64, (usize, u64)>,
     /// When each node last answered a submission without an outcome.
     refused_us: BTreeMap<usize, u64>,
-    /// When each node was last seen down or paused. Deploys and damage restart nodes beyond the plan.
+    /// When each node was last seen down, paused or behind a blocked stream. The plan of faults does
+    /// not say that: deploys and damage restart nodes too.
     down_us: BTreeMap<usize, u64>,
     last_commit_us: u64,
     /// How much of the time since then counts.
@@ -126,6 +131,11 @@ impl<C: Clients> World<C> {
         }
         let members = Vec::from_iter(self.members().map(Host::place));
         let monitor = &mut self.stalls;
+        let is_blocked = |from, to| self.outside.network.drained_us(from, to) > time_us + BLOCKED_US;
+        let blocked = members
+            .iter()
+            .filter(|from| members.iter().any(|to| is_blocked(**from, *to)));
+        monitor.down_us.extend(blocked.map(|node| (*node, time_us)));
         if !monitor.is_commit_due(time_us, &members) {
             return;
         }

@@ -290,6 +290,7 @@ impl Host {
                 {
                     self.check_durable(id, outcome, outside);
                 }
+                self.count_if_ahead(&answer, outside);
                 outside.expect_miss(call, miss_of(&answer));
                 let body = self.body_of(answer, outside);
                 let response = ClientResponse { call, body };
@@ -306,6 +307,7 @@ impl Host {
             Caller::Answered | Caller::Simulator => {}
             Caller::Peer(relayed) => outside.answer_relayed(at_us, relayed, Relayed::Answered(Box::new(answer))),
             Caller::Subscriber { call, .. } => outside.for_subscriber.push((call, answer)),
+            Caller::Upkeep(call) => self.on_chore_ended(call, answer, outside),
             Caller::Probe => self.on_probed(at_us, &answer),
             Caller::Change => {
                 let kind = match answer {

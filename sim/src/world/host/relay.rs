@@ -31,6 +31,19 @@ impl Host {
         outside.relay(self.protocol.work(outside.prices.call), pending, request);
     }
 
+    /// Counts an outcome that a client gets before its own node has it. The client's next snapshot
+    /// read could miss that write, so a node lets this happen only if it cannot catch up soon.
+    pub(super) fn count_if_ahead(&self, answer: &Answer, outside: &mut Outside) {
+        let engine = self.running.as_ref().map(|running| &running.engine);
+        if let (Answer::Settled(settlement, _), Some(engine), Some(_)) = (answer, engine, &outside.relays)
+            && engine.host().is_none()
+            && settlement.record.node != self.id
+            && engine.node().evaluated() < settlement.record.hlc
+        {
+            *outside.faults.entry("outcome-ahead-of-node").or_default() += 1;
+        }
+    }
+
     /// A peer's call arrives. A transaction is admitted again, since this build may declare other
     /// keys for it.
     pub(in crate::world) fn on_relayed_call(

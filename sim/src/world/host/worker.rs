@@ -16,7 +16,6 @@ use plimsoll::id::GroupId;
 use plimsoll::key::Key;
 use plimsoll::protocol;
 use plimsoll::protocol::host::News;
-use plimsoll::thunk::is_submitted_by_nodes;
 use plimsoll_core::internal::engine::{self, Done, Input, Question, Report, RunReader, RunWorker, Work};
 
 use super::super::event::{Event, content_of};
@@ -129,8 +128,9 @@ fn content_of_news(folded: u64, (group, news): &(GroupId, News)) -> u64 {
 fn note_own(batch: &Batch, noted: Option<&Noted>) {
     if let Some(noted) = noted {
         let all = batch.records.iter().map(|(at, record)| (*at, &record.transaction));
-        let own =
-            all.filter(|(_, one)| is_submitted_by_nodes(one) || one.footprint.reads.last().is_some_and(Key::is_system));
+        let own = all.filter(|(_, one)| {
+            crate::world::is_of_nodes(one) || one.footprint.reads.last().is_some_and(Key::is_system)
+        });
         noted.borrow_mut().extend(own.map(|(at, one)| (at, one.clone())));
     }
 }

@@ -465,6 +465,18 @@ fn compare(sight: &Sight, entries: &Entries, result: &mut Outcomes) {
     });
 }
 
+/// Adds a deletion of each key in the ranges that these writes order the executor to delete.
+fn with_deleted_ranges(mut writes: BTreeMap<Key, Option<Value>>, state: &Replayed) -> BTreeMap<Key, Option<Value>> {
+    let order = writes.get(&DeleteRange::key()).cloned().flatten();
+    let ranges = order.and_then(|order| decode_plain::<Vec<KeyRange>>(order.as_bytes()).ok());
+    for range in ranges.unwrap_or_default() {
+        for (key, _) in state.scan(&range, Portion::of_entries(usize::MAX), Direction::Forward) {
+            writes.entry(key).or_insert(None);
+        }
+    }
+    writes
+}
+
 #[cfg(test)]
 mod tests {
     use plimsoll::id::NodeId;
@@ -524,16 +536,4 @@ mod tests {
         let counts = |outcomes: Outcomes| (outcomes.unexplained.len(), outcomes.undecided.len());
         assert_eq!((counts(replay(2)), counts(replay(4))), ((1, 0), (0, 1)));
     }
-}
-
-/// Adds a deletion of each key in the ranges that these writes order the executor to delete.
-fn with_deleted_ranges(mut writes: BTreeMap<Key, Option<Value>>, state: &Replayed) -> BTreeMap<Key, Option<Value>> {
-    let order = writes.get(&DeleteRange::key()).cloned().flatten();
-    let ranges = order.and_then(|order| decode_plain::<Vec<KeyRange>>(order.as_bytes()).ok());
-    for range in ranges.unwrap_or_default() {
-        for (key, _) in state.scan(&range, Portion::of_entries(usize::MAX), Direction::Forward) {
-            writes.entry(key).or_insert(None);
-        }
-    }
-    writes
 }

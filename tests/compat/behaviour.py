@@ -73,7 +73,9 @@ class Release:
                 os.truncate(self.source / file, 0)
 
     def call(self, *command: str | Path, package: str = ".") -> None:
+        manifest = tomllib.loads((self.source / package / "Cargo.toml").read_text())
         variables = self.build.variables | {
+            "CARGO_PKG_NAME": manifest["package"]["name"],
             "CARGO_MANIFEST_DIR": str(self.source / package),
             "CARGO_TARGET_TMPDIR": str(self.source / "tmp"),
             "PLIMSOLL": self.build.variables["CARGO_BIN_EXE_plimsoll"],

@@ -148,8 +148,11 @@ async fn a_sole_replica_stops_at_a_transaction_that_needs_a_damaged_row() {
         let site = Site::of(groups, 1).await;
         flip(&site.file(1, ".run"), |bytes| bytes.len() / 2);
         let (database, range) = (site.open().await, KeyRange::new(key("row/", 0), key("row/", ROWS)));
-        let error = database.submit(&DeleteRange { range }).await.unwrap_err().to_string();
-        assert!(error.contains("the replica stopped"), "with {groups} groups: {error}");
+        let deletion = DeleteRange { range: range.clone() };
+        // Its outcome is known before it is applied, so it may yet be answered.
+        _ = database.submit(&deletion).await;
+        let read = database.scan(range, ROWS).await;
+        assert_eq!(format!("{read:?}"), "Err(Unavailable(Stopped))", "with {groups} groups");
         database.shutdown().await;
     }
 }

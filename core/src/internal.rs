@@ -26,6 +26,7 @@ pub mod engine;
 pub mod groups;
 pub mod handle;
 pub mod healing;
+pub mod pool;
 pub mod reads;
 pub mod restores;
 

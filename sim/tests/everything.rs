@@ -43,9 +43,8 @@ impl Draw {
         }
     }
 
-    /// Leaves out what provokes the known faults at the end of this file.
+    /// Leaves out what provokes the known fault at the end of this file.
     fn avoiding_known_faults(mut self) -> Self {
-        self.features.has_live_queries &= !self.deploys;
         self.features.is_compiled_separately = false;
         self
     }
@@ -170,13 +169,12 @@ fn sweep_until_one_fails(may_provoke: fn(&Draw) -> bool) {
     }
 }
 
-/// A node admits a query before it has applied a switch, and runs it on a snapshot after the switch.
-/// Seed 9 shows it.
+/// A node may admit a query before it has applied a switch, and get a snapshot after the switch.
 #[test]
-#[ignore = "a known fault of the product"]
-#[should_panic(expected = "queries: a query ran in build")]
+#[ignore = "a sweep of the long tier"]
 fn a_query_runs_only_in_the_build_that_is_active_in_its_snapshot() {
-    sweep_until_one_fails(|draw| draw.features.has_live_queries && !draw.features.is_compiled_separately);
+    let has_both = |draw: &Draw| draw.deploys && draw.features.has_live_queries;
+    sweep(some_of(1..101).map(default_draw).filter(has_both));
 }
 
 /// One of the separately compiled builds becomes active, and then its only node is lost.

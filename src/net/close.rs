@@ -39,7 +39,7 @@ impl Close {
             Self::GaveWay => (7, b"too many clients: this connection was evicted for another"),
             Self::Disbelieved => (
                 8,
-                b"the certificate is no longer trusted: it was revoked, or its authority was removed",
+                b"the certificate is no longer trusted: it has expired or was revoked, or its authority was removed",
             ),
         };
         connection.close(VarInt::from_u32(code), reason);

@@ -3,7 +3,8 @@
 //!
 //! After each change the tasks that use existing connections judge them again
 //! ([`Tended::disbelieved`]). A connection is closed if the certificate at its other end is
-//! revoked, or of an authority that is no longer trusted.
+//! revoked, or of an authority that is no longer trusted. That of a client is also closed when its
+//! certificate expires.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -17,6 +18,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::credentials::Credentials;
 use super::distrust::Distrust;
@@ -156,12 +158,8 @@ impl Tended {
             let verified = current.verifier.verify_client_cert(certificate, intermediates, time);
             verified.map_err(Distrust::from)
         };
-        let now_s = match ahead_ms {
-            UNKNOWN => now.as_secs(),
-            ahead_ms => now.as_secs().saturating_add_signed(-ahead_ms / 1_000),
-        };
         let caller = caller_of(self.cluster, certificate);
-        match verify(now_s) {
+        match verify(self.cluster_time_s(now)) {
             // A node whose clock may be wrong learns the time from other nodes, so it must accept
             // them first. They judge it by their own clocks.
             Err(Distrust::Expired(moment) | Distrust::NotYet(moment))
@@ -192,13 +190,32 @@ impl Tended {
             return Distrust::Unusable("no certificate was presented".to_owned());
         };
         loop {
-            if let Err(distrust) = self.judge(certificate, intermediates, UnixTime::now()) {
-                return distrust;
-            }
-            if changes.changed().await.is_err() {
+            let caller = match self.judge(certificate, intermediates, UnixTime::now()) {
+                Ok(caller) => caller,
+                Err(distrust) => return distrust,
+            };
+            // Links between nodes outlast their certificates, or all would break at the same moment.
+            let changed = match caller.is_node() {
+                true => Ok(changes.changed().await),
+                false => timeout(self.until_next_check(certificate), changes.changed()).await,
+            };
+            if let Ok(Err(_)) = changed {
                 // The endpoint is gone, and its connections with it.
                 std::future::pending::<()>().await;
             }
+        }
+    }
+
+    /// How long until a certificate has expired, but a minute at most, since clocks may be set.
+    fn until_next_check(&self, certificate: &CertificateDer<'_>) -> Duration {
+        let ends_s = Validity::read(certificate).map_or(0, |validity| validity.ends_unix_s);
+        Duration::from_secs(ends_s.saturating_sub(self.cluster_time_s(UnixTime::now())).min(59) + 1)
+    }
+
+    fn cluster_time_s(&self, now: UnixTime) -> u64 {
+        match self.clock_ahead_ms.load(Ordering::Relaxed) {
+            UNKNOWN => now.as_secs(),
+            ahead_ms => now.as_secs().saturating_add_signed(-ahead_ms / 1_000),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
+use plimsoll_core::internal::handle::Handle;
 
 use plimsoll::protocol::{Change, Placement};
 use plimsoll::runtime::BuildStatus;
@@ -189,6 +190,9 @@ impl Ask for StatusArguments {
                 .remarks()
                 .iter()
                 .for_each(|remark| say(format!("{node}: {remark}")));
+        }
+        for (node, runs) in database.long_runs_of(code.keys().copied().collect()).await {
+            runs.iter().for_each(|run| say(format!("{node}: {}", run.remark())));
         }
         let answer = with_code(report(&asked, &found), &found.answered, &code, &builds);
         let answer = super::tables::with_failed_builds(answer, database).await;

@@ -16,7 +16,7 @@ use crate::thunk::query::Basis;
 use crate::time::{Hlc, Monotonic, Timestamp};
 
 /// What is remembered of the reads of one query. With more, it also runs for keys between them.
-const READ_BYTES_MAX: usize = 16 << 10;
+pub(super) const READ_BYTES_MAX: usize = 16 << 10;
 
 /// How often a query runs that asks for the time.
 const TICK: Duration = Duration::from_secs(1);

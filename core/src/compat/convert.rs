@@ -44,7 +44,11 @@ impl Call {
         match self {
             Self::Submit { transaction, ticket } => engine::Call::Submit { transaction, ticket },
             Self::Read { mode, query } => engine::Call::Read { mode, query },
-            Self::DryRun { mode, transaction } => engine::Call::DryRun { mode, transaction },
+            Self::DryRun { mode, transaction } => engine::Call::DryRun {
+                mode,
+                transaction,
+                client: None,
+            },
             Self::Changes(query) => engine::Call::Changes(query),
             Self::Change(change) => engine::Call::Change(change),
             Self::Status(id) => engine::Call::Status(id),
@@ -160,7 +164,7 @@ impl<C> Question<C> {
                 caller,
             } => engine::Question::DryRun {
                 at,
-                transaction,
+                request: transaction.into(),
                 caller,
             },
             Self::Changes { search, caller } => engine::Question::Changes { search, caller },
@@ -188,13 +192,9 @@ impl<C> Question<C> {
     fn of_engine(question: engine::Question<C>) -> Self {
         match question {
             engine::Question::Read { at, query, caller } => Self::Read { at, query, caller },
-            engine::Question::DryRun {
+            engine::Question::DryRun { at, request, caller } => Self::DryRun {
                 at,
-                transaction,
-                caller,
-            } => Self::DryRun {
-                at,
-                transaction,
+                transaction: request.transaction,
                 caller,
             },
             engine::Question::Changes { search, caller } => Self::Changes { search, caller },

@@ -13,6 +13,7 @@ use crate::executor::{self, Changes, ChangesQuery, DryRun, SnapshotError, Status
 use crate::id::{GroupId, NodeId, TransactionId};
 use crate::protocol::{Change, Query, ReadMode, Reply, Trace};
 use crate::query::PageEnd;
+use crate::role::Client;
 use crate::time::Hlc;
 use crate::transaction::{Settlement, Transaction};
 
@@ -65,6 +66,8 @@ pub enum Call {
         mode: ReadMode,
         /// The transaction.
         transaction: Transaction,
+        /// The client, if it has a name. That decides the run's share of threads, and its scope.
+        client: Option<Arc<Client>>,
     },
     /// Report the changes in a range, as soon as there are any. Answered by [`Answer::Changes`].
     Changes(ChangesQuery),

@@ -9,12 +9,13 @@ use super::jobs::Attempt;
 use super::messages::{Effect, Prices};
 use super::quota::gate::{Gate, Ticket};
 use super::quota::ledger::AnswerLedger;
+use super::state::dry_run::DryRunRequest;
 use crate::id::{NodeId, RequestId};
 use crate::limits::ANSWERS_BYTES_MAX;
 use crate::protocol::{Doubt, Refusal, Reply};
 use crate::thunk::Level;
 use crate::time::Monotonic;
-use crate::transaction::{Outcome, Settlement, Transaction};
+use crate::transaction::{Outcome, Settlement};
 
 /// Shorter outputs do not count as held answers, since the number of transactions bounds them.
 const COUNTED_FROM_BYTES: usize = 4 << 10;
@@ -36,7 +37,7 @@ pub(crate) enum Waiting<C> {
     Change(C),
     /// The time is that of the call, for strict reads.
     Read(C, Option<Monotonic>),
-    DryRun(C, Transaction),
+    DryRun(C, DryRunRequest),
     /// The record that raises the cluster to this level.
     Raise(Level),
     /// The switch to this node's build.

@@ -8,7 +8,9 @@ use super::call::{Answer, Call};
 use super::log::writer::Write;
 use super::peer::{Frame, RepairMessage, RowsRequestId};
 use super::quota::gate::Ticket;
+use super::quota::pool::Owner;
 use super::state::damage::Condition;
+use super::state::dry_run::DryRunRequest;
 use super::state::trial::Trial;
 use crate::executor::Search;
 use crate::groups::Given;
@@ -25,7 +27,7 @@ use crate::store::versions::mending::{RowsFound, RowsWanted};
 use crate::store::versions::{Flush, Flushed};
 use crate::thunk::{Agenda, Registry};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{ThunkId, Transaction};
+use crate::transaction::ThunkId;
 
 /// An input of the engine.
 #[derive(Debug)]
@@ -304,8 +306,8 @@ pub enum Question<C> {
     DryRun {
         /// The snapshot.
         at: Hlc,
-        /// The transaction.
-        transaction: Transaction,
+        /// What to run.
+        request: DryRunRequest,
         /// The caller to answer.
         caller: C,
     },
@@ -355,6 +357,39 @@ pub enum Question<C> {
     },
     /// Read from the disk for a scrub, or for a peer that is catching up.
     Repair(ReaderRepair),
+}
+
+impl<C> Question<C> {
+    /// Whose share of the [pool](super::Pool) it takes, and which function it runs, if any.
+    pub fn function(&self) -> Option<(Owner, ThunkId)> {
+        let (request, is_own) = match self {
+            Self::DryRun { request, .. } => (request, false),
+            Self::Trial(_, trial) => (&trial.request, trial.is_of_engine),
+            _ => return None,
+        };
+        let owner = match &request.client {
+            _ if is_own => Owner::Engine,
+            Some(client) => Owner::Client(client.name.clone()),
+            None => Owner::Program,
+        };
+        Some((owner, request.transaction.submitted_thunk()))
+    }
+
+    /// The result of a question whose function gets no thread.
+    ///
+    /// # Panics
+    ///
+    /// It runs no function.
+    pub fn refused(self, refusal: protocol::Refusal) -> Done<C> {
+        match self {
+            Self::DryRun { caller, .. } => Done::Answer(caller, Answer::Reply(protocol::Reply::Refused(refusal))),
+            Self::Trial(request, mut trial) => {
+                trial.result = Some(Err(refusal));
+                Done::Report(Report::Trial(request, trial))
+            }
+            _ => unreachable!("only functions wait for a thread"),
+        }
+    }
 }
 
 /// A result of a worker or a reader.

@@ -34,6 +34,7 @@ use super::rollout::following::own_exposure;
 use super::rollout::levels::Levels;
 use super::rollout::{Deploys, release_journal};
 use super::shape::Shape;
+use super::state::dry_run::DryRunRequest;
 use super::worker::Worker;
 use crate::id::{GroupId, NodeId, RequestId};
 use crate::protocol::config::NodeConfig;
@@ -391,10 +392,20 @@ impl<C: Caller> Engine<C> {
                 let request = callers.wait(cx, Waiting::Read(caller, (mode == ReadMode::Strict).then_some(at)));
                 return Some(protocol::Input::Read { request, mode, query });
             }
-            Call::DryRun { mode, mut transaction } => {
+            Call::DryRun {
+                mode,
+                mut transaction,
+                client,
+            } => {
                 stamp(&mut transaction, cx.level());
+                let last_switch = cx.active.as_ref().map(|active| active.switches);
+                let run = DryRunRequest {
+                    transaction,
+                    client,
+                    reads_before_switch: last_switch.filter(|_| matches!(mode, ReadMode::At(_))),
+                };
                 // The host only chooses the snapshot.
-                let (request, query) = (callers.wait(cx, Waiting::DryRun(caller, transaction)), Query::default());
+                let (request, query) = (callers.wait(cx, Waiting::DryRun(caller, run)), Query::default());
                 return Some(protocol::Input::Read { request, mode, query });
             }
             Call::Changes(query) => {
@@ -540,9 +551,9 @@ impl<C: Caller> Engine<C> {
         }
     }
 
-    fn begin_trial(&mut self, step: &mut Step<'_, C>, asker: Asker<C>, run: (Hlc, Transaction)) {
+    fn begin_trial(&mut self, step: &mut Step<'_, C>, asker: Asker<C>, (at, transaction): (Hlc, Transaction)) {
         let trials = &mut self.reads.trials;
-        trials.begin(&mut self.cx, asker, run, step.now, step.effects);
+        trials.begin(&mut self.cx, asker, (at, transaction.into()), step.now, step.effects);
     }
 
     fn on_trial_ended(&mut self, step: &mut Step<'_, C>, (asker, result): Ended<C>) {

@@ -3,6 +3,7 @@
 use serde::de::DeserializeOwned;
 
 use crate::codec::{self, Datum, DecodeError, EncodeError};
+use crate::engine::state::dry_run::is_active;
 use crate::engine::{Answer, Caller, LocalReader};
 use crate::executor::DryRun;
 use crate::id::TransactionId;
@@ -10,8 +11,6 @@ use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::protocol::node::Node;
 use crate::query::{Query, ReadMode};
-use crate::role::Scope;
-use crate::table::catalog::INDEXES;
 use crate::table::{Indexing, KeyType, Table, TableKey, range_of};
 use crate::thunk::{Effects, QueryFn, Registry, Resolution};
 use crate::time::Hlc;
@@ -19,6 +18,8 @@ use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 
 pub use crate::client::interest::{Interest, Poll, Sieve};
 pub use crate::client::live::{Due, Subscriptions};
+pub use crate::client::live_results::{Fingerprint, LiveResults, Update};
+pub use crate::engine::state::confined::may_read;
 pub use crate::protocol::node::witness::{Present, Testimony};
 pub use crate::table::walk::{Filling, Found, Stuck, Walk};
 pub use crate::thunk::query::{Basis, Queried, first_expiry, query_id};
@@ -92,35 +93,19 @@ pub fn queried(
     Queried::of_effects(at, Effects { outcome, writes, cost }, found)
 }
 
-fn affordable<O>(run: Queried<O>) -> Option<Queried<O>> {
-    (!matches!(run.result, Err(Abort::TooCostly { .. }))).then_some(run)
-}
-
 /// Runs a query function on this thread. Returns `None` if this replica cannot, and `Some(None)` if
 /// it takes too long for that.
-pub fn run_here<Q: QueryFn>(reader: &LocalReader, mode: ReadMode, query: &Q) -> Option<Option<Queried<Q::Output>>> {
-    let id = query_id(Q::NAME);
-    reader
-        .run(mode, |at, view| {
-            Some(Queried::run((&id, None), (at, view), LOCAL_COST_MAX, |evaluation| {
-                query.run(evaluation)
-            }))
-        })
-        .map(affordable)
-}
-
-/// The same for a call.
-pub fn call_here(
+pub fn run_here<Q: QueryFn>(
     reader: &LocalReader,
-    mode: ReadMode,
-    registry: &Registry,
-    call: &Transaction,
-) -> Option<Option<Queried>> {
-    reader
-        .run(mode, |at, view| {
-            registry.run_query(call, (at, view), Some(LOCAL_COST_MAX))
-        })
-        .map(affordable)
+    (mode, registry): (ReadMode, &Registry),
+    query: &Q,
+) -> Option<Option<Queried<Q::Output>>> {
+    let id = query_id(Q::NAME);
+    let run = reader.run(mode, |at, view| {
+        let run = || Queried::run((&id, None), (at, view), LOCAL_COST_MAX, |db| query.run(db));
+        is_active(registry, view, None).then(run)
+    })?;
+    Some(Some(run).filter(|run| !matches!(run.result, Err(Abort::TooCostly { .. }))))
 }
 
 /// When a row expires by the rule of its table.
@@ -130,16 +115,6 @@ pub fn end_of<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
     value: &V,
 ) -> Option<Hlc> {
     table.end_of(key, value)
-}
-
-/// Whether `key` says which indexes a table has, of whose rows some lie in `scope`.
-pub fn lists_indexes_in(scope: &Scope, key: &Key) -> bool {
-    INDEXES.decode_key(key).is_ok_and(|table| {
-        scope
-            .keys
-            .iter()
-            .any(|prefix| !KeyRange::prefix(prefix.clone()).within(&range_of(&table)).is_empty())
-    })
 }
 
 /// What all keys of `table` begin with that have these first components.

@@ -109,6 +109,11 @@ impl Active {
         codec::decode_plain(value.as_bytes()).ok()
     }
 
+    /// The build and the number of switches in the stored value, without its long list of thunks.
+    pub(crate) fn head_of(value: &Value) -> Option<(Build, u32)> {
+        codec::decode_verified(value.as_bytes()).ok()
+    }
+
     /// The description of a thunk, if the build has it.
     pub fn find(&self, thunk: &ThunkId) -> Option<&Described> {
         self.thunks

@@ -423,7 +423,7 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<(Effects, Footprint), UnknownThunk> {
-        if let Some(queried) = self.run_query(transaction, (now.hlc, view), None) {
+        if let Some(queried) = self.run_query(transaction, (now.hlc, view)) {
             return Ok(queried.into_effects());
         }
         let (header, footprint) = (&Header::of(transaction), &transaction.footprint);

@@ -46,7 +46,7 @@ impl Request {
     pub(super) fn of(call: Call) -> (Self, Option<Ticket>) {
         match call {
             Call::Submit { transaction, ticket } => (Self::Submit(transaction), Some(ticket)),
-            Call::DryRun { mode, transaction } => (Self::DryRun(mode, transaction), None),
+            Call::DryRun { mode, transaction, .. } => (Self::DryRun(mode, transaction), None),
             other => unreachable!("{other:?} runs no thunk, so any node can answer it"),
         }
     }

@@ -4,6 +4,7 @@
 //! runs the thunk over it, beside evaluation.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::Compiled;
 use super::database::Plimsoll;
@@ -103,9 +104,12 @@ impl Plimsoll {
     ) -> Compiled<'a, Result<(Hlc, Tried), ReadError>> {
         Box::pin(async move {
             self.check_transaction(transaction).map_err(ReadError::Refused)?;
-            let call = |_: &Calls| {
-                let transaction = transaction.clone();
-                Call::DryRun { mode, transaction }
+            let client = self.client.as_ref().and_then(|caller| caller.client());
+            let client = client.cloned().map(Arc::new);
+            let call = |_: &Calls| Call::DryRun {
+                mode,
+                transaction: transaction.clone(),
+                client: client.clone(),
             };
             let tried = |_: &Calls, answer| match answer {
                 Answer::Tried(tried, _) => Some(tried),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::handle::Handle;
+use plimsoll_core::internal::pool::LongRun;
 
 use super::database::Plimsoll;
 use crate::id::NodeId;
@@ -26,5 +27,13 @@ impl Handle for Plimsoll {
             _ => None,
         };
         self.poll(nodes, || Request::Uptime, uptime).await
+    }
+
+    async fn long_runs_of(&self, nodes: Vec<NodeId>) -> BTreeMap<NodeId, Vec<LongRun>> {
+        let runs = |response| match response {
+            Response::LongRuns(runs) => Some(runs),
+            _ => None,
+        };
+        self.poll(nodes, || Request::LongRuns, runs).await
     }
 }

@@ -12,7 +12,7 @@ use crate::protocol::{Query, Refusal};
 use crate::role::Client;
 use crate::runtime::mail::calls::{Calls, Origin};
 use crate::runtime::remote::allowed;
-use crate::transaction::{Footprint, Settlement, Transaction};
+use crate::transaction::{Settlement, Transaction};
 
 impl Plimsoll {
     /// Returns a handle on the same database for one client. What lies outside of the
@@ -109,10 +109,6 @@ impl Plimsoll {
 
     pub(super) fn check_confined(&self, settlement: &Settlement) -> Result<(), Refusal> {
         self.check(|client| allowed::check_confined(client, settlement))
-    }
-
-    pub(super) fn check_read(&self, read: &Footprint) -> Result<(), Refusal> {
-        self.check(|client| allowed::check_footprint(client, read))
     }
 
     pub(super) fn check_found(&self, tried: &Tried) -> Result<(), Refusal> {

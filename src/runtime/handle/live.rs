@@ -1,6 +1,7 @@
 //! Live queries: a new result whenever what a query function has read changes.
 
 use std::fmt;
+use std::panic::resume_unwind;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
 use futures_util::stream::{Stream, unfold};
-use plimsoll_core::internal::reads::{self, Due, query_call, query_id};
+use plimsoll_core::internal::reads::{self, Due, Fingerprint, Update, query_call, query_id};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::database::Plimsoll;
@@ -21,11 +23,15 @@ use crate::key::Value;
 use crate::limits::LIVE_QUERIES_MAX;
 use crate::protocol::{ReadMode, Refusal};
 use crate::thunk::QueryFn;
-use crate::time::Hlc;
-use crate::transaction::Abort;
+use crate::time::Timestamp;
 
 /// The pause before a query runs again that could not run.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// Without their results, all live queries may take this part of the memory budget, or else so many
+/// bytes.
+const BUDGET_PARTS: usize = 32;
+const QUERIES_BYTES_MIN: usize = 16 << 20;
 
 /// A subscription to a query function. Dropping it ends the subscription.
 ///
@@ -41,7 +47,7 @@ struct Subscriber {
     topic: Topic,
     id: u64,
     /// The last result that was returned.
-    returned: Option<Result<Value, Abort>>,
+    returned: Option<Fingerprint>,
     /// The run that it waits for, which a dropped call leaves for the next one.
     run: Option<Shared<Run>>,
     /// When to try again after an error.
@@ -54,8 +60,8 @@ impl Plimsoll {
     ///
     /// # Errors
     ///
-    /// The query cannot run, or the handle has [`LIVE_QUERIES_MAX`] others. That the function
-    /// aborts is a result, which [`Live::next`] returns.
+    /// The query cannot run, or the handle has [`LIVE_QUERIES_MAX`] others, or these fill their
+    /// part of the memory budget. That the function aborts is a result, which [`Live::next`] returns.
     pub async fn live<Q: QueryFn>(&self, query: &Q) -> Result<Live<Q::Output>, QueryError> {
         let Live { subscriber, .. } = self.live_encoded(Q::NAME, reads::arguments(query)?).await?;
         Ok(Live {
@@ -113,13 +119,24 @@ impl<O> fmt::Debug for Live<O> {
 impl Subscriber {
     fn join(database: &Plimsoll, topic: Topic) -> Result<Self, QueryError> {
         let State {
-            ids, last_id, queries, ..
+            results,
+            ids,
+            last_id,
+            queries,
+            ..
         } = &mut *database.shared.live.state();
-        if ids.len() >= LIVE_QUERIES_MAX && !ids.contains_key(&topic) {
-            return Err(QueryError::TooManyLive);
-        }
-        *last_id += 1;
-        let id = *ids.entry(topic.clone()).or_insert(*last_id);
+        let (topic, id) = match ids.get_key_value(&topic) {
+            // The budget counts the arguments once, so subscribers share their bytes.
+            Some((shared, id)) => (shared.clone(), *id),
+            None if ids.len() >= LIVE_QUERIES_MAX => return Err(QueryError::TooManyLive),
+            None => {
+                *last_id += 1;
+                let limit = QUERIES_BYTES_MIN.max(database.budget().bytes() / BUDGET_PARTS);
+                results.add(*last_id, &topic.1, limit).map_err(ReadError::Refused)?;
+                ids.insert(topic.clone(), *last_id);
+                (topic, *last_id)
+            }
+        };
         queries.entry(id).or_default().subscribers += 1;
         Ok(Self {
             database: database.clone(),
@@ -138,7 +155,7 @@ impl Subscriber {
             self.id,
             query_call(self.topic.0.clone(), self.topic.1.clone()),
         );
-        Box::pin(async move {
+        let run = async move {
             let (shared, began) = (&database.shared, Instant::now());
             let run = loop {
                 match database.run_query(mode, &call, false).await {
@@ -150,18 +167,33 @@ impl Subscriber {
                 }
             };
             let State {
-                subscriptions, queries, ..
+                subscriptions,
+                results,
+                queries,
+                ..
             } = &mut *shared.live.state();
-            if let Some(slot) = queries.get_mut(&id)
+            if let Some(slot) = queries.get(&id)
                 && subscriptions.on_run(id, &run.basis, shared.now())
             {
-                slot.latest = Some((run.basis.at, run.result));
+                results.store(id, run, database.budget().answers_bytes());
                 slot.changed.notify_waiters();
             }
             if subscriptions.has_news() {
                 shared.live.news.notify_one();
             }
             Ok(())
+        };
+        // As a task it takes the answer even if no subscriber polls it. The answer would otherwise
+        // stay in the replica's response buffer, which all reads need.
+        let mut task = JoinSet::new();
+        task.spawn(run);
+        Box::pin(async move {
+            match task.join_next().await {
+                Some(Ok(ended)) => ended,
+                Some(Err(error)) if error.is_panic() => resume_unwind(error.into_panic()),
+                // Its runtime has ended, so the query is still due.
+                _ => Ok(()),
+            }
         })
     }
 
@@ -185,10 +217,14 @@ impl Subscriber {
                     ended.inspect_err(|_| self.returned = None)?;
                 }
                 // Under constant writes a result is outdated at once, and must be returned anyway.
-                if let Some((at, result)) = self.news() {
-                    return Answered::of(at, result);
-                } else if let Due::At(at) = due {
-                    let _ = timeout_at(shared.instant(at), changed).await;
+                let update = shared.live.state().results.update(self.id, self.returned);
+                match (update, due) {
+                    (Some(Update::New(at, fingerprint, result)), _) => {
+                        self.returned = Some(fingerprint);
+                        return Answered::of(at, result);
+                    }
+                    (None, Due::At(at)) => drop(timeout_at(shared.instant(at), changed).await),
+                    (Some(Update::Dropped(_)), _) | (None, Due::Now(_)) => {}
                 }
             }
         })
@@ -199,6 +235,7 @@ impl Subscriber {
         &mut self,
         State {
             subscriptions,
+            results,
             queries,
             feed,
             ..
@@ -209,7 +246,13 @@ impl Subscriber {
         if feed.as_ref().is_none_or(|feed| feed.is_finished()) {
             *feed = Some(tokio::spawn(feed::run(Arc::clone(shared))).abort_handle());
         }
-        let due = subscriptions.due(self.id, shared.now());
+        let due = match (
+            subscriptions.due(self.id, shared.now()),
+            results.update(self.id, self.returned),
+        ) {
+            (Due::At(_), Some(Update::Dropped(at))) => Due::Now(ReadMode::After(Timestamp::last_at(at))),
+            (due, _) => due,
+        };
         if let (Due::Now(mode), None, Some(slot)) = (due, &self.run, queries.get_mut(&self.id)) {
             let begun = slot
                 .run
@@ -223,17 +266,13 @@ impl Subscriber {
         }
         due
     }
-
-    fn news(&mut self) -> Option<(Hlc, Result<Value, Abort>)> {
-        let (at, result) = self.database.shared.live.state().queries[&self.id].latest.clone()?;
-        (self.returned.replace(result.clone()).as_ref() != Some(&result)).then_some((at, result))
-    }
 }
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
         let State {
             subscriptions,
+            results,
             ids,
             queries,
             ..
@@ -244,6 +283,7 @@ impl Drop for Subscriber {
             queries.remove(&self.id);
             ids.remove(&self.topic);
             subscriptions.remove(self.id);
+            results.remove(self.id);
         }
         // The feed holds the database, which must stop with its last handle.
         if queries.is_empty() {

@@ -1,5 +1,5 @@
-//! Calls query functions: on this thread if a replica here can run one quickly, and otherwise as a
-//! dry run.
+//! Calls query functions. The program's own call runs on its thread if a replica here can answer it
+//! quickly. All others run in a replica's pool, like dry runs, and so does any call for a client.
 
 use std::time::Duration;
 
@@ -11,9 +11,11 @@ use tokio::time::{Instant, sleep};
 use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{QueryError, ReadError};
+use crate::driver::LocalReader;
 use crate::key::Value;
 use crate::protocol::{ReadMode, Refusal};
 use crate::runtime::remote::wire::unknown_query;
+use crate::runtime::threads::stack::try_on_evaluation_stack;
 use crate::thunk::QueryFn;
 use crate::time::Hlc;
 use crate::transaction::{Abort, Transaction};
@@ -88,8 +90,11 @@ impl Plimsoll {
     /// Runs a query without encoding anything, if nobody has to be asked.
     fn query_at_once<Q: QueryFn>(&self, mode: ReadMode, query: &Q) -> Option<Queried<Q::Output>> {
         let (mode, present) = self.shared.mode_at_once(mode).filter(|_| self.client.is_none())?;
-        reads::is_query(&self.registry(), &query_id(Q::NAME)).then_some(())?;
-        let run = self.shared.read_here(|reader| reads::run_here(reader, mode, query))??;
+        let (registry, mut run) = (self.registry(), None);
+        (self.has_replicas() && reads::is_query(&registry, &query_id(Q::NAME))).then_some(())?;
+        let run_here = |reader: &LocalReader| reads::run_here(reader, (mode, &registry), query);
+        try_on_evaluation_stack(&mut || run = self.shared.read_here(run_here));
+        let run = run??;
         (present.admits(run.basis.at, run.basis.until) && awaited_index(&run).is_none()).then_some(run)
     }
 
@@ -151,21 +156,13 @@ impl Plimsoll {
 
     /// There is no run if the replica lacks the query.
     async fn run_once(&self, mode: ReadMode, call: &Transaction) -> Result<Dated<Option<Queried>>, ReadError> {
-        let (mode, registry) = (self.local_mode(mode).await?, self.registry());
-        let found = match self
-            .shared
-            .read_here(|reader| reads::call_here(reader, mode, &registry, call))
-            .flatten()
-        {
-            Some(run) => self
-                .check_read(&run.basis.read)
-                .map(|()| Some(run))
-                .map_err(ReadError::Refused)?,
-            None => self
-                .try_out(mode, call)
-                .await
-                .map(|(at, run)| reads::queried(at, run?))?,
+        let mode = match mode {
+            // The engine chooses a strict snapshot in the step in which it takes the call.
+            ReadMode::Strict => mode,
+            mode => self.local_mode(mode).await?,
         };
+        let (at, run) = self.try_out(mode, call).await?;
+        let found = run.and_then(|run| reads::queried(at, run));
         let (at, until) = found
             .as_ref()
             .map(|run| (run.basis.at, run.basis.until))

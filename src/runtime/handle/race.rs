@@ -6,6 +6,8 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use plimsoll_core::internal::client::Probing;
+use plimsoll_core::internal::engine::Call;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep_until;
 
@@ -13,7 +15,7 @@ use super::shared::Shared;
 use crate::client::failover::{Failure, Miss, Next, Question, Race, SUSPECT_PATIENCE};
 use crate::driver::Answer;
 use crate::id::NodeId;
-use crate::protocol::Reply;
+use crate::protocol::{Query, Reply};
 use crate::runtime::mail::calls::{Calls, NotTaken};
 
 /// A call listens for news of silent nodes only once it has waited this long. Most calls end
@@ -41,7 +43,7 @@ impl<'a> Running<'a> {
     pub(super) fn new(shared: &'a Shared, question: Question) -> Self {
         Self {
             shared,
-            race: Some(Race::new(question, shared.now())),
+            race: Some(Race::new(question, shared.now()).probing()),
             open: Vec::new(),
         }
     }
@@ -64,12 +66,17 @@ impl<'a> Running<'a> {
     ) -> Result<A, Failure> {
         let Self { shared, race, open } = self;
         let race = race.as_mut().expect("it is not being dropped");
-        let (mut now, mut words) = (shared.now(), None);
+        let (mut now, mut words, mut probe) = (shared.now(), None, None);
         loop {
             let next = race.next(&mut shared.router(), now);
             match next {
                 Next::Fail(failure) => return Err(failure),
-                Next::Wait => {}
+                Next::Wait => {
+                    if let Some((place, mode)) = race.take_probe(now) {
+                        let query = Query::default();
+                        probe = shared.replicas()[place].send(Call::Read { mode, query }).ok();
+                    }
+                }
                 Next::Ask(place) => match hand_over(&shared.replicas()[place]) {
                     Ok(answer) => open.push((place, answer)),
                     Err(why) => {
@@ -87,6 +94,10 @@ impl<'a> Running<'a> {
                 answered = first_answer(open) => Some(answered),
                 () = sleep_until(shared.instant(wake_at)) => None,
                 () = news(&mut words) => None,
+                () = has_snapshot(&mut probe) => {
+                    race.on_probe_answered(&mut shared.router(), shared.now());
+                    None
+                }
             };
             now = shared.now();
             let Some((place, answer)) = answered else {
@@ -122,6 +133,18 @@ async fn first_answer(open: &mut Vec<(usize, oneshot::Receiver<Answer>)>) -> (us
         Poll::Pending
     })
     .await
+}
+
+/// Ends when a probe is answered. One that is refused counts as unanswered.
+async fn has_snapshot(probe: &mut Option<oneshot::Receiver<Answer>>) {
+    if let Some(answer) = probe {
+        let answer = answer.await;
+        *probe = None;
+        if let Ok(Answer::Rows(Ok(_), _)) = answer {
+            return;
+        }
+    }
+    pending().await
 }
 
 /// Ends when the router has news of silence, if the caller listens.
@@ -165,7 +188,6 @@ mod tests {
     use crate::thunk::{Get, Registry};
     use crate::time::{Hlc, Timestamp};
     use crate::transaction::{Outcome, Settlement, ThunkId};
-    use plimsoll_core::internal::engine::Call;
 
     /// A database of two replicas. The first one takes every transaction and never answers. Returns
     /// also the ids that each replica was given.

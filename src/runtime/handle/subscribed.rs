@@ -5,15 +5,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::{BoxFuture, WeakShared};
 use plimsoll_core::internal::arguments::Ignored;
-use plimsoll_core::internal::reads::Subscriptions;
+use plimsoll_core::internal::reads::{LiveResults, Subscriptions};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::error::QueryError;
 use crate::key::Value;
 use crate::role::Client;
-use crate::time::Hlc;
-use crate::transaction::{Abort, ThunkId};
+use crate::transaction::ThunkId;
 
 /// Subscribers share a query if all of this is equal.
 pub(super) type Topic = (ThunkId, Value, Option<Client>, Option<Arc<Ignored>>);
@@ -31,6 +30,7 @@ pub(super) struct Subscribed {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) subscriptions: Subscriptions,
+    pub(super) results: LiveResults,
     pub(super) ids: BTreeMap<Topic, u64>,
     pub(super) last_id: u64,
     pub(super) queries: BTreeMap<u64, Slot>,
@@ -42,8 +42,6 @@ pub(super) struct State {
 #[derive(Default)]
 pub(super) struct Slot {
     pub(super) subscribers: usize,
-    /// Its last result with the snapshot of that. No other is kept.
-    pub(super) latest: Option<(Hlc, Result<Value, Abort>)>,
     pub(super) run: Option<WeakShared<Run>>,
     pub(super) changed: Arc<Notify>,
 }

@@ -9,6 +9,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use super::calls::{Caller, Calls, ReaderHere};
+use super::pool::SharedPool;
 use crate::driver::Gate;
 use crate::id::NodeId;
 use crate::protocol::message::Message;
@@ -55,6 +56,7 @@ pub(crate) struct ReplicaHandle {
     /// that calls too much is refused at once.
     pub(crate) calls: Calls,
     pub(crate) clock: Arc<ClusterClock>,
+    pub(crate) pool: Arc<SharedPool>,
 }
 
 impl ReplicaHandle {
@@ -86,6 +88,7 @@ pub(crate) struct Inbox {
     pub(crate) reader: ReaderHere,
     /// Where the replica says what time it is.
     pub(crate) clock: Arc<ClusterClock>,
+    pub(crate) pool: Arc<SharedPool>,
 }
 
 /// Makes the handle of a replica, and the inbox at its other end. At most `submissions_max`
@@ -100,6 +103,7 @@ pub(crate) fn inbox(node: NodeId, submissions_max: usize) -> (ReplicaHandle, Inb
         inbox,
         calls: calls_in,
         clock: Arc::default(),
+        pool: SharedPool::new(),
     };
     let inbox = Inbox {
         events,
@@ -107,6 +111,7 @@ pub(crate) fn inbox(node: NodeId, submissions_max: usize) -> (ReplicaHandle, Inb
         gate,
         reader,
         clock: Arc::clone(&handle.clock),
+        pool: Arc::clone(&handle.pool),
     };
     (handle, inbox)
 }

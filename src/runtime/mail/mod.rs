@@ -4,4 +4,5 @@
 pub(crate) mod calls;
 pub(crate) mod code;
 pub(crate) mod inbox;
+pub(crate) mod pool;
 pub(crate) mod transport;

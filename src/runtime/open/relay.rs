@@ -2,15 +2,23 @@
 
 use std::sync::Arc;
 
-use plimsoll_core::internal::engine::{Input, Relayed};
+use plimsoll_core::internal::engine::{Call, Input, Relayed};
 
-use crate::runtime::mail::calls::Relay;
+use crate::net;
+use crate::runtime::mail::calls::{Origin, Relay};
 use crate::runtime::remote::wire::Request;
 use crate::runtime::server::serving::Served;
 
 pub(super) fn of(served: &Served) -> Relay {
     let (neighbours, code) = (Arc::downgrade(&served.neighbours), Arc::clone(&served.code));
-    Box::new(move |to, caller, call, engine| {
+    Box::new(move |to, mut caller, call, engine| {
+        // The other member needs the name even without a scope, for the client's share of threads.
+        if let Call::DryRun {
+            client: Some(client), ..
+        } = &call
+        {
+            caller.origin = Origin::Limited(Arc::new(net::Caller::Writer((**client).clone())));
+        }
         let remote = neighbours.upgrade().and_then(|neighbours| neighbours.remote(to));
         let Some((remote, (request, ticket))) = remote.zip(Request::of(call)) else {
             return drop(engine.send(Input::Relayed(caller, None, Relayed::NotSent)));

@@ -16,7 +16,7 @@ use crate::runtime::mail::calls::Calls;
 use crate::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Wrapped};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_core::internal::engine::Call;
-use plimsoll_core::internal::reads::lists_indexes_in;
+use plimsoll_core::internal::reads;
 use plimsoll_core::internal::restores::{any_data, is_of_restore};
 
 /// Log filters know this module by its released path.
@@ -33,7 +33,7 @@ fn needed(request: &Request) -> Role {
     match request {
         Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
         Request::Read { .. } | Request::DryRun { .. } | Request::Changes(_) | Request::Status(_) => Role::Reader,
-        Request::Trace(_) | Request::Code | Request::Health | Request::Uptime => Role::Reader,
+        Request::Trace(_) | Request::Code | Request::Health | Request::Uptime | Request::LongRuns => Role::Reader,
         Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups => Role::Reader,
         Request::Results(..) => Role::Node,
         Request::Builds | Request::Healing | Request::Testimony | Request::Written(_) => Role::Reader,
@@ -73,6 +73,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::Trace(_) | Request::Code | Request::Health | Request::Process | Request::Results(..) => Ok(()),
             Request::Layout | Request::Groups | Request::Resume(_) | Request::Typed(_) | Request::Builds => Ok(()),
             Request::Healing | Request::Scrub | Request::Testimony | Request::Ignoring(..) | Request::Uptime => Ok(()),
+            Request::LongRuns => Ok(()),
             // The answer has only keys that the caller may read.
             Request::Written(_) => Ok(()),
         };
@@ -177,25 +178,24 @@ pub(crate) fn check_confined(caller: &Caller, settlement: &Settlement) -> Result
     }
 }
 
-/// Checks whether a caller may see the result of a dry run whose thunk
+/// Checks whether a caller may see the result of a query function, or of a dry run whose thunk
 /// [finds its keys](crate::thunk::Thunk::FINDS_KEYS). They must all lie in the caller's scope.
+///
+/// A replica confines the reads of a function, but only if it knows the caller. A remote handle
+/// that is limited afterwards has had it run without that.
 pub(crate) fn check_found(caller: &Caller, tried: &Tried) -> Result<(), Refusal> {
-    tried.as_ref().map_or(Ok(()), |run| check_footprint(caller, &run.found))
-}
-
-/// The same for the keys themselves.
-pub(crate) fn check_footprint(caller: &Caller, Footprint { reads, ranges, writes }: &Footprint) -> Result<(), Refusal> {
+    let Some(run) = tried else { return Ok(()) };
+    let Footprint { reads, ranges, writes } = &run.found;
     let reads = reads.iter().filter(|key| !may_read(caller, key));
-    // A key may come from a range that the caller must not see.
-    check_touched(caller, [].iter(), ranges.iter())?;
-    check_touched(caller, reads.chain(writes), [].iter())
+    // Any of these keys may be made of stored data that the caller must not see.
+    let unnamed = |_| out_of_scope(caller, "all keys that the function reads".to_owned());
+    check_touched(caller, reads, ranges.iter()).map_err(unnamed)?;
+    check_touched(caller, writes.iter(), [].iter())
 }
 
-/// Whether a caller may read a key. A lookup in a table needs the list of its indexes.
+/// Whether a caller may read a key.
 pub(crate) fn may_read(caller: &Caller, key: &Key) -> bool {
-    caller
-        .client()
-        .is_none_or(|client| client.scope.has_key(key) || lists_indexes_in(&client.scope, key))
+    caller.client().is_none_or(|client| reads::may_read(&client.scope, key))
 }
 
 /// Checks whether all of this lies in the scope of a caller. The reservations are allowed to every

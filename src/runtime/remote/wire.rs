@@ -25,6 +25,7 @@ use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::builds::{Build, Rollout};
 use plimsoll_core::internal::engine::Call;
 use plimsoll_core::internal::healing::HealingStatus;
+use plimsoll_core::internal::pool::LongRun;
 use plimsoll_core::internal::reads::{Poll, Testimony, remove_detail};
 
 /// A request to a node. A release that does not know a variant answers that it is malformed, so
@@ -88,6 +89,8 @@ pub(crate) enum Request {
     Ignoring(Box<Typed>, Box<Ignored>),
     /// Asks for how long the node has run.
     Uptime,
+    /// Asks which queries and dry runs have been running for seconds.
+    LongRuns,
 }
 
 /// Those keys, and the active build.
@@ -126,6 +129,7 @@ impl Request {
                 | Self::Healing
                 | Self::Testimony
                 | Self::Uptime
+                | Self::LongRuns
         )
     }
 
@@ -143,7 +147,7 @@ impl Request {
                 return Some((request, Some(ticket)));
             }
             Call::Read { mode, query } => Self::Read { mode, query },
-            Call::DryRun { mode, transaction } => Self::DryRun {
+            Call::DryRun { mode, transaction, .. } => Self::DryRun {
                 mode,
                 id: transaction.id,
                 thunk: transaction.thunk,
@@ -210,6 +214,7 @@ pub(crate) enum Response {
     /// `None` if the node cannot say.
     Written(Option<Written>),
     Uptime(Duration),
+    LongRuns(Vec<LongRun>),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.

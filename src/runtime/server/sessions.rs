@@ -542,7 +542,15 @@ impl Session {
                 let (session, bytes) = (Arc::clone(self), arguments.as_bytes().len());
                 let admit = move || session.admit_dry_run(&session.served.code.current(), (id, thunk, arguments));
                 let tried = match by_size(bytes, admit).await {
-                    Some(Ok(transaction)) => answered(calls.send(Call::DryRun { mode, transaction })).await,
+                    Some(Ok(transaction)) => {
+                        let client = caller.client().cloned().map(Arc::new);
+                        answered(calls.send(Call::DryRun {
+                            mode,
+                            transaction,
+                            client,
+                        }))
+                        .await
+                    }
                     Some(Err(refusal)) => self.refused(refusal).into(),
                     None => Response::Stopped.into(),
                 };
@@ -579,6 +587,7 @@ impl Session {
             }
             Request::Builds => Response::Builds(served.code.rollout().clone()).into(),
             Request::Uptime => Response::Uptime(Duration::from_micros(served.clocks.now().monotonic.0)).into(),
+            Request::LongRuns => Response::LongRuns(served.replica.pool.long_runs()).into(),
             Request::Process => Response::Process(served.process.status()).into(),
             Request::BackedUp(upto) => {
                 if let Some(now_ms) = served.replica.clock.unix_millis() {

@@ -6,6 +6,7 @@ mod load;
 mod log;
 mod pool;
 pub(crate) mod replica;
+pub(crate) mod stack;
 mod ticker;
 mod turns;
 mod worker;

@@ -1,55 +1,54 @@
-//! The queue of the threads that make dry runs and run query functions.
+//! The threads that make dry runs and run query functions. One is always idle, so that it can take
+//! over when the others turn out to be stuck.
 
-use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread;
 
+use plimsoll_core::internal::engine::{Input, Question, RunReader};
+use plimsoll_core::internal::pool::Turn;
+
+use super::event_loop::thread_of;
+use super::stack::evaluating;
+use super::worker::{Outlets, loud};
+use crate::driver::Reader;
+use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
-use crate::thunk::Registry;
-use plimsoll_core::internal::engine::Question;
+use crate::runtime::mail::pool::{Job, Seat};
 
-#[derive(Default)]
-pub(super) struct Pool {
-    state: Mutex<State>,
-    filled: Condvar,
+/// Starts a thread, which starts further ones as they are needed.
+pub(super) fn start<S: ReplicaState + 'static>(
+    mut seat: Seat,
+    reader: Reader<S, Caller>,
+    outlets: Outlets,
+) -> std::io::Result<thread::JoinHandle<()>> {
+    evaluating(thread_of(outlets.node, "dry-run")).spawn(move || {
+        // The reader holds the replica's files open, so it is dropped before the seat.
+        loud(&outlets.engine, "a reader's thread", || {
+            serve(&mut seat, reader, &outlets)
+        });
+    })
 }
 
-#[derive(Default)]
-struct State {
-    registry: Arc<Registry>,
-    waiting: VecDeque<Question<Caller>>,
-    has_ended: bool,
-}
-
-impl Pool {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn ask(&self, question: Question<Caller>) {
-        match question {
-            Question::Load(registry) => self.state().registry = registry,
-            question => self.state().waiting.push_back(question),
+fn serve<S: ReplicaState + 'static>(seat: &mut Seat, mut reader: Reader<S, Caller>, outlets: &Outlets) {
+    let (mut done, mut ended) = (Vec::new(), None);
+    while let Some(Job {
+        turn,
+        registry,
+        needs_successor,
+    }) = seat.next(ended.take())
+    {
+        if needs_successor && let Err(error) = start(seat.another(), reader.twin(), outlets.clone()) {
+            tracing::warn!(node = %outlets.node, %error, "cannot start another thread for queries and dry runs");
         }
-        self.filled.notify_one();
-    }
-
-    /// The questions for one thread, each behind the code that it needs.
-    pub(super) fn questions(self: Arc<Self>) -> impl Iterator<Item = Question<Caller>> {
-        let next = move || {
-            let state = self
-                .filled
-                .wait_while(self.state(), |state| state.waiting.is_empty() && !state.has_ended);
-            let mut state = state.unwrap_or_else(PoisonError::into_inner);
-            Some([Question::Load(Arc::clone(&state.registry)), state.waiting.pop_front()?])
-        };
-        std::iter::from_fn(next).flatten()
-    }
-
-    pub(super) fn end(&self) {
-        *self.state() = State {
-            has_ended: true,
-            ..State::default()
-        };
-        self.filled.notify_all();
+        match turn {
+            Turn::Refuse(question, refusal) => done.push(question.refused(refusal)),
+            Turn::Run(run, question) => {
+                ended = Some(run);
+                let mut questions = [Question::Load(registry), question].into_iter();
+                if let Err(error) = questions.try_for_each(|question| reader.run(question, &mut done)) {
+                    return drop(outlets.engine.send(Input::Failed(error.to_string())));
+                }
+            }
+        }
+        outlets.pass_on(&mut done);
     }
 }

@@ -1,6 +1,5 @@
 //! Starts the threads of one replica, and ends them after it.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -11,11 +10,11 @@ use tokio::task::coop::unconstrained;
 
 use super::event_loop::{EventLoop, thread_of};
 use super::gather::Gathering;
-use super::log;
-use super::pool::Pool;
+use super::stack::evaluating;
 use super::ticker::Ticker;
 use super::turns::{Inlets, Replica};
-use super::worker::{self, Order, Outlets};
+use super::worker::{self, Order, Outlets, loud};
+use super::{log, pool};
 use crate::driver::{LocalReader, LogWriter, MayBeFull, Reader, Worker};
 use crate::protocol::LogEntry;
 use crate::replica::ReplicaState;
@@ -26,22 +25,13 @@ use crate::runtime::mail::transport::Transport;
 use crate::runtime::time::Clocks;
 use crate::store::Log;
 use crate::store::versions::Flush;
-use plimsoll_core::internal::engine::{Engine, Input, Question, Work};
+use plimsoll_core::internal::engine::{Engine, Input, Work};
 
 /// How long a thread that runs thunks may take to end. Every thunk within the allowed cost ends
 /// sooner.
 const ENDING: Duration = Duration::from_secs(3);
 
-/// The stack of a thread that runs thunks, in bytes. The machine provides only what is used of it.
-///
-/// It must be enough for [`CALLS_NESTED_MAX`](crate::limits::CALLS_NESTED_MAX) thunks within each
-/// other, each with a large frame. The innermost one holds a value with the [deepest allowed
-/// nesting](crate::limits::VALUE_NESTING_MAX). All this must fit in a debug build, whose frames are
-/// the largest. `tests/values/stack.rs` tries it with frames of a quarter of a mebibyte. Embedded
-/// databases evaluate them twice in debug builds.
-pub(crate) const EVALUATION_STACK_BYTES: usize = 64 << 20;
-
-/// Dry runs and query functions get a thread for each that evaluates, up to so many.
+/// As many dry runs and query functions run at once as thunks, but no more than this.
 const DRY_RUN_THREADS_MAX: usize = 8;
 
 /// The parts with which a replica is started.
@@ -83,7 +73,6 @@ where
     let (writes, to_write) = mpsc::channel();
     let (work, orders) = mpsc::channel();
     let (questions, asked) = mpsc::channel();
-    let trials = Arc::<Pool>::default();
     let outlets = Outlets {
         node: id,
         folder: parts.folder,
@@ -112,39 +101,33 @@ where
         gate,
         reader,
         clock,
+        pool: trials,
     } = parts.inbox;
     // Setting it cannot fail: an inbox has only one replica.
     if let Some(local) = LocalReader::of_all_keys(&worker) {
         let _ = reader.set(local);
     }
-    let read_thread = start_reader(
-        name("reader"),
-        Reader::beside(&worker),
-        asked.into_iter().map_while(|asked| asked),
-        outlets.clone(),
-    )?;
+    let (first_reader, read_outlets) = (Reader::beside(&worker), outlets.clone());
+    let read_thread = name("reader").spawn(move || {
+        loud(&read_outlets.engine, "a reader's thread", || {
+            worker::read(first_reader, asked.into_iter().map_while(|asked| asked), &read_outlets);
+        });
+    })?;
     let mut helpers = Vec::new();
-    for _ in 0..parts.evaluation_threads.clamp(2, DRY_RUN_THREADS_MAX) {
-        let started = start_reader(
-            name("dry-run"),
-            Reader::beside(&worker),
-            Arc::clone(&trials).questions(),
-            outlets.clone(),
-        );
-        helpers.push(started.inspect_err(|_| trials.end())?);
-    }
     for number in 1..parts.evaluation_threads {
         let (helper, inputs) = (worker.helper(), inputs_in.clone());
         helpers.push(evaluating(name(&format!("helper-{number}"))).spawn(move || {
             loud(&inputs, "a helper's thread", || helper.run());
         })?);
     }
-    let relayed = inputs_in.clone();
+    let (relayed, pool_reader, pool_outlets) = (inputs_in.clone(), Reader::beside(&worker), outlets.clone());
     let work_thread = evaluating(name("executor")).spawn(move || {
         loud(&inputs_in, "the executor's thread", || {
             worker::evaluate(worker, &orders, &outlets);
         });
     })?;
+    let seat = trials.open(parts.evaluation_threads.clamp(2, DRY_RUN_THREADS_MAX));
+    pool::start(seat, pool_reader, pool_outlets)?;
     let ending = (work.clone(), questions.clone(), trials.clone());
     let replica = Replica {
         event_loop: Arc::clone(&parts.event_loop),
@@ -182,12 +165,13 @@ where
         trials.end();
         pipeline.end();
         // Only a thunk may never end. Anything else would keep the data directory locked.
-while !ends(&work_thread) && pipeline.turn().is_none() {}
-let works = Some(work_thread).filter(thread::JoinHandle::is_finished);
+        while !ends(&work_thread) && pipeline.turn().is_none() {}
+        let works = Some(work_thread).filter(thread::JoinHandle::is_finished);
         if let (None, Some(record), Some(evaluated)) = (&works, pipeline.turn(), evaluated) {
             tracing::error!(node = %id, %record, "stopping while a transaction is still being evaluated; it will not be evaluated at the next start");
             pipeline.give_up(record, evaluated);
         }
+        trials.join(ENDING);
         let others = helpers.into_iter().map(|thread| Some(thread).filter(ends));
         let threads = [Some(log_thread), works, Some(flush_thread), Some(read_thread)].into_iter().chain(others);
         for thread in threads.flatten() {
@@ -201,19 +185,6 @@ let works = Some(work_thread).filter(thread::JoinHandle::is_finished);
     Ok(last)
 }
 
-/// Starts a thread that answers questions.
-fn start_reader<S: ReplicaState + 'static>(
-    thread: thread::Builder,
-    reader: Reader<S, Caller>,
-    asked: impl Iterator<Item = Question<Caller>> + Send + 'static,
-    outlets: Outlets,
-) -> std::io::Result<thread::JoinHandle<()>> {
-    let inputs = outlets.engine.clone();
-    evaluating(thread).spawn(move || {
-        loud(&inputs, "a reader's thread", || worker::read(reader, asked, &outlets));
-    })
-}
-
 /// Waits some time for a thread to end, and returns whether it has. A thunk may keep the thread
 /// from ending. Then the replica does not wait for it: the thread ends with the process.
 fn ends(thread: &thread::JoinHandle<()>) -> bool {
@@ -225,19 +196,6 @@ fn ends(thread: &thread::JoinHandle<()>) -> bool {
         left = left.saturating_sub(STEP);
     }
     thread.is_finished()
-}
-
-/// A thread with a stack for running thunks, also in dry runs.
-fn evaluating(thread: thread::Builder) -> thread::Builder {
-    thread.stack_size(EVALUATION_STACK_BYTES)
-}
-
-/// Runs `part`, and tells the engine if it panics: the replica must not go on without one of its
-/// threads.
-fn loud(engine: &UnboundedSender<Input<Caller>>, what: &str, part: impl FnOnce()) {
-    if catch_unwind(AssertUnwindSafe(part)).is_err() {
-        let _ = engine.send(Input::Failed(format!("{what} has panicked")));
-    }
 }
 
 /// Starts the thread that writes flushes while evaluation goes on.

@@ -15,13 +15,13 @@ use tokio::time::timeout;
 
 use super::event_loop::EventLoop;
 use super::gather::Gathering;
-use super::pool::Pool;
 use super::ticker::Ticker;
 use super::worker::{Asked, Order};
 use crate::driver::{Gate, Pipeline, Write};
 use crate::runtime::mail::calls::{Caller, ReaderHere, Relay, turn_away};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Event;
+use crate::runtime::mail::pool::SharedPool;
 use crate::runtime::mail::transport::Transport;
 use crate::runtime::time::{Clocks, ClusterClock, idle_time};
 use crate::store::versions::Flush;
@@ -60,7 +60,7 @@ pub(super) struct Replica<T> {
     pub(super) writes: mpsc::Sender<Write>,
     pub(super) work: mpsc::Sender<Order>,
     pub(super) questions: mpsc::Sender<Asked>,
-    pub(super) trials: Arc<Pool>,
+    pub(super) trials: Arc<SharedPool>,
     pub(super) reader: ReaderHere,
     pub(super) flushes: mpsc::Sender<Flush>,
     pub(super) pipeline: Arc<Pipeline>,

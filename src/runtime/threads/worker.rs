@@ -1,6 +1,7 @@
 //! The threads that evaluate and read. Each does one thing after the other.
 
 use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender};
 
@@ -73,9 +74,17 @@ pub(crate) fn read<S: ReplicaState>(
     }
 }
 
+/// Runs `part`, and tells the engine if it panics: the replica must not go on without one of its
+/// threads.
+pub(super) fn loud(engine: &UnboundedSender<Input<Caller>>, what: &str, part: impl FnOnce()) {
+    if catch_unwind(AssertUnwindSafe(part)).is_err() {
+        let _ = engine.send(Input::Failed(format!("{what} has panicked")));
+    }
+}
+
 impl Outlets {
     /// Passes the results on. If a receiver is gone, it needs them no more.
-    fn pass_on(&self, done: &mut Vec<Done<Caller>>) {
+    pub(super) fn pass_on(&self, done: &mut Vec<Done<Caller>>) {
         for done in done.drain(..) {
             match done {
                 Done::Report(report) => drop(self.engine.send(Input::Report(report))),

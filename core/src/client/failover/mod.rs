@@ -19,7 +19,7 @@
 //! race.end(router)
 //! ```
 
-mod race;
+pub(crate) mod race;
 mod router;
 #[cfg(test)]
 mod tests;

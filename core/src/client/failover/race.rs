@@ -22,6 +22,9 @@ const BETWEEN_ROUNDS: Duration = Duration::from_millis(100);
 /// How long an impatient question waits for a replica that is not ready.
 const IMPATIENCE: Duration = Duration::from_millis(500);
 
+/// The least time for the answer to a probe. A second run costs far more than a second read.
+const PROBE_PATIENCE_MIN: Duration = Duration::from_millis(300);
+
 /// What a race needs to know of its call.
 #[derive(Clone, Copy, Debug)]
 pub struct Question {
@@ -106,6 +109,60 @@ pub struct Race {
     backoff: Duration,
     /// The members of the transaction's home group, if that is known.
     home: Vec<NodeId>,
+    /// `None` unless this is a dry run whose shell sends probes.
+    probe: Option<Probe>,
+}
+
+/// An empty read in a dry run's mode, at the replica that has the dry run. If it is answered, the
+/// function is slow and would be so anywhere. If not, the replica is at fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Probe {
+    NotDue,
+    Due(usize),
+    Sent(usize, Monotonic),
+}
+
+/// How a shell lets dry runs fail over like reads. The type is released, so inherent methods would
+/// be promised.
+pub trait Probing {
+    /// Promises to send the probes that this race asks for.
+    #[must_use]
+    fn probing(self) -> Self;
+
+    /// After [`Next::Wait`]: the place to which to send an empty read now, and its mode.
+    fn take_probe(&mut self, now: Monotonic) -> Option<(usize, ReadMode)>;
+
+    /// Notes that the last probe has got its snapshot.
+    fn on_probe_answered(&mut self, router: &mut Router, now: Monotonic);
+}
+
+impl Probing for Race {
+    fn probing(self) -> Self {
+        let probe = matches!(self.question.kind, Kind::DryRun(_)).then_some(Probe::NotDue);
+        Self { probe, ..self }
+    }
+
+    fn take_probe(&mut self, now: Monotonic) -> Option<(usize, ReadMode)> {
+        let (Some(Probe::Due(place)), Kind::DryRun(mode)) = (self.probe, self.question.kind) else {
+            return None;
+        };
+        self.probe = Some(Probe::Sent(place, now));
+        Some((place, mode))
+    }
+
+    fn on_probe_answered(&mut self, router: &mut Router, now: Monotonic) {
+        let Some(Probe::Sent(probed, at)) = self.probe else {
+            return;
+        };
+        router.on_result(probed, Some(self.read_pace()), now.since(at));
+        if let Stage::Awaiting { place, .. } = self.stage {
+            self.stage = Stage::Awaiting {
+                place,
+                until: Monotonic::NEVER,
+                was_suspect: false,
+            };
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -150,6 +207,7 @@ impl Race {
             refusal: None,
             backoff: PAUSE,
             home: Vec::new(),
+            probe: None,
         }
     }
 
@@ -173,6 +231,7 @@ impl Race {
                     Some(place) => {
                         router.on_asked(place);
                         self.open.push((place, now));
+                        self.probe = self.probe.and(Some(Probe::NotDue));
                         self.stage = self.awaiting(router, place, now);
                         return Next::Ask(place);
                     }
@@ -184,6 +243,18 @@ impl Race {
                     break;
                 }
                 Stage::Awaiting { .. } if self.open.is_empty() => Stage::Asking,
+                Stage::Awaiting {
+                    place,
+                    until,
+                    was_suspect,
+                } if until <= now && self.probe == Some(Probe::NotDue) => {
+                    self.probe = Some(Probe::Due(place));
+                    Stage::Awaiting {
+                        place,
+                        until: now.plus(router.patience(self.read_pace(), 0).max(PROBE_PATIENCE_MIN)),
+                        was_suspect,
+                    }
+                }
                 Stage::Awaiting {
                     place,
                     until,
@@ -229,6 +300,9 @@ impl Race {
         self.close(router, place);
         match (self.stage, &miss) {
             (Stage::Awaiting { .. }, Miss::NotTaken(_)) => self.stage = Stage::Asking,
+            (Stage::Awaiting { place: last, .. }, _) if last == place && self.probe.is_some() => {
+                self.stage = Stage::Asking
+            }
             (Stage::Ending(_), _) => self.stage = Stage::Ending(now),
             _ => {}
         }
@@ -283,11 +357,17 @@ impl Race {
         self.began.plus(self.question.deadline)
     }
 
+    /// The pace of the call's own answer; `None` if that depends on its function.
     fn pace(&self) -> Option<Pace> {
+        (!matches!(self.question.kind, Kind::DryRun(_))).then(|| self.read_pace())
+    }
+
+    fn read_pace(&self) -> Pace {
         match self.question.kind {
-            Kind::Read(ReadMode::Snapshot | ReadMode::At(_)) => Some(Pace::Local),
-            Kind::Read(_) | Kind::Transaction => Some(Pace::Quorum),
-            Kind::DryRun(_) => None,
+            Kind::Read(mode) | Kind::DryRun(mode) if matches!(mode, ReadMode::Snapshot | ReadMode::At(_)) => {
+                Pace::Local
+            }
+            Kind::Read(_) | Kind::DryRun(_) | Kind::Transaction => Pace::Quorum,
         }
     }
 
@@ -301,7 +381,8 @@ impl Race {
     }
 
     fn awaiting(&self, router: &Router, place: usize, now: Monotonic) -> Stage {
-        let (pace, was_suspect) = (self.pace().filter(|_| router.hedges()), router.is_suspect(place));
+        let pace = self.pace().or(self.probe.map(|_| self.read_pace()));
+        let (pace, was_suspect) = (pace.filter(|_| router.hedges()), router.is_suspect(place));
         let patiences = [
             pace.map(|pace| router.patience(pace, self.question.bytes)),
             was_suspect.then_some(SUSPECT_PATIENCE),
@@ -318,7 +399,7 @@ impl Race {
     /// Goes on to the next replica although the one at `place` has not answered, if the router
     /// allows it.
     fn hedge(&mut self, router: &mut Router, place: usize, now: Monotonic) -> Stage {
-        if self.pace().is_some() && router.hedges() {
+        if (self.pace().is_some() || self.probe.is_some()) && router.hedges() {
             if router.hedges >= HEDGES_MAX {
                 return self.awaiting(router, place, now);
             }

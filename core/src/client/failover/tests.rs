@@ -84,6 +84,26 @@ fn a_silent_node_is_left_at_once_and_asked_last_until_nobody_says_so_or_it_answe
 }
 
 #[test]
+fn a_dry_run_leaves_a_node_that_answers_no_probe_and_stays_at_one_that_does() {
+    use super::race::Probing;
+
+    let router = &mut Router::new(Reach::Network, NODES);
+    let mut call = race(Kind::DryRun(ReadMode::Strict), ms(0)).probing();
+    assert_eq!((call.next(router, ms(0)), call.take_probe(ms(0))), (Next::Ask(0), None));
+    for (place, now) in [(0, 100), (1, 500)] {
+        assert_eq!(call.next(router, ms(now)), Next::Wait);
+        assert_eq!(call.take_probe(ms(now)), Some((place, ReadMode::Strict)));
+        assert_eq!((call.take_probe(ms(now)), call.wake_at()), (None, ms(now + 300)));
+        if place == 0 {
+            assert_eq!(call.next(router, ms(400)), Next::Ask(1));
+        }
+    }
+    call.on_probe_answered(router, ms(510));
+    assert_eq!((call.next(router, ms(1_999)), call.wake_at()), (Next::Wait, ms(2_000)));
+    assert_eq!(router.turn(ms(1_999)), 1);
+}
+
+#[test]
 fn few_calls_are_under_way_twice() {
     let router = &mut Router::new(Reach::Network, NODES);
     let mut calls: Vec<_> = (0..=HEDGES_MAX).map(|_| race(Kind::Transaction, ms(0))).collect();

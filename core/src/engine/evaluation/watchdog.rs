@@ -117,8 +117,8 @@ impl Watchdog {
             let mut is_settled = |query: &Query| groups.all(|group| self.pipeline.is_settled(group, query, at));
             match callers.get(request) {
                 Some(Waiting::Read(..)) => is_settled(query),
-                Some(Waiting::DryRun(_, transaction)) => {
-                    read_by_dry_run(transaction, &cx.registry).is_some_and(|query| is_settled(&query))
+                Some(Waiting::DryRun(_, request)) => {
+                    read_by_dry_run(&request.transaction, &cx.registry).is_some_and(|query| is_settled(&query))
                 }
                 _ => false,
             }

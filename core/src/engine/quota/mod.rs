@@ -3,4 +3,5 @@
 pub(crate) mod budget;
 pub(crate) mod gate;
 pub(crate) mod ledger;
+pub(crate) mod pool;
 pub(crate) mod share;

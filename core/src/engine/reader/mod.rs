@@ -56,13 +56,17 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
     /// A reader beside this worker. There may be a second reader for dry runs. Watches belong to
     /// the first one.
     pub fn beside(worker: &Worker<S>) -> Self {
+        Self::of(worker.node, worker.shared())
+    }
+
+    fn of(node: NodeId, shared: Arc<Shared<S>>) -> Self {
         Self {
-            shared: worker.shared(),
+            shared,
             registry: Arc::default(),
             watches: Watches::default(),
             pages: Pages::default(),
             inquiries: Inquiries::default(),
-            node: worker.node,
+            node,
             pieces: Pieces::default(),
             scrub: Scrub::default(),
         }
@@ -118,9 +122,17 @@ pub trait RunReader<C> {
     ///
     /// The store has failed. Stop the replica.
     fn run(&mut self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError>;
+
+    /// Another reader of the same replica, for one more thread.
+    #[must_use]
+    fn twin(&self) -> Self;
 }
 
 impl<S: ReplicaState, C: Caller> RunReader<C> for Reader<S, C> {
+    fn twin(&self) -> Self {
+        Self::of(self.node, Arc::clone(&self.shared))
+    }
+
     fn run(&mut self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
         let will_go_on = self.has_begun() && !matches!(question, Question::GoOn);
         match question {
@@ -147,18 +159,19 @@ impl<S: ReplicaState, C: Caller> RunReader<C> for Reader<S, C> {
                 done.extend(part.map(|part| Done::Report(Report::of(group, News::Found(id, part)))));
             }
             Question::Trial(request, mut trial) => {
-                trial.run(&self.registry, &self.shared);
+                trial.run((self.node, &self.registry), &self.shared);
                 done.push(Done::Report(Report::Trial(request, trial)));
             }
             // The caller's time is up, and it would not receive the answer.
             Question::DryRun { caller, .. } if caller.is_gone() => {}
-            Question::DryRun {
-                at,
-                transaction,
-                caller,
-            } => {
-                let tried = Snapshot::new(&self.shared, at).dry_run(&self.registry, &transaction);
-                let answer = dry_run_answer(self.shared.answers(), caller.share(), tried.map(|tried| (at, tried)));
+            Question::DryRun { at, request, caller } => {
+                let tried = Snapshot::new(&self.shared, at).dry_run((self.node, &self.registry), &request);
+                let answer = |tried| dry_run_answer(self.shared.answers(), caller.share(), tried);
+                let answer = match tried {
+                    Ok(Ok(tried)) => answer(Ok((at, tried))),
+                    Ok(Err(refusal)) => Answer::Reply(Reply::Refused(refusal)),
+                    Err(error) => answer(Err(error)),
+                };
                 done.push(Done::Answer(caller, answer));
             }
             Question::Changes { search, caller } => {

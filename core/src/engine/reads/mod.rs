@@ -57,11 +57,7 @@ impl<C: Caller> Reads<C> {
                     _ => Effect::Ask(Question::Read { at, query, caller }),
                 }
             }
-            Waiting::DryRun(caller, transaction) => Effect::Try(Question::DryRun {
-                at,
-                transaction,
-                caller,
-            }),
+            Waiting::DryRun(caller, request) => Effect::Try(Question::DryRun { at, request, caller }),
             Waiting::Abandoned => return None,
             _ => unreachable!("only reads get a snapshot"),
         })
@@ -93,16 +89,13 @@ impl<C: Caller> Reads<C> {
                 };
                 effects.push(Effect::Answer(caller, answer));
             }
-            Some(Waiting::DryRun(caller, transaction)) => {
-                self.trials
-                    .begin(cx, Asker::Caller(caller), (at, transaction), now, effects)
-            }
+            Some(Waiting::DryRun(caller, run)) => self.trials.begin(cx, Asker::Caller(caller), (at, run), now, effects),
             Some(Waiting::Abandoned) => {}
             Some(_) => unreachable!("only reads are gathered"),
             None => {
                 return self
                     .trials
-                    .on_gathered(cx, answers, (request, at, query), values, effects);
+                    .on_gathered(cx, answers, (request, at, query), values, now, effects);
             }
         }
         None

@@ -8,6 +8,7 @@ use crate::engine::context::Context;
 use crate::engine::jobs::Attempt;
 use crate::engine::messages::{Effect, Question};
 use crate::engine::quota::ledger::{AnswerLedger, HeldBytes};
+use crate::engine::state::dry_run::DryRunRequest;
 use crate::engine::state::pages::{merged, refused};
 use crate::engine::state::trial::Trial;
 use crate::executor::SnapshotError;
@@ -16,7 +17,7 @@ use crate::id::{Epoch, GroupId, RequestId};
 use crate::protocol::host::HostInput;
 use crate::protocol::{Query, Reply};
 use crate::time::{Hlc, Now};
-use crate::transaction::{Footprint, Transaction};
+use crate::transaction::Footprint;
 
 /// Smaller dry runs are bounded by their number.
 const LARGE_BYTES: usize = 16 << 10;
@@ -64,14 +65,16 @@ impl<C: Caller> Trials<C> {
         &mut self,
         cx: &mut Context,
         asker: Asker<C>,
-        (at, transaction): (Hlc, Transaction),
+        (at, request): (Hlc, DryRunRequest),
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) {
         let is_up = |(group, _): &(GroupId, _)| cx.host.is_available(*group, &cx.root, now.monotonic);
         let near = cx.host.nodes().filter(is_up).min_by_key(|(_, node)| !node.is_member());
         let near = near.map_or(GroupId::FIRST, |(group, _)| group);
-        let mut trial = Trial::new((at, transaction), near, groups_at(cx, at, now), cx.host.layout().map());
+        let mut trial = Trial::new((at, request), near, groups_at(cx, at, now), cx.host.layout().map());
+        trial.is_of_engine = !matches!(asker, Asker::Caller(_));
+        trial.is_first_group_up = cx.host.is_available(GroupId::FIRST, &cx.root, now.monotonic);
         trial.advises_at =
             matches!(asker, Asker::Claims(_)).then(|| Hlc::from_unix_millis(cx.root.time(now).unix_millis()).max(at));
         let ended = self.advance(cx, asker, trial, effects);
@@ -85,6 +88,7 @@ impl<C: Caller> Trials<C> {
         answers: &AnswerLedger,
         (request, at, query): (RequestId, Hlc, Query),
         values: Result<Values, SnapshotError>,
+        now: Now,
         effects: &mut Vec<Effect<C>>,
     ) -> Option<Ended<C>> {
         let Open { asker, trial, .. } = self.open.remove(&request).expect("the request is a trial's");
@@ -99,6 +103,10 @@ impl<C: Caller> Trials<C> {
             return Some((asker, Err(refused(answers))));
         }
         trial.add(query, (page, bytes));
+        // A group here may have come to the snapshot meanwhile, and can then name the active build.
+        if !trial.is_of_engine && cx.registry.build().is_some() {
+            trial.set_here(groups_at(cx, trial.at, now));
+        }
         self.advance(cx, asker, trial, effects)
     }
 
@@ -121,7 +129,8 @@ impl<C: Caller> Trials<C> {
         };
         trial.set_here(groups_at(cx, trial.at, now));
         match trial.result.take() {
-            Some(tried) => Some((asker, Ok((trial.at, tried)))),
+            Some(Ok(tried)) => Some((asker, Ok((trial.at, tried)))),
+            Some(Err(refusal)) => Some((asker, Err(Answer::Reply(Reply::Refused(refusal))))),
             None => self.advance(cx, asker, trial, effects),
         }
     }

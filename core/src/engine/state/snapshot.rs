@@ -6,12 +6,14 @@
 
 use std::cell::Cell;
 
+use super::dry_run::DryRunRequest;
 use super::shared::Shared;
 use super::sync::RwLockReadGuard;
-use crate::engine::call::Page;
-use crate::executor::{DryRun, Pager, Schedule, SnapshotError, merged};
-use crate::id::GroupId;
+use crate::engine::call::{Page, Tried};
+use crate::executor::{Pager, Schedule, SnapshotError, merged};
+use crate::id::{GroupId, NodeId};
 use crate::key::{Direction, Key, KeyRange};
+use crate::protocol::Refusal;
 use crate::query::{Query, Scan};
 use crate::replica::ReplicaState;
 use crate::store::Portion;
@@ -142,23 +144,22 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         self.failure.get().map_or(Ok(made), Err)
     }
 
-    /// Evaluates a transaction and discards its writes. Returns `None` if its thunk is not
-    /// registered.
+    /// Runs a function at a node, and discards its writes.
     pub(crate) fn dry_run(
         &self,
-        registry: &Registry,
-        transaction: &Transaction,
-    ) -> Result<Option<DryRun>, SnapshotError> {
+        (node, registry): (NodeId, &Registry),
+        request: &DryRunRequest,
+    ) -> Result<Result<Tried, Refusal>, SnapshotError> {
+        let transaction = &request.transaction;
         if Resolve::is(&transaction.thunk) {
             // This thunk looks only at outcomes, which no view shows.
             let tried = self.shared.read().dry_run(transaction, self.at.hlc)?;
-            return Ok(tried.ok());
+            return Ok(Ok(tried.ok()));
         }
         if registry.is_query(&transaction.thunk) {
             self.for_function();
         }
-        let tried = registry.try_out(transaction, self.at, self);
-        self.checked(tried.map(DryRun::from).ok())
+        self.checked(request.run((node, registry), self.at, self))
     }
 
     /// The result of a read. After the first failure it is always empty.

@@ -8,21 +8,23 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use super::dry_run::DryRunRequest;
 use super::shared::Shared;
 use super::snapshot::Snapshot;
 use crate::engine::call::{Page, Tried};
 use crate::executor::{DryRun, is_readable};
 use crate::groups::GroupMap;
-use crate::id::{Epoch, GroupId};
+use crate::id::{Epoch, GroupId, NodeId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES, EVALUATION_COST_MAX, KEY_BYTES_MAX};
 use crate::protocol::Refusal;
 use crate::query::{Query, Scan};
 use crate::record::marks::copy_of;
 use crate::replica::ReplicaState;
+use crate::thunk::build::Active;
 use crate::thunk::{Portion, Registry, View};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Footprint, Transaction, Versioned};
+use crate::transaction::{Footprint, Versioned};
 
 /// So many runs stop at their first miss. Later ones go on as if nothing were there, which finds
 /// independent keys together, but may make a thunk panic that counts on a row.
@@ -44,7 +46,11 @@ pub struct Trial {
     /// The time that the thunk sees, if the trial only has to tell what it touches. It then reads
     /// each group at that group's own bound, which is at least `at`, and so waits for nothing.
     pub(crate) advises_at: Option<Hlc>,
-    transaction: Transaction,
+    pub(crate) request: DryRunRequest,
+    /// Whether the engine runs it for itself. It only looks for keys then, so any build will do.
+    pub(crate) is_of_engine: bool,
+    /// Whether the first group can be asked for the active build. There are no switches without it.
+    pub(crate) is_first_group_up: bool,
     /// The group whose copy of the catalog is read.
     near: GroupId,
     /// The groups that are read in this process, with their epochs and bounds.
@@ -57,25 +63,28 @@ pub struct Trial {
     runs: usize,
     missed: RefCell<Query>,
     /// The result, once a run has missed nothing.
-    pub(crate) result: Option<Tried>,
+    pub(crate) result: Option<Result<Tried, Refusal>>,
 }
 
 impl Trial {
     /// A trial that misses the declared keys of other groups than those `here`.
     pub(crate) fn new(
-        (at, transaction): (Hlc, Transaction),
+        (at, request): (Hlc, DryRunRequest),
         near: GroupId,
         here: BTreeMap<GroupId, (Epoch, Hlc)>,
         map: &GroupMap,
     ) -> Box<Self> {
-        let declared = transaction.footprint.reads.iter().chain(&transaction.footprint.writes);
+        let footprint = &request.transaction.footprint;
+        let declared = footprint.reads.iter().chain(&footprint.writes);
         let elsewhere = declared.filter(|key| !here.contains_key(&map.owner(key)));
         Box::new(Self {
             missed: RefCell::new(Query::keys(elsewhere.take(MISSES_MAX).cloned())),
             here,
             at,
             advises_at: None,
-            transaction,
+            request,
+            is_of_engine: false,
+            is_first_group_up: false,
             near,
             rows: BTreeMap::new(),
             keys: BTreeSet::new(),
@@ -86,7 +95,7 @@ impl Trial {
         })
     }
 
-    /// Notes which groups can be read in this process after a run. Its result is dropped if a
+    /// Notes which groups can be read in this process by now. The last result is dropped if a
     /// replica was quarantined meanwhile, or may have been replaced by one that is still empty.
     pub(crate) fn set_here(&mut self, here: BTreeMap<GroupId, (Epoch, Hlc)>) {
         let is_same =
@@ -105,7 +114,7 @@ impl Trial {
         let too_large = |what, limit| {
             let what = format!(
                 "a dry run of thunk {} over groups on several nodes {what}",
-                self.transaction.submitted_thunk()
+                self.request.transaction.submitted_thunk()
             );
             Err(Refusal::TooLarge { what, limit })
         };
@@ -137,7 +146,7 @@ impl Trial {
     }
 
     /// Runs the thunk.
-    pub(crate) fn run<S: ReplicaState>(&mut self, registry: &Registry, shared: &Shared<S>) {
+    pub(crate) fn run<S: ReplicaState>(&mut self, code: (NodeId, &Registry), shared: &Shared<S>) {
         let (trial, map) = (&*self, shared.layout().expect("only groups have trials").map());
         let run = Run {
             trial,
@@ -145,19 +154,12 @@ impl Trial {
             map,
             read: RefCell::default(),
         };
-        let mut tried = registry.try_out(
-            &self.transaction,
-            Timestamp::last_at(self.advises_at.unwrap_or(self.at)),
-            &run,
-        );
-        if let (Ok((effects, found)), Some(_)) = (&mut tried, self.advises_at) {
-            *found = run
-                .read
-                .take()
-                .in_order()
-                .write_all(std::mem::take(&mut effects.writes).into_keys());
+        let now = Timestamp::last_at(self.advises_at.unwrap_or(self.at));
+        let mut tried = self.request.run(code, now, &run);
+        if let (Ok(Some(DryRun { writes, found, .. })), Some(_)) = (&mut tried, self.advises_at) {
+            *found = run.read.take().in_order().write_all(std::mem::take(writes).into_keys());
         }
-        self.result = (self.missed.borrow().parts() == 0).then(|| tried.map(DryRun::from).ok());
+        self.result = (self.missed.borrow().parts() == 0).then_some(tried);
         self.runs += 1;
     }
 
@@ -231,6 +233,16 @@ impl<S: ReplicaState> Run<'_, S> {
         snapshot.checked(read(&snapshot)).ok()
     }
 
+    /// Every group stores the last switch under the same key, so any that is here will do.
+    fn last_switch(&self, key: &Key) -> Option<Versioned> {
+        let Trial { here, is_of_engine, .. } = self.trial;
+        if *is_of_engine {
+            return None;
+        }
+        let found = here.keys().find_map(|group| self.read_here(*group, |own| own.get(key)));
+        found.unwrap_or_else(|| self.trial.is_first_group_up.then(|| self.trial.get(key))?)
+    }
+
     fn scan_here(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Option<Vec<(Key, Versioned)>> {
         let (owners, mut found) = (self.map.owners(range), Vec::new());
         if !owners.iter().all(|group| self.trial.here.contains_key(&group)) {
@@ -267,7 +279,11 @@ impl<S: ReplicaState> View for Run<'_, S> {
     }
 
     fn catalog(&self, key: &Key) -> Option<Value> {
-        self.get(&copy_of(self.trial.near, key)).map(|found| found.value)
+        let found = match Active::is_under(key) {
+            true => self.last_switch(key),
+            false => self.get(&copy_of(self.trial.near, key)),
+        };
+        found.map(|found| found.value)
     }
 
     fn owner(&self, key: &Key) -> Option<GroupId> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{CodeOf, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
 use crate::limits::QUERY_COST_MAX;
+use crate::thunk::Evaluation;
 use crate::thunk::query::{AsThunk, Queried, QueryFn, query_id};
 use crate::thunk::view::View;
 use crate::time::Hlc;
@@ -41,18 +42,9 @@ impl Registry {
     }
 
     /// Runs a call, if it is one of a query.
-    pub(crate) fn run_query(
-        &self,
-        call: &Transaction,
-        snapshot: (Hlc, &dyn View),
-        cost_max: Option<u64>,
-    ) -> Option<Queried> {
-        let (code, cost_max) = (self.queries.get(&call.thunk)?, cost_max.unwrap_or(QUERY_COST_MAX));
-        Some(Queried::run(
-            (&call.thunk, self.build),
-            snapshot,
-            cost_max,
-            |evaluation| code.evaluate(&call.arguments, evaluation),
-        ))
+    pub(crate) fn run_query(&self, call: &Transaction, snapshot: (Hlc, &dyn View)) -> Option<Queried> {
+        let code = self.queries.get(&call.thunk)?;
+        let run = |evaluation: &mut Evaluation<'_>| code.evaluate(&call.arguments, evaluation);
+        Some(Queried::run((&call.thunk, self.build), snapshot, QUERY_COST_MAX, run))
     }
 }

@@ -83,7 +83,11 @@ impl Running {
             RequestBody::Find { mode, thunk, arguments } => {
                 // Nothing of a dry run is kept, so its id need not be unique.
                 let transaction = admit(TransactionId::from_u128(0), thunk, arguments)?;
-                Call::DryRun { mode, transaction }
+                Call::DryRun {
+                    mode,
+                    transaction,
+                    client: None,
+                }
             }
             RequestBody::Status { id } => Call::Status(id),
             RequestBody::Read { mode, query } => Call::Read { mode, query },
@@ -100,7 +104,7 @@ impl Running {
         };
         let dry_run = Question::DryRun {
             at,
-            transaction: transaction.clone(),
+            request: transaction.clone().into(),
             caller: Caller::Simulator,
         };
         let mut done = Vec::new();

@@ -57,7 +57,11 @@ impl Host {
             return outside.answer_relayed(time_us, number, Relayed::NotSent);
         };
         let call = match request {
-            Request::DryRun(mode, transaction) => Ok(Call::DryRun { mode, transaction }),
+            Request::DryRun(mode, transaction) => Ok(Call::DryRun {
+                mode,
+                transaction,
+                client: None,
+            }),
             Request::Submit(transaction) => running.call_of(RequestBody::Submit {
                 id: transaction.id,
                 thunk: transaction.thunk,

@@ -27,7 +27,7 @@ use crate::runtime::setup::folders;
 use crate::runtime::setup::group_folders::group_folder;
 use crate::runtime::setup::storage;
 use crate::runtime::setup::thunks::Thunks;
-use crate::runtime::threads::replica::EVALUATION_STACK_BYTES;
+use crate::runtime::threads::stack::EVALUATION_STACK_BYTES;
 use crate::runtime::time::wall;
 use crate::thunk::{Registry, Thunk, ThunkList};
 use crate::time::Hlc;

@@ -261,7 +261,12 @@ impl Subscriber {
                     self.any_member(site),
                     reads::query_call(reads::query_id(Neighbours::NAME), arguments),
                 );
-                self.send(site, machine, Call::DryRun { mode, transaction }, Asked::Run(id));
+                let call = Call::DryRun {
+                    mode,
+                    transaction,
+                    client: None,
+                };
+                self.send(site, machine, call, Asked::Run(id));
             }
         }
         if self.subscriptions.has_news() {

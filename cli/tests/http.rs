@@ -32,6 +32,33 @@ fn name_hosts(cluster: &Cluster, node: u32, hosts: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sighup_reloads_the_tokens_unless_their_file_is_unusable() {
+    let (mut cluster, [old, new]) = (Cluster::new(1), ["0123456789abcdef", "fedcba9876543210"]);
+    let file = cluster.folder().join("tokens");
+    fs::write(&file, format!("reader {old}")).unwrap();
+    let settings = format!("http = '127.0.0.1:0'\nhttp_tokens = '{}'\n", file.display());
+    cluster.start_with(1, &[1], &settings, "it answers http://").await;
+    // Another test may have done so.
+    drop(rustls::crypto::ring::default_provider().install_default());
+    let (client, url) = (Client::new(), format!("{}/v1/thunks", http(&cluster, 1)));
+    let status = async |token| client.get(&url).bearer_auth(token).send().await.unwrap().status();
+    for (text, logged, statuses) in [
+        ("reader short".to_owned(), "cannot reload the HTTP tokens", [200, 401]),
+        (format!("reader {new}"), "reloaded the HTTP tokens", [401, 200]),
+        ("# nobody".to_owned(), "has no HTTP tokens", [401, 401]),
+    ] {
+        fs::write(&file, text).unwrap();
+        cluster.signal(1, Signal::HUP);
+        let reloaded = async {
+            while !cluster.log(1).contains(logged) || [status(old).await, status(new).await] != statuses {
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(PATIENCE, reloaded).await.expect(logged);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn https_shows_a_certificate_that_names_the_host_and_a_renewed_one_at_once() {
     let mut cluster = Cluster::new(1);
     let settings = "https = \"127.0.0.1:0\"\n";
@@ -50,7 +77,8 @@ async fn https_shows_a_certificate_that_names_the_host_and_a_renewed_one_at_once
     name_hosts(&cluster, 1, &["db1.example.org", "::1"]);
     cluster.start_with(1, &[1], settings, "it answers https://").await;
     let address: SocketAddr = http(&cluster, 1).strip_prefix("https://").unwrap().parse().unwrap();
-    rustls::crypto::ring::default_provider().install_default().unwrap();
+    // Another test may have done so.
+    drop(rustls::crypto::ring::default_provider().install_default());
     let authority = fs::read(cluster.credentials("client").join("authority.pem")).unwrap();
     let answers = async |host: &str| {
         // A connection of its own for each request, and with it a handshake.

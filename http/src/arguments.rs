@@ -149,6 +149,15 @@ impl<'a> Called<'a> {
         })
     }
 
+    pub(crate) fn into_owned(self) -> Called<'static> {
+        Called {
+            database: Cow::Owned(self.database.into_owned()),
+            thunk: self.thunk,
+            arguments: self.arguments,
+            ignored: self.ignored,
+        }
+    }
+
     /// Refuses ignored fields if the request asks for that.
     pub(crate) async fn check(&self, handling: Handling) -> Result<(), Problem> {
         match &self.ignored {

@@ -6,14 +6,13 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
-use plimsoll::Plimsoll;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 
-use crate::access::Allowed;
-use crate::arguments::{Called, Handling};
+use crate::arguments::Handling;
 use crate::call::{Step, check_unconditional, requested, run_operations, transaction_of};
+use crate::caller::Caller;
 use crate::limits::{BATCH_TRANSACTIONS_MAX, PAGE_BYTES};
 use crate::parameters::{IDEMPOTENCY_KEY, Text, transaction_id};
 use crate::problem::Problem;
@@ -38,7 +37,7 @@ struct Item<'a> {
 }
 
 pub(crate) async fn answer(
-    Allowed(database): Allowed,
+    caller: Caller,
     uri: Uri,
     headers: HeaderMap,
     Text(body): Text,
@@ -58,24 +57,26 @@ pub(crate) async fn answer(
         return Err(Problem::refused(StatusCode::PAYLOAD_TOO_LARGE, &reason));
     }
     let (room, handling) = (AtomicUsize::new(PAGE_BYTES), Handling::of(&headers));
-    let result = async |item: &RawValue| shown(run(&database, item.get(), handling).await, &room);
+    let result = async |item: &RawValue| shown(run(&caller, item.get(), handling).await, &room);
     let results: Vec<_> = transactions.into_iter().map(result).collect();
     let body = format!(r#"{{"results":[{}]}}"#, join_all(results).await.join(","));
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
 }
 
-async fn run(database: &Plimsoll, item: &str, handling: Handling) -> Result<Json, Problem> {
+async fn run(caller: &Caller, item: &str, handling: Handling) -> Result<Json, Problem> {
     let item: Item<'_> = serde_json::from_str(item).map_err(Problem::bad)?;
     let id = item
         .id
         .as_deref()
-        .map_or_else(|| Ok(database.next_id()), transaction_id)?;
+        .map_or_else(|| Ok(caller.database.next_id()), transaction_id)?;
     match (item.call, item.arguments, item.operations) {
         (Some(thunk), arguments, None) => {
-            let called = Called::thunk(database, &thunk, arguments.map_or("null", RawValue::get))?;
-            requested(called, id, handling).await
+            requested(caller, id, &thunk, arguments.map_or("null", RawValue::get), handling).await
         }
-        (None, None, Some(steps)) => run_operations(database, id, &transaction_of(steps)).await,
+        (None, None, Some(steps)) => {
+            caller.check_direct()?;
+            run_operations(&caller.database, id, &transaction_of(steps)).await
+        }
         _ => Err(Problem::bad(
             "a transaction has either `call` with `arguments`, or `operations`",
         )),

@@ -2,17 +2,18 @@
 
 use axum::http::{HeaderMap, StatusCode, Uri};
 use plimsoll::Plimsoll;
+use plimsoll::executor::Known;
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
 use plimsoll::runtime::SubmitError;
-use plimsoll::thunk::{Entry, Expected, Gave, Intent, Operation, Operations, Operator, Registry, Written};
+use plimsoll::thunk::{Entry, Expected, Gave, Intent, Operation, Operations, Operator, Registry, Resolution, Written};
 use plimsoll::transaction::{Outcome, ThunkId};
 use plimsoll_core::internal::restores::marking;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use crate::access::Allowed;
 use crate::arguments::{CallError, Called, Handling};
+use crate::caller::{Allowed, Caller};
 use crate::conditions::Conditions;
 use crate::exact::Exact;
 use crate::parameters::{Segment, Text, identity, transaction_id};
@@ -33,13 +34,21 @@ pub async fn call(database: &Plimsoll, id: TransactionId, thunk: &str, arguments
 }
 
 /// The same for a request.
-pub(crate) async fn requested(called: Called<'_>, id: TransactionId, handling: Handling) -> Result<Json, Problem> {
+pub(crate) async fn requested(
+    caller: &Caller,
+    id: TransactionId,
+    thunk: &str,
+    arguments: &str,
+    handling: Handling,
+) -> Result<Json, Problem> {
+    caller.check_function(thunk)?;
+    let called = Called::thunk(&caller.database, thunk, arguments)?;
     if marking(&called.thunk, &called.arguments).is_some() {
         let reason = "no client may restore over HTTP, or change the marks of a restore; use `plimsoll restore`";
         return Err(Problem::refused(StatusCode::FORBIDDEN, reason));
     }
     called.check(handling).await?;
-    Ok(submit(called, id).await?)
+    submit(called, id).await.map_err(|error| caller.concealed(error))
 }
 
 async fn submit(
@@ -82,16 +91,15 @@ pub(crate) fn check_unconditional(uri: &Uri, headers: &HeaderMap) -> Result<(), 
 
 /// `POST /v1/call/THUNK`: a transaction. The body is its arguments.
 pub(crate) async fn answer(
-    Allowed(database): Allowed,
+    caller: Caller,
     Segment(thunk): Segment,
     uri: Uri,
     headers: HeaderMap,
     Text(body): Text,
 ) -> Result<axum::Json<Json>, Problem> {
     check_unconditional(&uri, &headers)?;
-    let id = identity(&headers, &database)?;
-    let called = Called::thunk(&database, &thunk, &body)?;
-    Ok(axum::Json(requested(called, id, Handling::of(&headers)).await?))
+    let (id, handling) = (identity(&headers, &caller.database)?, Handling::of(&headers));
+    Ok(axum::Json(requested(&caller, id, &thunk, &body, handling).await?))
 }
 
 pub(crate) fn output_of(registry: &Registry, thunk: &ThunkId, output: &Value) -> Result<Json, String> {
@@ -103,14 +111,16 @@ pub(crate) fn output_of(registry: &Registry, thunk: &ThunkId, output: &Value) ->
 }
 
 /// `GET /v1/thunks`: what can be called.
-pub(crate) async fn thunks(Allowed(database): Allowed) -> axum::Json<Json> {
-    let registry = database.registry();
-    let thunks = registry.ids().map(|thunk| format!("{}@{}", thunk.name, thunk.version));
-    axum::Json(json!({ "thunks": thunks.collect::<Vec<_>>(), "queries": Vec::from_iter(registry.queries()) }))
+pub(crate) async fn thunks(caller: Caller) -> axum::Json<Json> {
+    let registry = caller.database.registry();
+    let thunks = registry.ids().filter(|thunk| caller.sees(&thunk.name));
+    let thunks = thunks.map(|thunk| format!("{}@{}", thunk.name, thunk.version));
+    let queries = registry.queries().filter(|name| caller.sees(name));
+    axum::Json(json!({ "thunks": thunks.collect::<Vec<_>>(), "queries": Vec::from_iter(queries) }))
 }
 
 /// `POST /v1/ids`: an id for a transaction, to be sent with it as `Idempotency-Key`.
-pub(crate) async fn new_id(Allowed(database): Allowed) -> axum::Json<Json> {
+pub(crate) async fn new_id(Caller { database, .. }: Caller) -> axum::Json<Json> {
     axum::Json(json!({ "id": database.next_id().to_string() }))
 }
 
@@ -213,12 +223,19 @@ pub(crate) async fn run_operations(
 }
 
 /// `GET /v1/transactions/ID`: what is known of it.
-pub(crate) async fn status(Allowed(database): Allowed, Segment(id): Segment) -> Result<axum::Json<Json>, Problem> {
+pub(crate) async fn status(caller: Caller, Segment(id): Segment) -> Result<axum::Json<Json>, Problem> {
     /// An outcome may take a megabyte, and replicas find them faster than they are shown.
     static AT_ONCE: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(8);
     let (id, _permit) = (transaction_id(&id)?, AT_ONCE.acquire().await);
-    let status = database.status(id).await.map_err(SubmitError::from)?;
-    Ok(axum::Json(shown::status(id, &status)))
+    let status = caller.database.status(id).await.map_err(SubmitError::from)?;
+    let mut json = shown::status(id, &status);
+    if let Known::Settled { outcome, .. } = &status.known
+        && let Outcome::Aborted(abort) = outcome
+        && json["outcome"] == "aborted"
+    {
+        caller.conceal(abort, &mut json);
+    }
+    Ok(axum::Json(json))
 }
 
 /// `GET /v1/transactions/ID/trace`: where its time went, as the node tells that has issued it.
@@ -236,9 +253,13 @@ pub(crate) async fn trace(Allowed(database): Allowed, Segment(id): Segment) -> R
 
 /// `POST /v1/transactions/ID/resolve`: ends the doubt about it, by cancelling it if it has no
 /// outcome yet.
-pub(crate) async fn resolve(Allowed(database): Allowed, Segment(id): Segment) -> Result<axum::Json<Json>, Problem> {
+pub(crate) async fn resolve(caller: Caller, Segment(id): Segment) -> Result<axum::Json<Json>, Problem> {
     let id = transaction_id(&id)?;
-    let mut json = shown::resolution(&database.resolve(id).await?);
+    let resolution = caller.database.resolve(id).await?;
+    let mut json = shown::resolution(&resolution);
+    if let Resolution::Aborted { abort, .. } = &resolution {
+        caller.conceal(abort, &mut json);
+    }
     json["id"] = json!(id.to_string());
     Ok(axum::Json(json))
 }

@@ -3,7 +3,8 @@
 //!
 //! A connection is protected while a request is in progress on it, but only three quarters of all
 //! connections can be. So a full server always has one that it can close for a newcomer, and no
-//! number of silent or slow clients keeps a health check out.
+//! number of silent or slow clients keeps a health check out. Streams may last for ever, so only
+//! half of all connections can carry one, which leaves a quarter to other requests.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,6 +15,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::limits::{PROGRESS_BYTES, Timeouts};
+use crate::quota::Quota;
 
 /// How long a newcomer waits for a closed connection's descriptor before it closes another one.
 const EVICTION_WAIT: Duration = Duration::from_millis(100);
@@ -23,9 +25,14 @@ const EVICTION_WAIT: Duration = Duration::from_millis(100);
 pub(crate) struct Connections {
     descriptors: Arc<Semaphore>,
     protected_max: usize,
+    pub(crate) streams: StreamQuota,
     timeouts: Timeouts,
     table: Mutex<Table>,
 }
+
+/// The connections that may carry a watch or live queries. Each request has that of its listener.
+#[derive(Clone, Debug)]
+pub(crate) struct StreamQuota(pub(crate) Arc<Quota>);
 
 #[derive(Debug, Default)]
 struct Table {
@@ -97,6 +104,7 @@ impl Connections {
         Arc::new(Self {
             descriptors: Arc::new(Semaphore::new(count_max)),
             protected_max: count_max - count_max.div_ceil(4),
+            streams: StreamQuota(Quota::new(count_max / 2)),
             timeouts,
             table: Mutex::default(),
         })
@@ -147,6 +155,10 @@ impl Connection {
             connection,
             is_protected,
         })
+    }
+
+    pub(crate) fn streams(&self) -> StreamQuota {
+        self.all.streams.clone()
     }
 
     /// The mark for a request that is not protected.

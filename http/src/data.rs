@@ -15,7 +15,7 @@ use plimsoll_core::internal::plain_at;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use crate::access::Allowed;
+use crate::caller::Allowed;
 use crate::conditions::{Conditions, etag};
 use crate::parameters::{AT, Form, Parameters, Segment, TIMESTAMP, identity, read_mode};
 use crate::problem::Problem;

@@ -9,17 +9,19 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use plimsoll::runtime::DryRun;
+use plimsoll::thunk::Gave;
 use plimsoll_core::internal::reads::detail_of;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use crate::Door;
-use crate::access::Allowed;
 use crate::arguments::{Called, Handling};
 use crate::call::{operations_of, output_of, results};
+use crate::caller::Allowed;
+use crate::flight::Need;
 use crate::limits::PAGE_BYTES;
 use crate::parameters::{Form, Parameters, Segment, Text, read_mode};
 use crate::problem::Problem;
+use crate::{Door, offload};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -43,7 +45,11 @@ pub(crate) async fn call(
         .database
         .dry_run_encoded(mode, &called.thunk, &called.arguments)
         .await?;
-    respond(&door, run, |output| output_of(&registry, &called.thunk, output))
+    let (thunk, bytes) = (
+        called.thunk,
+        run.outcome.as_ref().map_or(0, |output| output.as_bytes().len()),
+    );
+    respond(&door, run, bytes, move |output| output_of(&registry, &thunk, output)).await
 }
 
 /// `POST /v1/dry-run/txn`.
@@ -55,10 +61,32 @@ pub(crate) async fn operations(
 ) -> Result<Response, Problem> {
     let (mode, operations) = (read_mode(mode.as_deref())?, operations_of(&body)?);
     let run = database.dry_run_at(mode, &operations).await?;
-    respond(&door, run, |output| Ok(results(output)))
+    let bytes = run.outcome.iter().flatten().map(|gave| match gave {
+        Gave::Value(Some(value)) => value.as_bytes().len(),
+        _ => 1,
+    });
+    let bytes = bytes.sum();
+    respond(&door, run, bytes, |output| Ok(results(output))).await
 }
 
-fn respond<O>(door: &Door, run: DryRun<O>, show: impl FnOnce(&O) -> Result<Json, String>) -> Result<Response, Problem> {
+async fn respond<O: Send + 'static>(
+    door: &Door,
+    run: DryRun<O>,
+    output_bytes: usize,
+    show: impl FnOnce(&O) -> Result<Json, String> + Send + 'static,
+) -> Result<Response, Problem> {
+    let writes = run.writes.iter();
+    let writes =
+        writes.map(|(key, value)| key.as_bytes().len() + value.as_ref().map_or(0, |value| value.as_bytes().len()));
+    let bytes = output_bytes + writes.sum::<usize>();
+    let waiting = door.flight.hold(bytes, Need::Required)?;
+    let body = offload::convert(bytes, move || Ok(text_of(&run, show))).await?;
+    drop(waiting);
+    door.flight.check(body.len())?;
+    Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+fn text_of<O>(run: &DryRun<O>, show: impl FnOnce(&O) -> Result<Json, String>) -> String {
     let (mut writes, mut bytes) = (Vec::new(), 0);
     for (key, value) in &run.writes {
         if bytes >= PAGE_BYTES {
@@ -82,7 +110,5 @@ fn respond<O>(door: &Door, run: DryRun<O>, show: impl FnOnce(&O) -> Result<Json,
     if let Some(detail) = run.outcome.as_ref().err().and_then(detail_of) {
         json["detail"] = json!(detail);
     }
-    let body = json.to_string();
-    door.flight.check(body.len())?;
-    Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
+    json.to_string()
 }

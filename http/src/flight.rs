@@ -5,12 +5,14 @@
 //! freed at once even if the task that owns them is blocked on its socket.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::problem::Problem;
+use crate::quota::Usage;
 
 /// Smaller bodies are not counted. The number of connections bounds them.
 pub(crate) const COUNTED_FROM: usize = 4 << 10;
@@ -24,6 +26,7 @@ pub(crate) struct Flight {
     bytes_max: usize,
     stalled_after: Duration,
     table: Mutex<Table>,
+    refusals: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +50,10 @@ pub(crate) struct Transfer {
 pub(crate) enum Need {
     /// It can do without, as a page that can end early.
     Optional,
+    /// It is a result behind the event that a slow client is reading. These leave room for events.
+    Queued,
+    /// It is the next event of a stream. These leave room for requests.
+    Event,
     /// Its request is refused without.
     Required,
     /// It cannot be refused any more, as the output of a transaction that has committed.
@@ -66,6 +73,7 @@ impl Flight {
             bytes_max,
             stalled_after,
             table: Mutex::default(),
+            refusals: AtomicU64::new(0),
         })
     }
 
@@ -85,9 +93,25 @@ impl Flight {
 
     /// Checks that a response of this size fits. It is charged when it is sent.
     pub(crate) fn check(self: &Arc<Self>, bytes: usize) -> Result<(), Problem> {
-        match bytes < COUNTED_FROM {
-            true => Ok(()),
-            false => self.begin().charge(bytes, Need::Required),
+        self.hold(bytes, Need::Required).map(drop)
+    }
+
+    /// Charges so many bytes, unless they are too few to be counted.
+    pub(crate) fn hold(self: &Arc<Self>, bytes: usize, need: Need) -> Result<Option<Held>, Problem> {
+        let held = (bytes >= COUNTED_FROM).then(|| self.begin());
+        held.map(|held| held.charge(bytes, need).map(|()| held)).transpose()
+    }
+
+    /// How long a client may keep the server waiting before it counts as slow.
+    pub(crate) fn stalled_after(&self) -> Duration {
+        self.stalled_after
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        Usage {
+            used: self.table().used,
+            limit: self.bytes_max,
+            refusals: self.refusals.load(Ordering::Relaxed),
         }
     }
 
@@ -112,6 +136,7 @@ impl Flight {
     }
 
     fn full(&self) -> Problem {
+        self.refusals.fetch_add(1, Ordering::Relaxed);
         Problem::busy(&format!(
             "the memory for HTTP bodies ({} MiB) is in use; retry later or at another node, or raise --memory",
             self.bytes_max >> 20
@@ -137,10 +162,12 @@ impl Held {
         let limit = match need {
             Need::Optional if bytes > LARGE_FROM => half,
             Need::Required if bytes > LARGE_FROM => half + half / 2,
+            Need::Queued => half / 2,
+            Need::Event => half + bytes.min(half / 2),
             _ => flight.bytes_max,
         };
         // A body that is larger than the limit still has its turn when the others take little.
-        let others_max = limit - bytes.min(half);
+        let others_max = limit.saturating_sub(bytes.min(half));
         if !flight.reduce(&mut table, others_max + charged, Some(self.id)) && need != Need::Unconditional {
             return Err(flight.full());
         }
@@ -196,6 +223,14 @@ mod tests {
         assert_eq!(flight.table().used, 0);
         assert!(flight.table().transfers.is_empty());
         assert!(flight.check(30 * MIB).is_ok(), "it fits when it is alone");
+    }
+
+    #[test]
+    fn queued_results_leave_memory_for_events_and_those_for_requests() {
+        let flight = Flight::new(16 * MIB, Duration::MAX);
+        let fill = |bytes, need| std::iter::from_fn(|| hold(&flight, bytes, need)).collect::<Vec<_>>();
+        let held = [Need::Queued, Need::Event, Need::Required].map(|need| fill(MIB / 4, need));
+        assert_eq!(held.each_ref().map(Vec::len), [16, 17, 31]);
     }
 
     #[test]

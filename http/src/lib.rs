@@ -19,11 +19,13 @@
 //! # }
 //! ```
 
+mod aborts;
 mod access;
 mod arguments;
 mod batch;
 mod bodies;
 mod call;
+mod caller;
 mod conditions;
 mod connections;
 mod data;
@@ -33,8 +35,10 @@ mod flight;
 mod health;
 mod jobs;
 mod limits;
+mod live;
 mod metrics;
 mod noting;
+mod offload;
 mod openapi;
 mod origin;
 #[cfg(test)]
@@ -43,11 +47,15 @@ mod overview;
 mod parameters;
 mod problem;
 mod query;
+mod quota;
 mod scan;
 mod schema;
 mod server;
 pub mod shown;
+mod streams;
+mod subscriptions;
 mod tables;
+mod tokens;
 mod transport;
 pub mod typed;
 mod watch;
@@ -67,23 +75,32 @@ use plimsoll::role::Role;
 use tokio::net::TcpListener;
 use tokio_rustls::rustls::ServerConfig;
 
-pub use access::{Access, InvalidTokens, Tokens};
+pub use access::Access;
 pub use arguments::CallError;
 pub use call::call;
-use connections::Connections;
+use connections::{Connections, StreamQuota};
 use flight::Flight;
-use limits::{BODY_BYTES_MAX, Timeouts, connections_max};
+use limits::{BODY_BYTES_MAX, Timeouts, connections_max, subscriptions_max};
 use metrics::Requests;
 use origin::Origins;
 pub use origin::{InvalidOrigin, Origin};
 use problem::Problem;
 pub use query::query;
+use quota::Quota;
+pub use tokens::{InvalidTokens, Tokens};
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/end-users.md")]
+struct EndUsersGuide;
 
 /// What every request needs.
 struct Door {
     database: Plimsoll,
     requests: Requests,
     flight: Arc<Flight>,
+    /// For requests that come through an application's own server.
+    streams: StreamQuota,
+    subscriptions: Arc<Quota>,
     body_timeout: Duration,
     origins: Origins,
     overview: overview::Latest,
@@ -110,6 +127,7 @@ struct Door {
 pub struct Api {
     database: Plimsoll,
     connections: Arc<Connections>,
+    subscriptions: Arc<Quota>,
     flight: Arc<Flight>,
     body_timeout: Duration,
     origins: Origins,
@@ -118,13 +136,14 @@ pub struct Api {
 impl Api {
     /// An API that allows no other origin.
     pub fn new(database: Plimsoll) -> Self {
-        let budget_bytes = Some(database.budget().bytes()).filter(|bytes| *bytes < usize::MAX);
-        Self::limited(database, connections_max(budget_bytes), Timeouts::default())
+        let connections_max = connections_max(budget_bytes(&database));
+        Self::limited(database, connections_max, Timeouts::default())
     }
 
     fn limited(database: Plimsoll, connections_max: usize, timeouts: Timeouts) -> Self {
         Self {
             connections: Connections::new(connections_max, timeouts),
+            subscriptions: Quota::new(subscriptions_max(budget_bytes(&database))),
             flight: Flight::new(database.budget().answers_bytes(), timeouts.stalled),
             body_timeout: timeouts.body,
             origins: Origins::default(),
@@ -154,6 +173,11 @@ impl Api {
     }
 }
 
+/// The memory budget of the replicas in this process, if there are any.
+fn budget_bytes(database: &Plimsoll) -> Option<usize> {
+    Some(database.budget().bytes()).filter(|bytes| *bytes < usize::MAX)
+}
+
 /// All paths: health, status and metrics for all clients, data for those that `access` allows.
 ///
 /// A node's handle answers for that node; one on a database elsewhere, for all nodes that it asks.
@@ -167,6 +191,8 @@ fn routes(api: Api, access: Access) -> Router {
     let requests = Requests::default();
     let door = Arc::new(Door {
         flight: api.flight,
+        streams: api.connections.streams.clone(),
+        subscriptions: api.subscriptions,
         body_timeout: api.body_timeout,
         origins: api.origins,
         database: database.impatient(),
@@ -181,7 +207,8 @@ fn routes(api: Api, access: Access) -> Router {
         .route("/v1/kv/{*key}", get(data::get))
         .route("/v1/scan", get(scan::scan))
         .route("/v1/query/{name}", get(query::answer))
-        .route("/v1/live/{name}", get(query::live))
+        .route("/v1/live", post(live::several))
+        .route("/v1/live/{name}", get(live::one))
         .route("/v1/openapi.json", get(openapi::openapi))
         .route("/v1/thunks", get(call::thunks))
         .route("/v1/transactions/{id}", get(call::status))

@@ -11,6 +11,19 @@ pub(crate) const BODY_BYTES_MAX: usize = 6 * VALUE_BYTES_MAX + (64 << 10);
 /// The most transactions in a batch: a quarter of those that may wait at a node.
 pub(crate) const BATCH_TRANSACTIONS_MAX: usize = 1_000;
 
+/// The most subscriptions in a stream. The clients know this number, and open another stream.
+pub(crate) const STREAM_SUBSCRIPTIONS_MAX: usize = 1_000;
+
+/// A subscription counts once more for each so many bytes of its arguments.
+pub(crate) const SUBSCRIPTION_ARGUMENT_BYTES: usize = 4 << 10;
+
+/// The memory budget for each subscription. Its task, its arguments and a queued result that is too
+/// small to be counted take at most about a third of this.
+const BUDGET_BYTES_PER_SUBSCRIPTION: usize = 32 << 10;
+
+/// Subscriptions at most where the memory budget is not known.
+const SUBSCRIPTIONS_WITHOUT_BUDGET: usize = 65_536;
+
 /// Bytes of a request's URL and headers at most, and of each buffer of a connection. A scan's URL
 /// with three of the longest keys takes half of this.
 pub(crate) const HEADERS_BYTES_MAX: usize = 64 << 10;
@@ -53,6 +66,13 @@ impl Default for Timeouts {
             idle: Duration::from_secs(75),
         }
     }
+}
+
+/// How many subscriptions all streams of a server may have.
+pub(crate) fn subscriptions_max(budget_bytes: Option<usize>) -> usize {
+    budget_bytes.map_or(SUBSCRIPTIONS_WITHOUT_BUDGET, |bytes| {
+        bytes / BUDGET_BYTES_PER_SUBSCRIPTION
+    })
 }
 
 /// How many connections a server may have: what the memory budget allows, within half of the files

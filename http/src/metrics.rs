@@ -21,11 +21,12 @@ use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
+use crate::connections::StreamQuota;
 use crate::{Door, health, shown};
 
 type Labels = Vec<(&'static str, String)>;
@@ -242,7 +243,7 @@ fn behind_s(status: &ReplicaStatus, unix_millis: u64) -> f64 {
 }
 
 /// `GET /metrics`.
-pub(crate) async fn metrics(State(door): State<Arc<Door>>) -> impl IntoResponse {
+pub(crate) async fn metrics(State(door): State<Arc<Door>>, streams: StreamQuota) -> impl IntoResponse {
     let mut nodes = door.database.replicas().await;
     let answered: Vec<NodeId> = nodes.iter().map(|status| status.node).collect();
     let mut registry = Registry::with_prefix("plimsoll");
@@ -264,6 +265,7 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>) -> impl IntoResponse 
     );
     crate::tables::register(&mut registry, &door.database).await;
     crate::jobs::register(&mut registry, &door.database).await;
+    register_limits(&mut registry, &door, &streams);
     let text = text(registry, &nodes, &door.requests);
     (
         [(
@@ -272,6 +274,44 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>) -> impl IntoResponse 
         )],
         text,
     )
+}
+
+/// The limits of this server, which are not those of any replica.
+fn register_limits(registry: &mut Registry, door: &Door, StreamQuota(streams): &StreamQuota) {
+    let refusals = Family::<Labels, Counter>::default();
+    for (name, what, usage) in [
+        (
+            "streams",
+            "Open HTTP streams of watches and live queries",
+            streams.usage(),
+        ),
+        (
+            "subscriptions",
+            "Live queries in HTTP streams",
+            door.subscriptions.usage(),
+        ),
+        (
+            "body_bytes",
+            "Bytes of HTTP bodies and events in flight",
+            door.flight.usage(),
+        ),
+    ] {
+        let gauge = |value: usize| ConstGauge::new(value as i64);
+        registry.register(format!("http_{name}"), what, gauge(usage.used));
+        registry.register(
+            format!("http_{name}_limit"),
+            format!("{what}, at most"),
+            gauge(usage.limit),
+        );
+        refusals
+            .get_or_create(&vec![("limit", name.to_owned())])
+            .inc_by(usage.refusals);
+    }
+    registry.register(
+        "http_refusals",
+        "Refusals at a limit of the HTTP server, by limit",
+        refusals,
+    );
 }
 
 /// What nodes have measured, as a histogram.

@@ -7,7 +7,7 @@ use plimsoll::transaction::ThunkId;
 use plimsoll_core::internal::reads::query_id;
 use serde_json::{Value as Json, json};
 
-use crate::access::Allowed;
+use crate::caller::Caller;
 use crate::schema::Schemas;
 
 /// What is the same for all databases.
@@ -25,15 +25,18 @@ const INNER: [&str; 7] = [
 ];
 
 /// `GET /v1/openapi.json`.
-pub(crate) async fn openapi(Allowed(database): Allowed) -> axum::Json<Json> {
-    axum::Json(description(&database.registry()))
+pub(crate) async fn openapi(caller: Caller) -> axum::Json<Json> {
+    axum::Json(description(&caller.database.registry(), |name| caller.sees(name)))
 }
 
-fn description(registry: &Registry) -> Json {
+fn description(registry: &Registry, is_shown: impl Fn(&str) -> bool) -> Json {
     let mut description: Json = serde_json::from_str(FIXED).expect("the tests read it");
     description["info"]["version"] = json!(env!("CARGO_PKG_VERSION"));
     let prefer = json!({ "$ref": "#/components/parameters/prefer" });
-    for thunk in registry.ids().filter(|thunk| !INNER.contains(&&*thunk.name)) {
+    for thunk in registry
+        .ids()
+        .filter(|thunk| !INNER.contains(&&*thunk.name) && is_shown(&thunk.name))
+    {
         let name = format!("{}@{}", thunk.name, thunk.version);
         let [arguments, output] = types_of(registry, thunk, &mut description);
         let committed = json!({
@@ -71,7 +74,7 @@ fn description(registry: &Registry) -> Json {
             },
         });
     }
-    for name in registry.queries() {
+    for name in registry.queries().filter(|name| is_shown(name)) {
         let [arguments, output] = types_of(registry, &query_id(name), &mut description);
         let args = json!({ "name": "args", "in": "query", "content": { "application/json": { "schema": arguments } } });
         let properties = json!({ "at": { "type": "string" }, "output": output });
@@ -130,7 +133,10 @@ mod tests {
 
     #[test]
     fn every_path_is_described() {
-        let description = description(Registry::with_builtins().query::<One>().expect("it is the only one"));
+        let description = description(
+            Registry::with_builtins().query::<One>().expect("it is the only one"),
+            |_| true,
+        );
         let routes = include_str!("lib.rs").split(".route(\"").skip(1);
         let routes = routes.filter_map(|rest| rest.split('"').next());
         let mut count = 0;
@@ -159,7 +165,7 @@ mod tests {
                 _ => {}
             }
         }
-        let description = description(&Registry::with_builtins());
+        let description = description(&Registry::with_builtins(), |_| true);
         let mut found = Vec::new();
         references(&description, &mut found);
         for reference in &found {

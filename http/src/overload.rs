@@ -11,16 +11,20 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::routing::get;
+use futures_util::StreamExt;
 use hyper_util::rt::TokioIo;
 use plimsoll::Plimsoll;
-use plimsoll::thunk::Put;
-use serde_json::Value as Json;
+use plimsoll::key::Value;
+use plimsoll::thunk::{Evaluation, Put};
+use plimsoll::transaction::Abort;
+use serde_json::{Value as Json, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 use crate::flight::{Flight, Need};
 use crate::limits::Timeouts;
+use crate::quota::Quota;
 use crate::{Access, Api};
 
 const MIB: usize = 1 << 20;
@@ -36,6 +40,16 @@ const NEVER: Timeouts = Timeouts {
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
     timeout(Duration::from_secs(60), future).await.expect("it happens soon")
+}
+
+#[plimsoll::prelude::query(name = "show")]
+fn show(db: &mut Evaluation<'_>, key: &str) -> Result<Option<Value>, Abort> {
+    db.get(&key.into())
+}
+
+/// The body of a request for so many subscriptions to a key.
+fn list_of(key: &str, count: usize) -> String {
+    json!({ "subscriptions": vec![json!({ "query": "show", "arguments": { "key": key } }); count] }).to_string()
 }
 
 struct Server {
@@ -56,11 +70,12 @@ async fn upgrade(request: Request) -> StatusCode {
 }
 
 impl Server {
-    /// A server with 8 MiB for bodies, and with two routes of an application.
+    /// A server with 8 MiB for bodies, 40 subscriptions, and with two routes of an application.
     async fn new(connections_max: usize, timeouts: Timeouts) -> Self {
-        let database = Plimsoll::builder().open().await.unwrap();
+        let database = Plimsoll::builder().query::<Show>().open().await.unwrap();
         let mut api = Api::limited(database, connections_max, timeouts);
         api.flight = Flight::new(8 * MIB, timeouts.stalled);
+        api.subscriptions = Quota::new(40);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, serving) = (listener.local_addr().unwrap(), api.clone());
         let endless = async || Body::from_stream(futures_util::stream::repeat(Ok::<_, String>(&[0u8; 4096][..])));
@@ -319,4 +334,79 @@ async fn a_response_for_which_no_memory_is_left_is_fetched_again_under_its_id() 
     assert!(status == 200 && text.len() > 100_000, "{status}");
     let count = server.api.database.get("n").await.unwrap();
     assert_eq!(count, Some(plimsoll::thunk::Operator::of_number(1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_and_subscriptions_have_limits_of_their_own_that_leave_room_for_writes() {
+    let server = Server::new(8, NEVER).await;
+    let list = list_of("a", 41);
+    let head = format!("POST /v1/live HTTP/1.1\r\nContent-Length: {}\r\n\r\n", list.len());
+    let mut streams = vec![server.sent(&format!("{head}{list}")).await];
+    let refused = loop {
+        let line = streams[0].line().await;
+        if line.contains(r#""status":503"#) {
+            break line;
+        }
+    };
+    assert!(refused.contains("limit of 40 subscriptions") && refused.contains(r#""subscription":40"#));
+    for _ in 0..3 {
+        let mut watch = server.sent("GET /v1/watch?prefix=a HTTP/1.1\r\n\r\n").await;
+        assert_eq!(watch.response().await.0, 200);
+        streams.push(watch);
+    }
+    for path in ["/v1/watch", "/v1/live/show"] {
+        let (status, body) = server.get(path).await;
+        assert!(status == 503 && body.contains("4 streams"), "{body}");
+    }
+    let mut write = server.sent("PUT /v1/kv/a HTTP/1.1\r\nContent-Length: 1\r\n\r\nx").await;
+    assert_eq!(write.response().await.0, 200);
+    let metrics = server.get("/metrics").await.1;
+    for line in ["streams 4", "subscriptions 40", r#"refusals_total{limit="streams"} 2"#] {
+        assert!(metrics.contains(&format!("plimsoll_http_{line}\n")), "{line}");
+    }
+    drop(streams);
+    soon(async {
+        while server.api.connections.streams.0.usage().used + server.api.subscriptions.usage().used > 0 {
+            sleep(SHORT / 10).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn results_that_wait_for_a_slow_client_are_charged_and_refused_beyond_their_share() {
+    const BYTES: usize = 100_000;
+    let server = Server::new(
+        8,
+        Timeouts {
+            stalled: SHORT,
+            ..NEVER
+        },
+    )
+    .await;
+    server.put("large", "x".repeat(BYTES)).await;
+    // Without a socket, whose buffers could swallow the events.
+    let request = Request::post("/v1/live")
+        .body(Body::from(list_of("large", 30)))
+        .unwrap();
+    let Ok(response) = tower::ServiceExt::oneshot(server.api.router(Access::Open), request).await;
+    let mut chunks = response.into_body().into_data_stream();
+    soon(chunks.next()).await.unwrap().unwrap();
+    soon(async {
+        while server.api.flight.usage().refusals == 0 {
+            sleep(SHORT / 10).await;
+        }
+    })
+    .await;
+    let used = server.api.flight.usage().used;
+    assert!((2 * MIB - 2 * BYTES..=2 * MIB).contains(&used), "{used}");
+    assert!(server.api.flight.check(3 * MIB).is_ok(), "a write still fits");
+
+    drop(chunks);
+    soon(async {
+        while server.api.flight.usage().used + server.api.subscriptions.usage().used > 0 {
+            sleep(SHORT / 10).await;
+        }
+    })
+    .await;
 }

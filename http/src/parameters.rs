@@ -32,6 +32,9 @@ pub(crate) const LAST_EVENT_ID: &str = "last-event-id";
 pub(crate) const AT: &str = "plimsoll-at";
 pub(crate) const TIMESTAMP: &str = "plimsoll-timestamp";
 
+/// The header with the cluster's time in Unix milliseconds, from which clients make their ids.
+pub(crate) const TIME: &str = "plimsoll-time";
+
 /// Refuses a part of a URL that is not UTF-8. Decoding would replace the bytes, and so name other keys.
 fn check_utf8(encoded: &str) -> Result<(), Problem> {
     percent_decode_str(encoded).decode_utf8().map(drop).map_err(|_| {

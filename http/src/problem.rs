@@ -9,25 +9,33 @@ use plimsoll::runtime::{DryRunError, QueryError, ReadError, ResolveError, Submit
 use plimsoll::thunk::FormatError;
 use serde_json::{Value as Json, json};
 
-use crate::shown;
+use crate::{aborts, shown};
 
 /// Why there is no answer.
 #[derive(Debug)]
 pub(crate) struct Problem {
     pub(crate) status: StatusCode,
     json: Json,
+    /// What stands in for a reason that may quote stored data.
+    kind: Option<&'static str>,
 }
 
 impl Problem {
+    fn of(status: StatusCode, json: Json) -> Self {
+        Self {
+            status,
+            json,
+            kind: None,
+        }
+    }
+
     pub(crate) fn new(status: StatusCode, reason: impl ToString) -> Self {
-        let json = json!({ "reason": reason.to_string() });
-        Self { status, json }
+        Self::of(status, json!({ "reason": reason.to_string() }))
     }
 
     /// The request had no effect.
     pub(crate) fn refused(status: StatusCode, reason: &str) -> Self {
-        let json = json!({ "outcome": "refused", "reason": reason });
-        Self { status, json }
+        Self::of(status, json!({ "outcome": "refused", "reason": reason }))
     }
 
     /// A limit of the server is reached, and the request had no effect.
@@ -38,10 +46,7 @@ impl Problem {
     /// The request may have taken effect.
     pub(crate) fn unknown(id: Option<String>, reason: &str) -> Self {
         let json = json!({ "outcome": "unknown", "id": id, "reason": reason });
-        Self {
-            status: StatusCode::GATEWAY_TIMEOUT,
-            json,
-        }
+        Self::of(StatusCode::GATEWAY_TIMEOUT, json)
     }
 
     pub(crate) fn reason(&self) -> &Json {
@@ -50,6 +55,14 @@ impl Problem {
 
     pub(crate) fn into_parts(self) -> (StatusCode, Json) {
         (self.status, self.json)
+    }
+
+    /// As a token for functions only may see it.
+    pub(crate) fn concealed(mut self) -> Self {
+        if let Some(kind) = self.kind {
+            aborts::conceal(kind, &mut self.json);
+        }
+        self
     }
 
     pub(crate) fn with_status(self, status: StatusCode) -> Self {
@@ -83,8 +96,13 @@ impl From<SubmitError> for Problem {
             SubmitError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
+        let kind = match &error {
+            SubmitError::Aborted { abort, .. } => aborts::kind(abort),
+            SubmitError::KeysChange { .. } => Some("key_missed"),
+            _ => None,
+        };
         let json = shown::not_answered(&error);
-        Self { status, json }
+        Self { status, json, kind }
     }
 }
 
@@ -119,10 +137,12 @@ impl From<QueryError> for Problem {
             QueryError::TooManyLive => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Self {
-            status,
-            json: shown::not_queried(&error),
-        }
+        let kind = match &error {
+            QueryError::Aborted { abort, .. } => aborts::kind(abort),
+            _ => None,
+        };
+        let json = shown::not_queried(&error);
+        Self { status, json, kind }
     }
 }
 

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::Door;
-use crate::access::Allowed;
+use crate::caller::Allowed;
 use crate::flight::{COUNTED_FROM, Need};
 use crate::limits::PAGE_BYTES;
 use crate::parameters::{Form, Parameters, Span, read_mode};

@@ -97,6 +97,7 @@ where
             if !in_progress.is_protected {
                 request.extensions_mut().insert(connection.excess());
             }
+            request.extensions_mut().insert(connection.streams());
             let Ok(response) = router.oneshot(request).await;
             Ok::<_, &str>(response.map(|body| Responding {
                 body,

@@ -35,7 +35,7 @@ pub fn committed(id: TransactionId, timestamp: Timestamp) -> Value {
 }
 
 /// Adds an abort, with the variant and fields of a typed refusal.
-fn aborted(abort: &Abort, mut json: Value) -> Value {
+pub(crate) fn aborted(abort: &Abort, mut json: Value) -> Value {
     (json["outcome"], json["reason"]) = (json!("aborted"), json!(abort.to_string()));
     if let Some(detail) = detail_of(abort) {
         json["detail"] = json!(detail);

@@ -1,15 +1,14 @@
 //! Changes as server-sent events.
 
-use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::HeaderMap;
-use axum::response::Sse;
+use axum::response::Response;
 use axum::response::sse::Event;
 use futures_util::future::ready;
-use futures_util::stream::{Stream, StreamExt, once, unfold};
+use futures_util::stream::{StreamExt, once, unfold};
+use plimsoll::executor::KeyChange;
 use plimsoll::protocol::ReadMode;
 use plimsoll::runtime::{Batch, Watch};
 use plimsoll::time::Timestamp;
@@ -17,16 +16,13 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
-use crate::Door;
-use crate::access::Allowed;
+use crate::caller::Allowed;
 use crate::flight::Flight;
 use crate::parameters::{Form, LAST_EVENT_ID, Parameters, Span};
 use crate::problem::Problem;
+use crate::streams::{Admitted, HEARTBEAT_EVERY, with_data};
 use crate::typed::Typed;
-
-/// How often an event says how far the watch has come while nothing changes. It also keeps the
-/// connection open. Replicas keep changes for half a minute, so a client that is cut off has time.
-pub(crate) const PLACE_EVERY: Duration = Duration::from_secs(5);
+use crate::{Door, offload};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -60,7 +56,8 @@ pub(crate) async fn watch(
     Allowed(database): Allowed,
     Parameters(parameters): Parameters<WatchParameters>,
     headers: HeaderMap,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
+    admitted: Admitted,
+) -> Result<Response, Problem> {
     let WatchParameters {
         hex,
         number,
@@ -92,48 +89,50 @@ pub(crate) async fn watch(
     // What is written from now on is seen, also before the first event is taken.
     let begun = watch.begin().await?;
     let first = once(ready(Ok(Event::default().id(begun.to_string()))));
-    let events = unfold((Some(watch), typed, door), move |(watch, mut typed, door)| async move {
-        let (event, watch) = next(watch?, form, typed.as_mut(), &door.flight).await;
+    let events = unfold((watch, typed, door), move |(mut watch, mut typed, door)| async move {
+        let event = next(&mut watch, form, &mut typed, &door.flight).await;
         Some((event, (watch, typed, door)))
     });
-    Ok(Sse::new(first.chain(events)))
+    Ok(admitted.respond(first.chain(events)))
 }
 
-/// The next event, and the watch unless that was the last one.
 async fn next(
-    mut watch: Watch,
+    watch: &mut Watch,
     form: Form,
-    mut typed: Option<&mut Typed>,
+    typed: &mut Option<Typed>,
     flight: &Arc<Flight>,
-) -> (Result<Event, Infallible>, Option<Watch>) {
-    let Ok(batch) = timeout(PLACE_EVERY, watch.next()).await else {
+) -> Result<Event, Problem> {
+    let Ok(batch) = timeout(HEARTBEAT_EVERY, watch.next()).await else {
         let place = watch.resume().map(|place| place.to_string()).unwrap_or_default();
-        return (Ok(Event::default().id(place)), Some(watch));
+        return Ok(Event::default().id(place));
     };
-    match batch {
-        Ok(Batch { changes, resume }) => {
-            let change = |change: &plimsoll::executor::KeyChange| {
-                if let Some(typed) = &mut typed {
-                    let mut row = typed.row(&change.key, change.value.as_ref());
-                    row["timestamp"] = json!(change.timestamp.to_string());
-                    return row;
-                }
-                let value = change.value.as_ref().map(|value| form.json(&change.key, value));
-                json!({ "timestamp": change.timestamp.to_string(), "key": change.key, "value": value })
-            };
-            let changes: Json = changes.iter().map(change).collect();
-            let data = format!(r#"{{"changes":{changes}}}"#);
-            match flight.check(data.len()) {
-                Ok(()) => (Ok(Event::default().id(resume.to_string()).data(data)), Some(watch)),
-                Err(problem) => (Ok(end(&problem)), None),
-            }
-        }
-        Err(error) => (Ok(end(&error.into())), None),
-    }
+    let Batch { changes, resume } = batch?;
+    let bytes = changes.iter().map(size_in_json).sum();
+    let (mut lent, flight) = (typed.take(), Arc::clone(flight));
+    let (event, returned) = offload::convert(bytes, move || {
+        let changes: Json = changes.iter().map(|change| show(change, form, lent.as_mut())).collect();
+        let data = format!(r#"{{"changes":{changes}}}"#);
+        Ok((
+            with_data(Event::default().id(resume.to_string()), &data, &flight)?,
+            lent,
+        ))
+    })
+    .await?;
+    *typed = returned;
+    Ok(event)
 }
 
-/// The last event of a watch that cannot continue.
-pub(crate) fn end(problem: &Problem) -> Event {
-    let data = json!({ "status": problem.status.as_u16(), "reason": problem.reason() });
-    Event::default().event("end").data(data.to_string())
+/// An estimate, with 64 bytes for the timestamp and the names of the fields.
+fn size_in_json(change: &KeyChange) -> usize {
+    64 + change.key.as_bytes().len() + change.value.as_ref().map_or(0, |value| value.as_bytes().len())
+}
+
+fn show(change: &KeyChange, form: Form, typed: Option<&mut Typed>) -> Json {
+    if let Some(typed) = typed {
+        let mut row = typed.row(&change.key, change.value.as_ref());
+        row["timestamp"] = json!(change.timestamp.to_string());
+        return row;
+    }
+    let value = change.value.as_ref().map(|value| form.json(&change.key, value));
+    json!({ "timestamp": change.timestamp.to_string(), "key": change.key, "value": value })
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use plimsoll::net::Address;
 use plimsoll::protocol::config::Profile;
-use plimsoll_http::{Access, InvalidTokens, Origin};
+use plimsoll_http::{Access, Origin};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
@@ -19,6 +19,7 @@ use super::keys::KEYS;
 use super::log::{LogFilter, LogForm};
 use super::size::Size;
 use super::span::Span;
+use super::tokens::TokenFile;
 use crate::ask::access::{Place, node_number, socket};
 use crate::command::Failure;
 
@@ -238,6 +239,7 @@ pub(crate) struct Config {
     pub(crate) cache_bytes: Option<usize>,
     pub(crate) evaluation_threads: Option<NonZeroUsize>,
     pub(crate) http: Vec<HttpEnd>,
+    pub(crate) http_tokens: Option<TokenFile>,
     pub(crate) http_origins: Vec<Origin>,
     pub(crate) log: LogForm,
     pub(crate) log_level: LogFilter,
@@ -394,16 +396,15 @@ impl Settings {
         }
     }
 
-    /// Where HTTP is answered. Returns an error if the file of the tokens cannot be used.
-    fn http(&self) -> Result<Vec<HttpEnd>, Failure> {
-        let tokens = self.http_tokens.as_ref().map(|path| {
-            let failed = |error: String| Failure::Usage(format!("{}: {error}", path.display()));
-            let text = plimsoll::text::read(path).map_err(|error| failed(format!("cannot be read: {error}")))?;
-            text.parse()
-                .map(Access::Tokens)
-                .map_err(|error: InvalidTokens| failed(error.to_string()))
-        });
-        let tokens = tokens.transpose()?;
+    /// Returns an error if the file of the tokens cannot be used.
+    fn tokens(&self) -> Result<Option<TokenFile>, Failure> {
+        let read =
+            |path: &Path| TokenFile::read(path).map_err(|error| Failure::Usage(format!("{}: {error}", path.display())));
+        self.http_tokens.as_deref().map(read).transpose()
+    }
+
+    /// Where HTTP is answered.
+    fn http(&self, file: Option<&TokenFile>) -> Vec<HttpEnd> {
         let ends = [(self.http, false), (self.https, true)].into_iter();
         let ends = ends.filter_map(|(address, is_tls)| Some((address?, is_tls)));
         let end = |(address, is_tls): (SocketAddr, bool)| {
@@ -412,14 +413,14 @@ impl Settings {
             } else {
                 Access::Closed
             };
-            let access = tokens.clone().unwrap_or(without);
+            let access = file.map_or(without, |file| Access::Tokens(file.tokens.clone()));
             HttpEnd {
                 address,
                 is_tls,
                 access,
             }
         };
-        Ok(ends.map(end).collect())
+        ends.map(end).collect()
     }
 
     /// The complete configuration of a node. Returns an error if a required setting is missing, or
@@ -439,7 +440,8 @@ impl Settings {
                  reach it"
             )));
         }
-        let (profile, http) = (self.constants()?, self.http()?);
+        let (profile, http_tokens) = (self.constants()?, self.tokens()?);
+        let http = self.http(http_tokens.as_ref());
         Ok(Config {
             folder: self.folder.ok_or_else(|| lacks("folder", "--folder"))?,
             credentials: self.credentials.ok_or_else(|| lacks("credentials", "--credentials"))?,
@@ -453,6 +455,7 @@ impl Settings {
             cache_bytes: self.cache_mb.map(|mb| (mb as usize) << 20),
             evaluation_threads: self.evaluation_threads,
             http,
+            http_tokens,
             http_origins: self.http_origins,
             log: self.log,
             log_level: self.log_level.clone(),
@@ -581,7 +584,8 @@ mod tests {
                 http_tokens: tokens.map(Path::to_owned),
                 ..Flags::default()
             };
-            let mut ends = settings("", flags).unwrap().http().unwrap();
+            let settings = settings("", flags).unwrap();
+            let mut ends = settings.http(settings.tokens().unwrap().as_ref());
             ends.pop().expect("it was given").access
         };
         assert!(matches!(access("127.0.0.1:0", None), Access::Machine));
@@ -594,7 +598,7 @@ mod tests {
             http_tokens: Some(path),
             ..Flags::default()
         };
-        let told = settings("", flags).unwrap().http().unwrap_err().to_string();
+        let told = settings("", flags).unwrap().tokens().unwrap_err().to_string();
         assert!(told.contains("tokens: line 2: expected a role"), "{told}");
     }
 

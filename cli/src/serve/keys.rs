@@ -93,7 +93,7 @@ pub(super) const KEYS: [(&str, &str, &str); 21] = [
         "http_tokens",
         "none",
         "The file of tokens for the HTTP data API: on each line a role, a token, and optionally a name and a scope. \
-         Without it, data is served only on loopback addresses.",
+         SIGHUP reloads it. Without it, data is served only on loopback addresses.",
     ),
     (
         "http_origins",

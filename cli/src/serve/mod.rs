@@ -7,6 +7,7 @@ pub(crate) mod log;
 mod size;
 mod span;
 mod tended;
+mod tokens;
 
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
@@ -40,6 +41,8 @@ struct Signals {
     end: End,
     /// Tells the server to read its credentials again.
     hangup: Signal,
+    /// The same signal, for the HTTP tokens.
+    hangup_for_tokens: Signal,
 }
 
 impl Signals {
@@ -47,6 +50,7 @@ impl Signals {
         Ok(Self {
             end: End::new()?,
             hangup: awaited(SignalKind::hangup())?,
+            hangup_for_tokens: awaited(SignalKind::hangup())?,
         })
     }
 }
@@ -115,12 +119,19 @@ async fn serve(config: Config, program: Program) -> Result<(), Failure> {
         .map_err(|error| Failure::Failed(format!("{own} stopped without a clean shutdown: {error}")))?;
     interim.end().await;
     say_that_it_serves(members.as_ref(), own, &config, &urls);
+    let reloading_tokens = async {
+        if let Some(file) = &config.http_tokens {
+            file.reload_at(&mut signals.hangup_for_tokens).await;
+        }
+        std::future::pending().await
+    };
     tokio::select! {
         ended = http::answer(ends, &config.http_origins, &database) => {
             let why = ended.err().map_or_else(String::new, |error| format!(": {error}"));
             return Err(Failure::Failed(format!("{own} stopped serving HTTP{why}")));
         }
         () = tended::tend(&database, &config.credentials, &mut signals.hangup) => {}
+        () = reloading_tokens => {}
         () = database.stopped() => {
             return Err(Failure::Failed(format!("{own} stopped unexpectedly; see the log")));
         }

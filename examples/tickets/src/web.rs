@@ -61,5 +61,8 @@ fn unavailable(error: impl Display) -> (StatusCode, String) {
 async fn follow_hall(State(database): State<Plimsoll>) -> impl IntoResponse {
     let event = |hall: Answered<Hall>| Result::Ok(Event::default().json_data(hall.output)?);
     let live = database.live(&show_hall()).await.map_err(unavailable);
-    live.map(|live| Sse::new(live.into_stream().map(move |hall| event(hall?))).keep_alive(KeepAlive::default()))
+    let events = live.map(|live| Sse::new(live.into_stream().map(move |hall| event(hall?))));
+    // Without this header, nginx holds the events back.
+    let headers = [("x-accel-buffering", "no")];
+    events.map(|events| (headers, events.keep_alive(KeepAlive::default())))
 }

@@ -65,6 +65,21 @@ export interface Options {
     /** How long a call keeps trying, 10 seconds by default. */
     deadlineMs?: number | undefined;
 }
+export interface StreamOptions {
+    /** Ends the subscription or iteration at once, and without an error. */
+    signal?: AbortSignal | undefined;
+}
+/** The state of a subscription. */
+export interface Update<Output = unknown> {
+    /** The last result. There is none before the first, or if the function has aborted. */
+    output: Output | undefined;
+    /** While connected, the function's abort if there is one. Otherwise, why it is not connected. */
+    error: Failed | undefined;
+    /** The snapshot of the last result. */
+    at: string | undefined;
+    /** Whether a node keeps the result current. */
+    isConnected: boolean;
+}
 /** Which rows of a table to read. A bound lists the first parts of a key, of `index` if there is one. */
 export interface Rows {
     table: string;
@@ -98,7 +113,7 @@ export declare class Aborted extends Failed {
 export declare class Unknown extends Failed {
     readonly id: string;
 }
-/** Returns a new transaction id, a UUID of version 7. */
+/** Returns a new transaction id, a UUID of version 7. If this device's clock may be wrong, use `nextId`. */
 export declare function newId(): string;
 /** Returns the bytes of a key or value, in whichever form a result has it. */
 export declare function toBytes(data: Data): Uint8Array;
@@ -130,14 +145,22 @@ export declare class Plimsoll {
      * Yields batches of changes to keys with a prefix, each with its cursor `place`, without end.
      * It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
      */
-    watch(prefix?: Data, after?: string): AsyncGenerator<{
+    watch(prefix?: Data, after?: string, { signal }?: StreamOptions): AsyncGenerator<{
         changes: Change[];
         place: string;
     }, void>;
     /** Runs a query function, and returns its output. */
     query<Output = unknown>(name: string, args?: unknown, mode?: string): Promise<Output>;
     /** Yields the output of a query function, and again whenever it changes, without end. */
-    live<Output = unknown>(name: string, args?: unknown): AsyncGenerator<Output, void>;
+    live<Output = unknown>(name: string, args?: unknown, { signal }?: StreamOptions): AsyncGenerator<Output, void>;
+    /**
+     * Calls `listener` with the result of a query function, and again whenever that changes or the
+     * connection is lost or restored. It outlasts aborts and outages, and ends only with an error that
+     * would repeat, such as a refused token or wrong arguments. Returns a function that stops it.
+     */
+    subscribe<Output = unknown>(name: string, args: unknown, listener: (update: Update<Output>) => void, { signal }?: StreamOptions): () => void;
+    /** Like `newId`, from the cluster's time. The client knows that from its first response on. */
+    nextId(): string;
     /** Returns what one node knows of a transaction. After `none`, it may still take effect. */
     status(id: string): Promise<Outcome>;
     /** Returns a transaction's outcome. One that has none yet is cancelled for good. */

@@ -1,5 +1,14 @@
 // Generated from clients/javascript/src by `bash .ci/run client_bundle`. Do not edit.
-var ParseError=class extends Error{constructor(message,options){super(message);this.name="ParseError";
+var OUTCOME_WINDOW_MS=6e5;var MARGIN_MS=5e3;function timeOf(response){const time=Number(response.headers.
+get("plimsoll-time"));return time>0&&time<2**48&&Number.isInteger(time)?time:void 0}var Clock=class{#aheadMs=0;now(){
+return Math.max(0,Math.floor(Date.now()+this.#aheadMs))}learn(response){const time=timeOf(response);
+if(time!==void 0)this.#aheadMs=time-Date.now()}expiryTest(){const[made,wall,steady]=[this.now(),Date.
+now(),performance.now()];const elapsed=()=>Math.max(Date.now()-wall,performance.now()-steady);return time=>time-
+elapsed()-made>OUTCOME_WINDOW_MS+MARGIN_MS}};function closable(outer,generate){const control=new AbortController;const abort=()=>{control.abort()};
+const generator=(async function*(){if(outer?.aborted)return;outer?.addEventListener("abort",abort);try{
+yield*generate(control.signal)}finally{outer?.removeEventListener("abort",abort)}})();const[close,fail]=[
+generator.return.bind(generator),generator.throw.bind(generator)];generator.return=value=>{abort();return close(
+value)};generator.throw=error=>{abort();return fail(error)};return generator}var ParseError=class extends Error{constructor(message,options){super(message);this.name="ParseError";
 this.type=options.type;this.field=options.field;this.value=options.value;this.line=options.line}};var LF=10;var CR=13;var SPACE=32;var MAX_FIELD_PREFIX_LENGTH=6;function createParser(config2){if(typeof config2===
 "function"){throw new TypeError("`config` must be an object, got a function instead. Did you mean `c\
 reateParser({onEvent: fn})`?")}const{maxBufferSize,onComment,onError,onEvent,onId,onRetry}=config2;const pendingFragments=[];
@@ -78,12 +87,16 @@ i+1)===97&&chunk.charCodeAt(i+2)===116&&chunk.charCodeAt(i+3)===97&&chunk.charCo
 return firstCharCode===101&&chunk.charCodeAt(i+1)===118&&chunk.charCodeAt(i+2)===101&&chunk.charCodeAt(
 i+3)===110&&chunk.charCodeAt(i+4)===116&&chunk.charCodeAt(i+5)===58}function isPotentialField(line,field){
 let i=1;while(i<line.length&&i<field.length){if(line.charCodeAt(i)!==field.charCodeAt(i)){return false}
-i++}return line.length<=field.length||line.charCodeAt(field.length)===58}var SILENCE_MAX_MS=7e3;async function*readEvents(response){if(!response.body)return;const reader=response.
-body.getReader();const close=()=>void reader.cancel().catch(()=>void 0);const decoder=new TextDecoder;
-const events=[];const parser=createParser({onId:id=>events.push({id}),onEvent:event=>{if(event.id!==
-void 0)events.pop();events.push(event)}});try{for(;;){const timer=setTimeout(close,SILENCE_MAX_MS);const chunk=await reader.
-read().catch(()=>void 0);clearTimeout(timer);if(!chunk||chunk.done)return;parser.feed(decoder.decode(
-chunk.value,{stream:true}));yield*events.splice(0)}}finally{close()}}function isInteger(value){return INTEGER_REGEX.test(value)}var INTEGER_REGEX=/^-?[0-9]+$/;function isNumber(value){
+i++}return line.length<=field.length||line.charCodeAt(field.length)===58}var SILENCE_MAX_MS=7e3;var EventReader=class _EventReader{#reader;#decoder=new TextDecoder;#events=[];#parser=createParser(
+{onId:id=>this.#events.push({id}),onEvent:event=>{if(event.id!==void 0)this.#events.pop();this.#events.
+push(event)}});constructor(response){this.#reader=response.body?.getReader()}static async open(response){
+const reader=new _EventReader(response);if(await reader.#fill())return reader;throw new Error(`${response.
+url} sent no event`)}async*events(signal){signal.addEventListener("abort",this.#close);try{do{for(const event of this.#events.
+splice(0)){if(signal.aborted)return;yield event}}while(!signal.aborted&&await this.#fill())}finally{
+signal.removeEventListener("abort",this.#close);this.#close()}}#close=()=>void this.#reader?.cancel().
+catch(()=>void 0);async#fill(){while(this.#events.length===0){const timer=setTimeout(this.#close,SILENCE_MAX_MS);
+const chunk=await this.#reader?.read().catch(()=>void 0);clearTimeout(timer);if(!chunk||chunk.done)return false;
+this.#parser.feed(this.#decoder.decode(chunk.value,{stream:true}))}return true}};function isInteger(value){return INTEGER_REGEX.test(value)}var INTEGER_REGEX=/^-?[0-9]+$/;function isNumber(value){
 return NUMBER_REGEX.test(value)}var NUMBER_REGEX=/^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;function isSafeNumber(value,config2){
 if(isInteger(value)){return Number.isSafeInteger(Number.parseInt(value,10))}const num=Number.parseFloat(
 value);if(Number.isInteger(num)&&!Number.isSafeInteger(num)){return false}const parsed=String(num);if(value===
@@ -210,112 +223,192 @@ return void 0}function hex(bytes){return Array.from(bytes,byte=>byte.toString(16
 const number=Number(text);return Number.isSafeInteger(number)||/[.e]/i.test(text)?number:BigInt(text)}
 function parse2(text){return/(?:^|[\s:,[])-?\d{16}/.test(text)?parse(text,null,parseNumber):JSON.parse(
 text)}function stringify2(value){return stringify(value,(_,item)=>item instanceof Uint8Array?{hex:hex(
-item)}:item)}var HEDGE_MIN_MS=200;var BACKOFF_MIN_MS=20;var BACKOFF_MAX_MS=250;var Racer=class{#latencies=new Array(
+item)}:item)}var HEDGE_MIN_MS=200;var BACKOFF_MIN_MS=20;var BACKOFF_MAX_MS=250;var STREAM_BACKOFF_MAX_MS=2e3;var Racer=class{#latencies=new Array(
 16).fill(0);#hedgeMs(deadlineMs){const usual=[...this.#latencies].sort((a,b)=>b-a)[3]??0;return Math.
 max(HEDGE_MIN_MS,Math.min(2*usual,deadlineMs/4))}async run({nodes,deadlineMs,attempt,isFinal:isFinal2,
-timedOut}){let nextStart=performance.now();const end=nextStart+deadlineMs;const hedge=this.#hedgeMs(
+timedOut,closed}){let nextStart=performance.now();const end=nextStart+deadlineMs;const hedge=this.#hedgeMs(
 deadlineMs);const targets=nodes.map(node=>({node,due:nextStart,backoff:BACKOFF_MIN_MS,open:0}));const running=new Set;
-const decided=[];let last;let wake;const start=async(target,began)=>{const control=new AbortController;
+const decided=[];let last;let wake;const onClosed=()=>{for(const control of running)control.abort();
+wake?.()};closed?.addEventListener("abort",onClosed);const start=async(target,began)=>{const control=new AbortController;
 running.add(control);target.due=began+hedge*3**++target.open;nextStart=began+hedge;const ended={node:target.
 node,began,control,result:attempt(target.node,control.signal)};try{await ended.result;decided.unshift(
 ended)}catch(error){if(isFinal2(error))decided.push(ended);running.delete(control);last=error;nextStart=
 performance.now();target.open--;target.due=nextStart+target.backoff*(1+Math.random())/2;target.backoff=
-Math.min(2*target.backoff,BACKOFF_MAX_MS)}wake?.()};try{for(;;){const now=performance.now();const[winner]=decided;
-if(winner){running.delete(winner.control);nodes.push(...nodes.splice(0,nodes.indexOf(winner.node)));
-this.#latencies.shift();this.#latencies.push(now-winner.began);return await winner.result}if(!(now<end))
-throw timedOut(last);const target=targets.reduce((best,other)=>other.due<best.due?other:best);const due=Math.
-max(nextStart,target.due);if(due<=now){void start(target,now);continue}await new Promise(resolve=>{const timer=setTimeout(
-resolve,Math.min(due,end)-now);wake=()=>{clearTimeout(timer);resolve()}})}}finally{for(const control of running)
-control.abort()}}};var DOUBTS_MAX=1e4;var Failed=class extends Error{status;answer;constructor(status,answer){super(answer.
+Math.min(2*target.backoff,closed?STREAM_BACKOFF_MAX_MS:BACKOFF_MAX_MS)}wake?.()};try{for(;;){const now=performance.
+now();const[winner]=decided;if(winner){running.delete(winner.control);nodes.push(...nodes.splice(0,nodes.
+indexOf(winner.node)));this.#latencies.shift();this.#latencies.push(now-winner.began);return await winner.
+result}if(!(now<end)||closed?.aborted)throw timedOut(last);const target=targets.reduce((best,other)=>other.
+due<best.due?other:best);const due=Math.max(nextStart,target.due);if(due<=now){void start(target,now);
+continue}await new Promise(resolve=>{const timer=setTimeout(resolve,Math.min(due,end)-now);wake=()=>{
+clearTimeout(timer);resolve()}})}}finally{closed?.removeEventListener("abort",onClosed);for(const control of running)
+control.abort()}}};function objectOf(text){try{const answer=parse2(text);return typeof answer==="object"&&answer!==null?
+answer:void 0}catch{return void 0}}async function failureOf(response){const text=await response.text();
+const reason=`HTTP ${String(response.status)}: ${JSON.stringify(text.slice(0,200))}`;return new Failed(
+response.status,objectOf(text)??{reason})}async function expectJson(response,field){if(!response.ok)
+throw await failureOf(response);const answer=objectOf(await response.text());if(answer&&field in answer)
+return answer;throw new Failed(null,{reason:`invalid response from ${response.url}`})}function isFinal(error){
+if(!(error instanceof Failed)||error.status===null)return false;if(error.status===500)return"outcome"in
+error.answer;return error.status<500&&error.status!==408&&error.status!==429}function isUnsent(cause){
+if(cause instanceof AggregateError)return cause.errors.every(isUnsent);const{syscall,code}=cause??{};
+const handshake=/CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^UND_ERR_CONNECT_TIMEOUT$/;return syscall===
+"connect"||syscall==="getaddrinfo"||handshake.test(code??"")}function hadNoEffect(error){if(!(error instanceof
+Failed))return error instanceof Error&&isUnsent(error.cause);const{outcome}=error.answer;if(outcome===
+"aborted")return!error.message.startsWith("the transaction id has expired");const status=error.status??
+0;return outcome==="refused"||outcome===void 0&&status>=400&&status<500}function isFromFuture(error){
+const isAborted=error instanceof Failed&&error.answer.outcome==="aborted";return isAborted&&error.message.
+startsWith("the transaction id was created")}var LIST_LENGTH_MAX=1e3;var LIST_CHARACTERS_MAX=1<<20;var SHRINK_AFTER_MS=1e3;var STARTING_MS=1e3;var PAUSE_MAX_MS={
+allFailed:2e3,someServed:3e4};var Subscription=class{item;path;update={output:void 0,error:void 0,at:void 0,
+isConnected:false};failure;hasEnded=false;result;#notify;constructor(name,args,notify){const text=stringify2(
+args)??"{}";this.item=`{"query":${JSON.stringify(name)},"arguments":${text}}`;this.path=`/v1/live/${encodeURIComponent(
+name)}?args=${encodeURIComponent(text)}`;this.#notify=notify}onResult(said){const error=said.outcome===
+"aborted"?new Aborted(409,said):void 0;const result=stringify2([said.output,said.reason,said.detail]);
+if(this.update.isConnected&&result===this.result)return;this.result=result;this.#publish({output:said.
+output,error,at:said.at,isConnected:true})}onFailure(failure){this.failure=failure;this.hasEnded=isFinal(
+failure);const isKnown=!this.update.isConnected&&this.update.error!==void 0;if(this.hasEnded||!isKnown)
+this.#publish({...this.update,error:failure,isConnected:false})}#publish(update){this.update=update;
+try{this.#notify()}catch(error){queueMicrotask(()=>{throw error})}}};var Stream=class{#link;#list=new Set;#characters=0;#control;#unanswered=new Set;#progressAt=0;#reopenAt=Infinity;#timer;#pauseMs=0;#failedAt=-Infinity;#failed=new Set;constructor(link){
+this.#link=link}hasRoomFor({item}){const{size}=this.#list;return size===0||size<LIST_LENGTH_MAX&&this.#characters+
+item.length<=LIST_CHARACTERS_MAX}add(subscription){this.#list.add(subscription);this.#characters+=subscription.
+item.length;this.#reopenIn(0)}remove(subscription){if(!this.#list.delete(subscription))return;this.#characters-=
+subscription.item.length;this.#unanswered.delete(subscription);if(this.#list.size===0)this.#close();else
+this.#reopenIn(subscription.hasEnded?Infinity:SHRINK_AFTER_MS)}#close(){this.#control?.abort();this.#reopenAt=
+Infinity;clearTimeout(this.#timer)}#reopenIn(delayMs){const now=performance.now();this.#reopenAt=Math.
+min(this.#reopenAt,now+delayMs);clearTimeout(this.#timer);if(this.#reopenAt===Infinity||this.#list.size===
+0)return;const at=Math.max(this.#reopenAt,this.#unanswered.size>0?this.#progressAt+STARTING_MS:0);this.#timer=
+setTimeout(()=>void this.#open(),Math.max(0,at-now))}async#open(){this.#close();const{signal}=this.#control=
+new AbortController;const list=[...this.#list];[this.#unanswered,this.#progressAt,this.#failed]=[new Set(
+list),performance.now(),new Set];const body=`{"subscriptions":[${list.map(({item})=>item).join()}]}`;
+try{const{node,reader}=await this.#link.race((node2,attempt)=>this.#connect(node2,body,attempt),signal);
+if(reader)await this.#read(node,reader,signal,({subscription})=>list[subscription??-1]);else await Promise.
+all(list.map(subscription=>this.#readAlone(node,subscription,signal)))}catch(error){this.#fail(list,
+this.#link.failure(error),signal)}}async#connect(node,body,signal){try{const headers={"Content-Type":"\
+application/json"};const response=await this.#link.fetch(node+"/v1/live",{method:"POST",body,headers,
+signal});if(response.ok)return{node,reader:await EventReader.open(response)};const failed=await failureOf(
+response);if(failed.status===404||failed.status===405)return{node};throw failed}catch(error){if(!signal.
+aborted&&!isFinal(error))this.#onAttemptFailed(this.#link.failure(error));throw error}}#onAttemptFailed(failure){
+for(const subscription of this.#list){if(subscription.update.isConnected)subscription.onFailure(failure);else
+subscription.failure=failure}}async#readAlone(node,subscription,signal){try{const response=await this.#link.
+fetch(node+subscription.path,{signal});if(!response.ok)throw await failureOf(response);await this.#read(
+node,await EventReader.open(response),signal,()=>subscription)}catch(error){this.#fail([subscription],
+this.#link.failure(error),signal,node)}}async#read(node,reader,signal,addressee){let failure=new Failed(
+null,{reason:`the connection to ${node} was lost`});for await(const{event,data}of reader.events(signal)){
+if(!data)continue;const said=parse2(data);if(event==="end"){failure=new Failed(said.status??null,said);
+break}const subscription=addressee(said);if(!subscription||!this.#list.has(subscription))continue;if(said.
+status!==void 0){this.#fail([subscription],new Failed(said.status,said),signal,node);continue}if(this.#unanswered.
+delete(subscription)){this.#progressAt=performance.now();this.#reopenIn(Infinity)}subscription.onResult(
+said)}if(!signal.aborted&&!isFinal(failure))this.#link.leave(node);throw failure}#fail(subscriptions,failure,signal,node){
+if(signal.aborted)return;const isFirst=this.#failed.size===0;for(const subscription of subscriptions){
+if(!this.#list.has(subscription)||this.#failed.has(subscription))continue;if(!isFinal(failure))this.#failed.
+add(subscription);this.#unanswered.delete(subscription);subscription.onFailure(failure);if(subscription.
+hasEnded)this.remove(subscription)}if(isFinal(failure))return;if(node!==void 0)this.#link.leave(node);
+this.#reopenIn(this.#nextPauseMs(isFirst)*(1+Math.random())/2)}#nextPauseMs(isNewConnection){const now=performance.
+now();if(now-this.#failedAt>2*PAUSE_MAX_MS.someServed)this.#pauseMs=BACKOFF_MIN_MS;else if(isNewConnection)
+this.#pauseMs=Math.min(2*this.#pauseMs,PAUSE_MAX_MS.someServed);this.#failedAt=now;const isAnyServed=[
+...this.#list].some(other=>other.update.isConnected||this.#unanswered.has(other));if(!isAnyServed)this.#pauseMs=
+Math.min(this.#pauseMs,PAUSE_MAX_MS.allFailed);return this.#pauseMs}};var Subscriptions=class{#link;#streams=[];constructor(link){
+this.#link=link}add(subscription,signal){const stream=this.#streams.find(stream2=>stream2.hasRoomFor(
+subscription))??new Stream(this.#link);if(!this.#streams.includes(stream))this.#streams.push(stream);
+const stop=()=>{signal?.removeEventListener("abort",stop);stream.remove(subscription)};if(signal?.aborted)
+return stop;signal?.addEventListener("abort",stop);stream.add(subscription);return stop}async*outputs(name,args,deadlineMs,signal){
+const state={};let wake=()=>void 0;const end=error=>{state.error=error;stop();wake()};const subscription=new Subscription(
+name,args,()=>{const{output,error,isConnected}=subscription.update;if(isConnected)clearTimeout(timer);
+if(error&&(isConnected||subscription.hasEnded))end(error);else if(isConnected)state.newest={output,result:subscription.
+result};wake()});const stop=this.add(subscription,signal);const timer=setTimeout(()=>{end(subscription.
+failure??this.#link.failure(void 0))},Math.min(deadlineMs,2**31-1));signal.addEventListener("abort",
+()=>{wake()});try{for(let yielded;!signal.aborted;){const{newest,error}=state;if(newest&&newest.result!==
+yielded){yielded=newest.result;yield newest.output}else if(error)throw error;else await new Promise(
+resolve=>wake=resolve)}}finally{clearTimeout(timer);stop()}}};var DOUBTS_MAX=1e4;var Failed=class extends Error{status;answer;constructor(status,answer){super(answer.
 reason??"no answer");this.status=status;this.answer=answer}};var Aborted=class extends Failed{get detail(){
 return this.answer.detail}};var Unknown=class extends Failed{id=this.answer.id??""};function newId(){
-const random=hex(crypto.getRandomValues(new Uint8Array(10)));const variant=(8+(parseInt(random.charAt(
-4),16)&3)).toString(16);const time=Date.now().toString(16).padStart(12,"0");const digits=`${time}7${random.
-slice(1,4)}${variant}${random.slice(5)}`;return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/,"$1-$2-$3\
--$4-")}function toBytes(data){if(data instanceof Uint8Array)return data;if(isHex2(data)){if(data.hex.
-length%2||/[^\da-f]/i.test(data.hex)){throw new TypeError("`hex` must have two hexadecimal digits fo\
-r each byte")}return Uint8Array.from(data.hex.match(/../g)??[],pair=>parseInt(pair,16))}if(/\p{Surrogate}/u.
-test(data))throw new TypeError("the text has an unpaired surrogate");return new TextEncoder().encode(
-data)}function isHex2(data){return typeof data==="object"&&data!==null&&"hex"in data}function keyPath(key){
-return`/v1/kv/${hex(key)}?hex=true`}function queryPath(route,name,args){return`/v1/${route}/${encodeURIComponent(
-name)}?args=${encodeURIComponent(stringify2(args)??"{}")}`}function rowsQuery(prefix,{table,index,from,
-to,reverse,mode}){const query={table,reverse:String(reverse??false),mode:mode??"strict"};if(index!==
-void 0)query.index=index;for(const[name,bound]of Object.entries({prefix,from,to})){const text=stringify2(
-bound??[])??"[]";if(text!=="[]")query[name]=text}return query}function baseOf(node){const page=globalThis.
-location?.href;const base=page!==void 0||node.includes("://")?node:"http://"+node;try{const url=new URL(
-base,page);if(/^https?:$/.test(url.protocol)&&!url.username)return base.replace(/\/+$/,"")}catch{}throw new TypeError(
-`"${node}" is not a node's address; give one like http://127.0.0.1:7480`)}function objectOf(text){try{
-const answer=parse2(text);return typeof answer==="object"&&answer!==null?answer:void 0}catch{return void 0}}
-async function failureOf(response){const text=await response.text();const reason=`HTTP ${String(response.
-status)}: ${JSON.stringify(text.slice(0,200))}`;return new Failed(response.status,objectOf(text)??{reason})}
-async function expectJson(response,field){if(!response.ok)throw await failureOf(response);const answer=objectOf(
-await response.text());if(answer&&field in answer)return answer;throw new Failed(null,{reason:`inval\
-id response from ${response.url}`})}function isFinal(error){if(!(error instanceof Failed)||error.status===
-null)return false;if(error.status===500)return"outcome"in error.answer;return error.status<500&&error.
-status!==408&&error.status!==429}function isUnsent(cause){if(cause instanceof AggregateError)return cause.
-errors.every(isUnsent);const{syscall,code}=cause??{};const handshake=/CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^UND_ERR_CONNECT_TIMEOUT$/;
-return syscall==="connect"||syscall==="getaddrinfo"||handshake.test(code??"")}function hadNoEffect(error){
-if(!(error instanceof Failed))return error instanceof Error&&isUnsent(error.cause);const{outcome}=error.
-answer;if(outcome==="aborted")return!error.message.startsWith("the transaction id has expired");const status=error.
-status??0;return outcome==="refused"||outcome===void 0&&status>=400&&status<500}function unknown(id,cause){
-const reason=`the outcome of ${id} is unknown; resend it under this id, or resolve it: ${cause.message}`;
-return new Unknown(cause.status,{outcome:"unknown",id,reason})}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;constructor(nodes,{
-token,deadlineMs=1e4}={}){if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an\
- array of at least one node, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){
-throw new TypeError("the token contains a line break or another invalid character")}this.nodes=[...nodes].
-map(node=>baseOf(String(node)));this.headers=token?{Authorization:"Bearer "+token.trim()}:{};this.deadlineMs=
-deadlineMs}async call(thunk,args,id){const path="/v1/call/"+encodeURIComponent(thunk);return(await this.#submit(
-"POST",path,stringify2(args),id)).output}async operations(operations,id){const{output}=await this.#submit(
-"POST","/v1/txn",stringify2({operations}),id);return output}async put(key,value,id){const bytes=toBytes(
-key);const body=isHex2(value)||value instanceof Uint8Array?new Uint8Array(toBytes(value)):value;if(bytes.
-length>0)return(await this.#submit("PUT",keyPath(bytes),body,id)).timestamp;const operations=[{put:{
-key:bytes,value:body}}];return(await this.#submit("POST","/v1/txn",stringify2({operations}),id)).timestamp}async delete(key,id){
-const bytes=toBytes(key);if(bytes.length===0)return(await this.operations([{delete:{key}}],id))[0]===
-true;return(await this.#submit("DELETE",keyPath(bytes),void 0,id)).removed===true}async get(key,mode="\
-strict"){const bytes=toBytes(key);if(bytes.length===0){const[entry]=(await this.#page({to:"00",mode})).
-entries;return entry?toBytes(entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(
-mode)}`;return this.#race(async(node,signal)=>{const response=await fetch(node+path,{signal,headers:this.
-headers});if(response.ok)return new Uint8Array(await response.arrayBuffer());const failed=await failureOf(
-response);const isOfNode=response.headers.has("plimsoll-at")||response.type==="cors";if(response.status===
-404&&isOfNode)return null;throw failed})}async*scan(prefix,how="strict"){const query=typeof how==="s\
-tring"?{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,how);const part=(typed,raw)=>raw===
-void 0?typed:toBytes(raw);for(;;){const page=await this.#page(query);for(const entry of page.entries)
-yield[part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)];if(page.next===null)return;query.
-after=page.next;query.mode="at:"+page.at}}async*watch(prefix="",after){const query=new URLSearchParams(
-{hex:"true",prefix:hex(toBytes(prefix))});if(after)query.set("after",after);for await(const{id,said}of this.#follow(
-()=>`/v1/watch?${query.toString()}`)){if(id)query.set("after",id);if(said.changes)yield{changes:said.
-changes,place:id??""}}}async query(name,args,mode="strict"){const path=`${queryPath("query",name,args)}\
-&mode=${encodeURIComponent(mode)}`;try{return(await this.#fetch("GET",path,"output")).output}catch(error){
-const isAborted=error instanceof Failed&&error.answer.outcome==="aborted";throw isAborted?new Aborted(
-error.status,error.answer):error}}async*live(name,args){const path=queryPath("live",name,args);let last;
-for await(const{said}of this.#follow(()=>path)){if(said.outcome==="aborted")throw new Aborted(409,said);
-const text=stringify2(said.output);if(text===void 0||text===last)continue;last=text;yield said.output}}async status(id){
-return await this.#fetch("GET","/v1/transactions/"+encodeURIComponent(id),"outcome")}async resolve(id){
-try{const path=`/v1/transactions/${encodeURIComponent(id)}/resolve`;return await this.#fetch("POST",
-path,"outcome")}catch(error){throw error instanceof Failed&&error.status!==400?unknown(id,error):error}}#race(attempt){
-const{nodes,deadlineMs}=this;const timedOut=last=>{if(last instanceof Failed)return last;const why=last instanceof
-Error?`: ${String(last.cause instanceof Error?last.cause:last)}`:"";return new Failed(null,{reason:`\
-no node answers within ${String(deadlineMs)} ms${why}`})};return this.#racer.run({nodes,deadlineMs,attempt,
-isFinal,timedOut})}#fetch(method,path,field){return this.#race(async(node,signal)=>expectJson(await fetch(
-node+path,{method,signal,headers:this.headers}),field))}async#page(query){const parameters=new URLSearchParams(
-{hex:"true",limit:"1000",...query});return await this.#fetch("GET",`/v1/scan?${parameters.toString()}`,
-"entries")}async*#follow(path){for(;;){const{node,first,events}=await this.#open(path());try{for(let next=first;!next.
-done;next=await events.next()){const{id,event,data}=next.value;const said=data?parse2(data):{};if(event===
-"end"){const failed=new Failed(said.status??null,said);if(isFinal(failed))throw failed;break}yield{id,
-said}}}finally{await events.return()}this.nodes.sort((a,b)=>Number(a===node)-Number(b===node));await new Promise(
-resolve=>setTimeout(resolve,BACKOFF_MIN_MS))}}#open(path){return this.#race(async(node,signal)=>{const response=await fetch(
-node+path,{signal,headers:this.headers});if(!response.ok)throw await failureOf(response);const events=readEvents(
-response);const first=await events.next();if(first.done)throw new Error(`${node} sent no event`);return{
-node,first,events}})}async#submit(method,path,body,given){const id=given??newId();const headers=new Headers(
-{...this.headers,"Idempotency-Key":id});if(method==="POST")headers.set("Content-Type","application/j\
-son");let inDoubt=0;try{const committed=await this.#race(async(node,signal)=>{inDoubt++;try{const response=await fetch(
-node+path,{method,body:body??null,signal,headers});return await expectJson(response,"timestamp")}catch(error){
-if(hadNoEffect(error))inDoubt--;throw error}});this.#doubts.delete(id);return committed}catch(error){
-if(!(error instanceof Failed))throw error;const isAborted=error.answer.outcome==="aborted"&&hadNoEffect(
-error);if(isAborted&&!error.message.startsWith("the transaction id was created")){this.#doubts.delete(
-id)}else if(inDoubt>0||this.#doubts.has(id)){this.#rememberDoubt(id);throw unknown(id,error)}throw isAborted?
-new Aborted(error.status,error.answer):error}}#rememberDoubt(id){this.#doubts.add(id);const[oldest=id]=this.#doubts;
-if(this.#doubts.size>DOUBTS_MAX)this.#doubts.delete(oldest)}};export{Aborted,Failed,Plimsoll,Unknown,newId,toBytes};
+return idAt(Date.now())}function idAt(unixMs){const random=hex(crypto.getRandomValues(new Uint8Array(
+10)));const variant=(8+(parseInt(random.charAt(4),16)&3)).toString(16);const time=unixMs.toString(16).
+padStart(12,"0");const digits=`${time}7${random.slice(1,4)}${variant}${random.slice(5)}`;return digits.
+replace(/^(.{8})(.{4})(.{4})(.{4})/,"$1-$2-$3-$4-")}function toBytes(data){if(data instanceof Uint8Array)
+return data;if(isHex2(data)){if(data.hex.length%2||/[^\da-f]/i.test(data.hex)){throw new TypeError("\
+`hex` must have two hexadecimal digits for each byte")}return Uint8Array.from(data.hex.match(/../g)??
+[],pair=>parseInt(pair,16))}if(/\p{Surrogate}/u.test(data))throw new TypeError("the text has an unpa\
+ired surrogate");return new TextEncoder().encode(data)}function isHex2(data){return typeof data==="o\
+bject"&&data!==null&&"hex"in data}function keyPath(key){return`/v1/kv/${hex(key)}?hex=true`}function queryPath(name,args){
+return`/v1/query/${encodeURIComponent(name)}?args=${encodeURIComponent(stringify2(args)??"{}")}`}function rowsQuery(prefix,{
+table,index,from,to,reverse,mode}){const query={table,reverse:String(reverse??false),mode:mode??"str\
+ict"};if(index!==void 0)query.index=index;for(const[name,bound]of Object.entries({prefix,from,to})){
+const text=stringify2(bound??[])??"[]";if(text!=="[]")query[name]=text}return query}function baseOf(node){
+const page=globalThis.location?.href;const base=page!==void 0||node.includes("://")?node:"http://"+node;
+try{const url=new URL(base,page);if(/^https?:$/.test(url.protocol)&&!url.username)return base.replace(
+/\/+$/,"")}catch{}throw new TypeError(`"${node}" is not a node's address; give one like http://127.0\
+.0.1:7480`)}function unknown(id,cause){const reason=`the outcome of ${id} is unknown; resend it unde\
+r this id, or resolve it: ${cause.message}`;return new Unknown(cause.status,{outcome:"unknown",id,reason})}
+var Misdated=class extends Failed{};var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#subscriptions=new Subscriptions(
+{fetch:(url,init)=>this.#request(url,init),race:(attempt,closed)=>this.#race(attempt,closed),leave:node=>{
+this.#leave(node)},failure:cause=>this.#failure(cause)});constructor(nodes,{token,deadlineMs=1e4}={}){
+if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an array of at least one nod\
+e, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){throw new TypeError("the \
+token contains a line break or another invalid character")}this.nodes=[...nodes].map(node=>baseOf(String(
+node)));this.headers=token?{Authorization:"Bearer "+token.trim()}:{};this.deadlineMs=deadlineMs}async call(thunk,args,id){
+const path="/v1/call/"+encodeURIComponent(thunk);return(await this.#submit("POST",path,stringify2(args),
+id)).output}async operations(operations,id){const{output}=await this.#submit("POST","/v1/txn",stringify2(
+{operations}),id);return output}async put(key,value,id){const bytes=toBytes(key);const body=isHex2(value)||
+value instanceof Uint8Array?new Uint8Array(toBytes(value)):value;if(bytes.length>0)return(await this.#submit(
+"PUT",keyPath(bytes),body,id)).timestamp;const operations=[{put:{key:bytes,value:body}}];return(await this.#submit(
+"POST","/v1/txn",stringify2({operations}),id)).timestamp}async delete(key,id){const bytes=toBytes(key);
+if(bytes.length===0)return(await this.operations([{delete:{key}}],id))[0]===true;return(await this.#submit(
+"DELETE",keyPath(bytes),void 0,id)).removed===true}async get(key,mode="strict"){const bytes=toBytes(
+key);if(bytes.length===0){const[entry]=(await this.#page({to:"00",mode})).entries;return entry?toBytes(
+entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(mode)}`;return this.#race(
+async(node,signal)=>{const response=await this.#request(node+path,{signal});if(response.ok)return new Uint8Array(
+await response.arrayBuffer());const failed=await failureOf(response);const isOfNode=response.headers.
+has("plimsoll-at")||response.type==="cors";if(response.status===404&&isOfNode)return null;throw failed})}async*scan(prefix,how="\
+strict"){const query=typeof how==="string"?{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,
+how);const part=(typed,raw)=>raw===void 0?typed:toBytes(raw);for(;;){const page=await this.#page(query);
+for(const entry of page.entries)yield[part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)];
+if(page.next===null)return;query.after=page.next;query.mode="at:"+page.at}}watch(prefix="",after,{signal}={}){
+return closable(signal,closed=>this.#changes(prefix,after,closed))}async query(name,args,mode="stric\
+t"){const path=`${queryPath(name,args)}&mode=${encodeURIComponent(mode)}`;try{return(await this.#fetch(
+"GET",path,"output")).output}catch(error){const isAborted=error instanceof Failed&&error.answer.outcome===
+"aborted";throw isAborted?new Aborted(error.status,error.answer):error}}live(name,args,{signal}={}){
+const outputs=closable(signal,closed=>this.#subscriptions.outputs(name,args,this.deadlineMs,closed));
+return outputs}subscribe(name,args,listener,{signal}={}){if(typeof listener!=="function")throw new TypeError(
+"the third argument of `subscribe` must be a function");const subscription=new Subscription(name,args,
+()=>{listener({...subscription.update})});return this.#subscriptions.add(subscription,signal)}nextId(){
+return idAt(this.#clock.now())}async status(id){return await this.#fetch("GET","/v1/transactions/"+encodeURIComponent(
+id),"outcome")}async resolve(id){try{const path=`/v1/transactions/${encodeURIComponent(id)}/resolve`;
+return await this.#fetch("POST",path,"outcome")}catch(error){throw error instanceof Failed&&error.status!==
+400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(this.headers);new Headers(
+init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(url,{...init,
+headers});this.#clock.learn(response);return response}#failure(cause){if(cause instanceof Failed)return cause;
+const why=cause instanceof Error?`: ${String(cause.cause instanceof Error?cause.cause:cause)}`:"";return new Failed(
+null,{reason:`no node answers within ${String(this.deadlineMs)} ms${why}`})}#race(attempt,closed){const{
+nodes,deadlineMs}=this;return this.#racer.run({nodes,deadlineMs,attempt,isFinal,timedOut:last=>this.#failure(
+last),closed})}#leave(node){this.nodes.sort((a,b)=>Number(a===node)-Number(b===node))}#fetch(method,path,field){
+return this.#race(async(node,signal)=>expectJson(await this.#request(node+path,{method,signal}),field))}async#page(query){
+const parameters=new URLSearchParams({hex:"true",limit:"1000",...query});return await this.#fetch("G\
+ET",`/v1/scan?${parameters.toString()}`,"entries")}async*#changes(prefix,after,closed){const query=new URLSearchParams(
+{hex:"true",prefix:hex(toBytes(prefix))});if(after)query.set("after",after);const connect=async(node,signal)=>{
+const response=await this.#request(`${node}/v1/watch?${query.toString()}`,{signal});if(!response.ok)
+throw await failureOf(response);return{node,reader:await EventReader.open(response)}};for(let hasBegun=false;!closed.
+aborted;hasBegun=true){const opened=await this.#race(connect,closed).catch(error=>{if(!closed.aborted&&
+(!hasBegun||isFinal(error)))throw error});if(!opened)continue;for await(const{id,event,data}of opened.
+reader.events(closed)){const said=data?parse2(data):{};if(event==="end"){const failed=new Failed(said.
+status??null,said);if(isFinal(failed))throw failed;break}if(id)query.set("after",id);if(said.changes)
+yield{changes:said.changes,place:id??""}}this.#leave(opened.node);await new Promise(resolve=>setTimeout(
+resolve,BACKOFF_MIN_MS))}}async#submit(method,path,body,given){const request={method,body:body??null};
+try{return await this.#submitAs(given??this.nextId(),path,request,given==null)}catch(error){if(!(error instanceof
+Misdated))throw error;return this.#submitAs(this.nextId(),path,request,false)}}async#submitAs(id,path,request,isReplaceable){
+const headers=new Headers({"Idempotency-Key":id});if(request.method==="POST")headers.set("Content-Ty\
+pe","application/json");const wasBornExpired=this.#clock.expiryTest();let inDoubt=0;let early;const send=async(node,signal)=>{
+inDoubt++;let time;try{const response=await this.#request(node+path,{...request,signal,headers});time=
+isReplaceable?timeOf(response):void 0;return await expectJson(response,"timestamp")}catch(error){if(hadNoEffect(
+error))inDoubt--;if(time!==void 0&&isFromFuture(error))early=error;const hasExpired=error instanceof
+Failed&&error.answer.expired===true;throw hasExpired&&time!==void 0&&wasBornExpired(time)?new Misdated(
+409,error.answer):error}};const sent=[];try{const committed=await this.#race(async(node,signal)=>{const attempt=early?
+Promise.reject(early):send(node,signal);sent.push(attempt);return attempt.catch(async error=>{if(early&&
+error===early)await Promise.allSettled(sent);throw error})});this.#doubts.delete(id);return committed}catch(error){
+if(!(error instanceof Failed)||error instanceof Misdated)throw error;if(early&&inDoubt===0&&isFromFuture(
+error))throw new Misdated(error.status,error.answer);const isAborted=error.answer.outcome==="aborted"&&
+hadNoEffect(error);if(isAborted&&!isFromFuture(error)){this.#doubts.delete(id)}else if(inDoubt>0||this.#doubts.
+has(id)){this.#rememberDoubt(id);throw unknown(id,error)}throw isAborted?new Aborted(error.status,error.
+answer):error}}#rememberDoubt(id){this.#doubts.add(id);const[oldest=id]=this.#doubts;if(this.#doubts.
+size>DOUBTS_MAX)this.#doubts.delete(oldest)}};export{Aborted,Failed,Plimsoll,Unknown,newId,toBytes};
 /*! Includes eventsource-parser:
 
 MIT License

@@ -16,7 +16,10 @@ This module needs httpx and httpx-sse.
 from __future__ import annotations
 
 import asyncio
+import inspect
 import json
+import logging
+import math
 import os
 import random
 import ssl
@@ -26,9 +29,11 @@ import uuid
 import weakref
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypedDict, TypeVar, Union
 from urllib.parse import quote, urlencode
 
 import httpx
@@ -47,6 +52,7 @@ __all__ = [
     "Outcome",
     "Plimsoll",
     "Unknown",
+    "Update",
     "new_id",
     "to_bytes",
 ]
@@ -55,10 +61,22 @@ __all__ = [
 _HEDGE_MIN = 0.2
 # The first and the longest pause before a node that has failed is asked again.
 _BACKOFF_MIN, _BACKOFF_MAX = 0.02, 0.25
-# A node sends a watch an event every five seconds, so a longer silence means that it hangs.
+# The same for streams, whose clients keep trying throughout an outage.
+_STREAM_BACKOFF_MAX = 2.0
+# A node sends an event at least every five seconds, so a longer silence means that it hangs.
 _SILENCE_MAX = 7.0
 # How many ids with an unknown outcome a client remembers.
 _DOUBTS_MAX = 10_000
+# Nodes keep outcomes for 600 s, and refuse an id that is older. The rest allows for their clocks.
+_SURELY_EXPIRED = 605.0
+# What a node takes in one list of subscriptions, and a size well within its limit for a body.
+_LIST_LENGTH_MAX, _LIST_BYTES_MAX = 1000, 1 << 20
+# A shorter list is not urgent, and a program often ends several subscriptions in a row.
+_SHRINK_AFTER = 1.0
+# A stream that is delivering first results is not replaced, unless it has had none for so long.
+_STARTING = 1.0
+# The longest pause before a retry while other subscriptions are served, whose results it repeats.
+_PAUSE_MAX = 30.0
 
 _T = TypeVar("_T")
 
@@ -128,9 +146,31 @@ class Unknown(Failed):
         return str(self.answer["id"])
 
 
+class _Misdated(Failed):
+    """The client's own id had a wrong time, and no attempt under it can commit."""
+
+
+@dataclass(frozen=True)
+class Update:
+    """The state of a subscription."""
+
+    output: Any = None
+    """The last result. It is None before the first, or if the function has aborted."""
+    error: Failed | None = None
+    """While connected, the function's abort if there is one. Otherwise, why it is not connected."""
+    at: str | None = None
+    """The snapshot of the last result."""
+    is_connected: bool = False
+    """Whether a node keeps the result current."""
+
+
 def new_id() -> str:
-    """Returns a new transaction id, a UUID of version 7."""
-    bits = time.time_ns() // 1_000_000 << 80 | int.from_bytes(os.urandom(10), "big")
+    """Returns a new transaction id, a UUID of version 7. If the clock may be wrong, use `next_id`."""
+    return _id_at(time.time_ns() / 1e9)
+
+
+def _id_at(unix_seconds: float) -> str:
+    bits = max(0, int(unix_seconds * 1000)) << 80 | int.from_bytes(os.urandom(10), "big")
     return str(uuid.UUID(int=bits & ~(0xF << 76) & ~(0x3 << 62) | 0x7 << 76 | 0x2 << 62))
 
 
@@ -235,9 +275,54 @@ def _had_no_effect(failed: Failed) -> bool:
     return outcome == "refused" or (outcome is None and 400 <= (failed.status or 0) < 500)
 
 
+def _is_from_future(failed: Failed) -> bool:
+    """Whether the id was too far ahead of the cluster's time. Nodes do not record that abort."""
+    is_aborted = failed.answer.get("outcome") == "aborted"
+    return is_aborted and str(failed).startswith("the transaction id was created")
+
+
+def _as_failure(error: Exception, node: str) -> Failed:
+    if isinstance(error, Failed):
+        return error
+    return Failed(None, {"reason": f"no node answers: {node}: {error!r}"})
+
+
 def _unknown(id: str, cause: Failed) -> Unknown:
     reason = f"the outcome of {id} is unknown; resend it under this id, or resolve it: {cause}"
     return Unknown(cause.status, {"outcome": "unknown", "id": id, "reason": reason})
+
+
+def _time_of(response: httpx.Response) -> float | None:
+    """The cluster's time when a node answered, in Unix seconds. Nodes of 0.3.0 do not tell it."""
+    told = response.headers.get("plimsoll-time", "")
+    return int(told) / 1000 if told.isdecimal() and len(told) < 15 else None
+
+
+class _Clock:
+    """The cluster's time as the last response told it, since this machine's clock may be wrong."""
+
+    def __init__(self) -> None:
+        self._ahead = 0.0
+
+    def now(self) -> float:
+        return time.time_ns() / 1e9 + self._ahead
+
+    async def learn(self, response: httpx.Response) -> None:
+        if (told := _time_of(response)) is not None:
+            self._ahead = told - time.time_ns() / 1e9
+
+    def expiry_test(self) -> Callable[[float], bool]:
+        """Returns a test for an id that is made now. Given the time of a later response, it says
+        whether the id was too old from the start, so that no attempt under it can ever commit.
+        """
+        made, wall, steady = self.now(), time.time_ns(), time.monotonic()
+
+        def was_born_expired(told: float) -> bool:
+            # The steady clock may stop while the machine sleeps, and the other may be set back.
+            elapsed = max((time.time_ns() - wall) / 1e9, time.monotonic() - steady)
+            return told - elapsed - made > _SURELY_EXPIRED
+
+        return was_born_expired
 
 
 class _Nodes:
@@ -249,7 +334,7 @@ class _Nodes:
 
     def __init__(self, origins: list[str], deadline: float) -> None:
         self._origins = origins
-        self._deadline = deadline
+        self.deadline = deadline
         self._latencies = deque([0.0] * 16, maxlen=16)
         # The event loop holds tasks only weakly.
         self._abandoned: set[asyncio.Future[Any]] = set()
@@ -260,16 +345,19 @@ class _Nodes:
 
     def _hedge(self) -> float:
         # Follows the latency, lest a distant or busy cluster get every request several times.
-        return max(_HEDGE_MIN, min(2 * sorted(self._latencies)[-4], self._deadline / 4))
+        return max(_HEDGE_MIN, min(2 * sorted(self._latencies)[-4], self.deadline / 4))
 
-    async def race(self, attempt: Callable[[str], Awaitable[_T]]) -> _T:
+    def silence(self) -> Failed:
+        return Failed(None, {"reason": f"no node answers within {self.deadline:g} s"})
+
+    async def race(self, attempt: Callable[[str], Awaitable[_T]], backoff_max: float) -> _T:
         """Returns the first result. Raises the first final failure, or the last at the deadline."""
         now = next_start = time.monotonic()
-        end, hedge = now + self._deadline, self._hedge()
+        end, hedge = now + self.deadline, self._hedge()
         due = dict.fromkeys(self._origins, now)
         backoff = dict.fromkeys(due, _BACKOFF_MIN)
         running: dict[asyncio.Future[_T], tuple[str, float]] = {}
-        last = Failed(None, {"reason": f"no node answers within {self._deadline:g} s"})
+        last = self.silence()
         try:
             while (now := time.monotonic()) < end:
                 node = min(due, key=due.__getitem__)
@@ -296,10 +384,9 @@ class _Nodes:
                         return task.result()
                     if not isinstance(error, Exception):
                         raise error
-                    reason = f"no node answers: {node}: {error!r}"
-                    last = error if isinstance(error, Failed) else Failed(None, {"reason": reason})
+                    last = _as_failure(error, node)
                     next_start, due[node] = now, now + backoff[node] * random.uniform(0.5, 1)
-                    backoff[node] = min(2 * backoff[node], _BACKOFF_MAX)
+                    backoff[node] = min(2 * backoff[node], backoff_max)
             raise last
         finally:
             for task in running:
@@ -311,6 +398,259 @@ class _Nodes:
         self._abandoned.discard(task)
         if not task.cancelled():
             task.exception()  # Otherwise asyncio logs it.
+
+
+class _Events:
+    """The server-sent events of a response whose first one has come, which shows that it serves."""
+
+    def __init__(
+        self, node: str, first: ServerSentEvent, rest: AsyncGenerator[ServerSentEvent, None]
+    ) -> None:
+        self.node, self._first, self._rest = node, [first], rest
+
+    @classmethod
+    async def open(
+        cls, http: httpx.AsyncClient, node: str, path: str, body: bytes | None = None
+    ) -> _Events:
+        method, headers = ("POST", {"Content-Type": "application/json"}) if body else ("GET", {})
+
+        async def events() -> AsyncGenerator[ServerSentEvent, None]:
+            async with aconnect_sse(
+                http, method, node + path, content=body, headers=headers, timeout=_SILENCE_MAX
+            ) as source:
+                if not source.response.is_success:
+                    await source.response.aread()
+                    raise _failure(source.response)
+                async for event in source.aiter_sse():
+                    yield event
+
+        rest = events()
+        return cls(node, await rest.__anext__(), rest)
+
+    async def next(self) -> ServerSentEvent:
+        """Raises `Failed` if the node ends the stream, or the connection breaks or falls silent."""
+        try:
+            event = self._first.pop() if self._first else await self._rest.__anext__()
+        except (httpx.RequestError, OSError, StopAsyncIteration):
+            raise Failed(None, {"reason": f"the connection to {self.node} was lost"}) from None
+        if event.event == "end":
+            end = event.json()
+            raise Failed(end["status"], end)
+        return event
+
+    async def close(self) -> None:
+        await self._rest.aclose()
+
+
+class _Subscription:
+    """`notify` is called after each change of `update`, and when the client is closed."""
+
+    def __init__(self, name: str, arguments: object, notify: Callable[[], object]) -> None:
+        item = {"query": name, "arguments": {} if arguments is None else arguments}
+        try:
+            self.item = json.dumps(item, default=_as_hex, allow_nan=False).encode()
+        except ValueError as error:
+            # A node would refuse the whole list for it.
+            raise Failed(400, {"reason": f"the arguments have no form in JSON: {error}"}) from None
+        # Where a node serves it that takes no lists.
+        self.path = _query_path("live", name, arguments)
+        self.update = Update()
+        # Why the last attempt to serve it has failed, and whether another would fail likewise.
+        self.failure: Failed | None = None
+        self.has_ended = False
+        self.is_closed = False
+        # The last result as text, since each stream begins with the current one.
+        self.result = b""
+        self.notify = notify
+
+    def on_result(self, said: dict[str, Any]) -> None:
+        error = Aborted(409, said) if said.get("outcome") == "aborted" else None
+        result = _json([said.get(part) for part in ("output", "reason", "detail")])
+        if result != self.result or not self.update.is_connected:
+            self.result = result
+            self.update = Update(said.get("output"), error, said.get("at"), is_connected=True)
+            self.notify()
+
+    def on_failure(self, failure: Failed) -> None:
+        self.failure, self.has_ended = failure, _is_final(failure)
+        if self.has_ended or self.update.is_connected or self.update.error is None:
+            self.update = replace(self.update, error=failure, is_connected=False)
+            self.notify()
+
+
+class _Stream:
+    """A list of subscriptions, and the one connection that serves it."""
+
+    def __init__(self, nodes: _Nodes, http: httpx.AsyncClient) -> None:
+        self._nodes, self._http = nodes, http
+        self._list: dict[_Subscription, None] = {}
+        self._bytes = 0
+        # The task that serves the list, and cancelled ones, which the event loop holds only weakly.
+        self._task: asyncio.Task[None] | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        # Those that the connection has yet to answer, and when it last made progress with them.
+        self._unanswered: set[_Subscription] = set()
+        self._progress_at = 0.0
+        self._reopen_at = math.inf
+        self._timer: asyncio.TimerHandle | None = None
+        # Those that have failed on the present connection.
+        self._failed: set[_Subscription] = set()
+        self._pause, self._failed_at = 0.0, -math.inf
+
+    def has_room_for(self, subscription: _Subscription) -> bool:
+        fits = self._bytes + len(subscription.item) <= _LIST_BYTES_MAX
+        return not self._list or (fits and len(self._list) < _LIST_LENGTH_MAX)
+
+    def add(self, subscription: _Subscription) -> None:
+        self._list[subscription] = None
+        self._bytes += len(subscription.item)
+        self._reopen_in(0)
+
+    def remove(self, subscription: _Subscription) -> None:
+        if subscription not in self._list:
+            return
+        del self._list[subscription]
+        self._bytes -= len(subscription.item)
+        self._unanswered.discard(subscription)
+        if self._list:
+            self._reopen_in(math.inf if subscription.has_ended else _SHRINK_AFTER)
+        else:
+            self._disconnect()
+
+    def close(self) -> None:
+        for subscription in list(self._list):
+            self.remove(subscription)
+            subscription.is_closed = True
+            subscription.notify()
+
+    def _disconnect(self) -> None:
+        for pending in self._task, self._timer:
+            if pending:
+                pending.cancel()
+        self._task, self._reopen_at = None, math.inf
+
+    def _reopen_in(self, delay: float) -> None:
+        """Sets the timer anew, to this delay at most."""
+        if self._timer:
+            self._timer.cancel()
+        if not self._list:
+            return
+        now = time.monotonic()
+        self._reopen_at = min(self._reopen_at, now + delay)
+        at = max(self._reopen_at, self._progress_at + _STARTING if self._unanswered else 0)
+        if at < math.inf:
+            self._timer = asyncio.get_running_loop().call_later(at - now, self._reopen)
+
+    def _reopen(self) -> None:
+        # The old connection is closed first. The new one begins with strict results, so none is
+        # older than a result that was already delivered.
+        self._disconnect()
+        self._unanswered, self._progress_at = set(self._list), time.monotonic()
+        self._failed = set()
+        self._task = asyncio.ensure_future(self._run(list(self._list)))
+        self._tasks.add(self._task)
+        self._task.add_done_callback(self._tasks.discard)
+
+    async def _run(self, listed: list[_Subscription]) -> None:
+        task, node = self._task, ""
+        body = b'{"subscriptions":[%b]}' % b",".join(each.item for each in listed)
+
+        def fail(subscriptions: list[_Subscription], error: Exception) -> None:
+            # A cancelled task may still run for a moment.
+            if task is self._task:
+                self._fail(subscriptions, _as_failure(error, node), node)
+
+        async def connect(node: str) -> tuple[str, _Events | None]:
+            try:
+                return node, await _Events.open(self._http, node, "/v1/live", body)
+            except Exception as error:
+                failure = _as_failure(error, node)
+                if failure.status in (404, 405):  # It takes no lists, as nodes of 0.3.0.
+                    return node, None
+                if task is self._task and not _is_final(failure):
+                    self._on_attempt_failed(failure)
+                raise
+
+        async def read(events: _Events, alone: _Subscription | None = None) -> NoReturn:
+            try:
+                while True:
+                    event = await events.next()
+                    if task is not self._task:
+                        raise asyncio.CancelledError
+                    said = event.json() if event.data else {}
+                    subscription = listed[said["subscription"]] if "subscription" in said else alone
+                    if subscription and "status" in said:
+                        fail([subscription], Failed(said["status"], said))
+                    elif subscription and said:
+                        self._deliver(subscription, said)
+            finally:
+                await events.close()
+
+        async def read_alone(subscription: _Subscription) -> None:
+            try:
+                await read(await _Events.open(self._http, node, subscription.path), subscription)
+            except Exception as error:  # noqa: BLE001
+                fail([subscription], error)
+
+        try:
+            node, events = await self._nodes.race(connect, _STREAM_BACKOFF_MAX)
+            await (read(events) if events else asyncio.gather(*map(read_alone, listed)))
+        except Exception as error:  # noqa: BLE001
+            fail(listed, error)
+
+    def _deliver(self, subscription: _Subscription, said: dict[str, Any]) -> None:
+        if subscription in self._unanswered:
+            self._unanswered.remove(subscription)
+            self._progress_at = time.monotonic()
+            self._reopen_in(math.inf)
+        if subscription in self._list:
+            subscription.on_result(said)
+
+    def _on_attempt_failed(self, failure: Failed) -> None:
+        # Another node may answer in a moment, so a new subscriber is told nothing yet.
+        for subscription in list(self._list):
+            subscription.failure = failure
+            if subscription.update.is_connected and subscription in self._list:
+                subscription.on_failure(failure)
+
+    def _fail(self, subscriptions: list[_Subscription], failure: Failed, node: str) -> None:
+        is_first = not self._failed
+        for subscription in subscriptions:
+            # Its own failure says more than the end of the stream that follows it.
+            if subscription in self._list and subscription not in self._failed:
+                self._unanswered.discard(subscription)
+                subscription.on_failure(failure)
+                if subscription.has_ended:
+                    self.remove(subscription)
+                else:
+                    self._failed.add(subscription)
+        if not _is_final(failure):
+            self._nodes.leave(node)
+            self._reopen_in(self._next_pause(is_first) * random.uniform(0.5, 1))
+
+    def _next_pause(self, is_new_connection: bool) -> float:
+        """Doubles with each connection that fails, until there has been no failure for a while."""
+        now = time.monotonic()
+        if now - self._failed_at > 2 * _PAUSE_MAX:
+            self._pause = _BACKOFF_MIN
+        elif is_new_connection:
+            self._pause = min(2 * self._pause, _PAUSE_MAX)
+        self._failed_at = now
+        if not self._unanswered and not any(each.update.is_connected for each in self._list):
+            self._pause = min(self._pause, _STREAM_BACKOFF_MAX)
+        return self._pause
+
+
+def _tell(listener: Callable[[Update], object], update: Update) -> None:
+    try:
+        listener(update)
+    except Exception:
+        logging.getLogger(__name__).exception("the listener of a subscription has failed")
+
+
+def _check_listener(listener: object) -> None:
+    if not callable(listener) or inspect.iscoroutinefunction(listener):
+        raise TypeError("the listener must be a plain function, which may start a task")
 
 
 class AsyncPlimsoll:
@@ -339,6 +679,9 @@ class AsyncPlimsoll:
             tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self._nodes = _Nodes(origins, deadline)
         self._doubts: dict[str, None] = {}
+        self._clock = _Clock()
+        # There is a second one only when the first is full.
+        self._streams: list[_Stream] = []
         self._http = httpx.AsyncClient(
             headers={"Authorization": "Bearer " + token.strip()} if token else {},
             verify=tls,
@@ -346,6 +689,7 @@ class AsyncPlimsoll:
             # With a limit, attempts at a hung node would hold up those at the others.
             limits=httpx.Limits(max_connections=None, max_keepalive_connections=32),
             trust_env=False,
+            event_hooks={"response": [self._clock.learn]},
         )
 
     async def __aenter__(self) -> Self:
@@ -355,7 +699,9 @@ class AsyncPlimsoll:
         await self.close()
 
     async def close(self) -> None:
-        """Closes the connections."""
+        """Ends the subscriptions, and closes the connections."""
+        for stream in self._streams:
+            stream.close()
         await self._http.aclose()
 
     async def call(self, thunk: str, arguments: object, id: str | None = None) -> Any:
@@ -433,17 +779,28 @@ class AsyncPlimsoll:
         It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
         """
         query = {"hex": "true", "prefix": to_bytes(prefix).hex()}
-        events = self._follow(
-            lambda: "/v1/watch?" + urlencode({**query, "after": after} if after else query)
-        )
-        try:
-            async for event in events:
-                # The cursor moves only with a complete event, so a cut one is sent again.
-                after = event.id or after
-                if event.data and "changes" in (data := event.json()):
-                    yield event.id, data["changes"]
-        finally:
-            await events.aclose()
+
+        async def connect(node: str) -> _Events:
+            cursor = {"after": after} if after else {}
+            return await _Events.open(self._http, node, "/v1/watch?" + urlencode(query | cursor))
+
+        # Only the first connection has a deadline.
+        events = await self._race(connect, _STREAM_BACKOFF_MAX)
+        while True:
+            try:
+                while True:
+                    event = await events.next()
+                    # The cursor moves only with a complete event, so a cut one is sent again.
+                    after = event.id or after
+                    if event.data and "changes" in (data := event.json()):
+                        yield event.id, data["changes"]
+            except Failed as failed:
+                if _is_final(failed):
+                    raise
+            finally:
+                await events.close()
+            self._nodes.leave(events.node)
+            events = await self._reconnect(connect)
 
     async def query(self, name: str, arguments: object = None, mode: str = "strict") -> Any:
         """Runs a query function, and returns its output."""
@@ -457,19 +814,70 @@ class AsyncPlimsoll:
 
     async def live(self, name: str, arguments: object = None) -> AsyncGenerator[Any, None]:
         """Yields the output of a query function, and again whenever it changes, without end."""
-        path, last = _query_path("live", name, arguments), b""
-        events = self._follow(lambda: path)
+        changed = asyncio.Event()
+        # The newest output with its text. A slow caller skips the others.
+        newest, yielded = (b"", None), b""
+        error: Failed | None = None
+
+        def end(failed: Failed) -> None:
+            nonlocal error
+            error = failed
+            stop()
+            changed.set()
+
+        def notify() -> None:
+            nonlocal newest
+            update = subscription.update
+            if update.is_connected:
+                timer.cancel()
+            if update.error and (update.is_connected or subscription.has_ended):
+                end(update.error)
+            elif update.is_connected:
+                newest = subscription.result, update.output
+            changed.set()
+
+        subscription = _Subscription(name, arguments, notify)
+        stop = self._serve(subscription)
+        # Only the first result has a deadline.
+        timer = asyncio.get_running_loop().call_later(
+            self._nodes.deadline, lambda: end(subscription.failure or self._nodes.silence())
+        )
         try:
-            async for event in events:
-                if not event.data:
-                    continue
-                if "output" not in (result := event.json()):
-                    raise Aborted(409, result)
-                # Each connection begins with the current result.
-                if last != (last := _json(result["output"])):
-                    yield result["output"]
+            while not subscription.is_closed:
+                changed.clear()
+                if newest[0] != yielded:
+                    yielded = newest[0]
+                    yield newest[1]
+                elif error:
+                    raise error
+                else:
+                    await changed.wait()
+            raise RuntimeError("the client is closed")
         finally:
-            await events.aclose()
+            timer.cancel()
+            stop()
+
+    def subscribe(
+        self, name: str, arguments: object, listener: Callable[[Update], object]
+    ) -> Callable[[], None]:
+        """Calls `listener` with the result of a query function, and again whenever that changes or
+        the connection is lost or restored. Returns a function that stops it.
+
+        It outlasts aborts and outages, and ends only with an error that would repeat, such as a
+        refused token or wrong arguments. The listener runs on the event loop, so it must not block.
+        """
+        _check_listener(listener)
+
+        def notify() -> None:
+            if not subscription.is_closed:
+                _tell(listener, subscription.update)
+
+        subscription = _Subscription(name, arguments, notify)
+        return self._serve(subscription)
+
+    def next_id(self) -> str:
+        """Like `new_id`, from the cluster's time, which is known from the first response on."""
+        return _id_at(self._clock.now())
 
     async def status(self, id: str) -> Outcome:
         """Returns what one node knows of a transaction. After `none`, it may still take effect."""
@@ -485,10 +893,24 @@ class AsyncPlimsoll:
                 raise
             raise _unknown(id, failed) from None
 
-    async def _race(self, attempt: Callable[[str], Awaitable[_T]]) -> _T:
+    def _check_open(self) -> None:
         if self._http.is_closed:
             raise RuntimeError("the client is closed")
-        return await self._nodes.race(attempt)
+
+    async def _race(
+        self, attempt: Callable[[str], Awaitable[_T]], backoff_max: float = _BACKOFF_MAX
+    ) -> _T:
+        self._check_open()
+        return await self._nodes.race(attempt, backoff_max)
+
+    def _serve(self, subscription: _Subscription) -> Callable[[], None]:
+        """Serves a subscription until the returned function is called."""
+        self._check_open()
+        stream = next((each for each in self._streams if each.has_room_for(subscription)), None)
+        if stream is None:
+            self._streams.append(stream := _Stream(self._nodes, self._http))
+        stream.add(subscription)
+        return partial(stream.remove, subscription)
 
     async def _fetch(self, method: str, path: str, field: str) -> Any:
         async def attempt(node: str) -> dict[str, Any]:
@@ -518,43 +940,27 @@ class AsyncPlimsoll:
                 return
             query.update(after=page["next"], mode="at:" + page["at"])
 
-    async def _events(self, url: str) -> AsyncGenerator[ServerSentEvent, None]:
-        async with aconnect_sse(self._http, "GET", url, timeout=_SILENCE_MAX) as source:
-            if not source.response.is_success:
-                await source.response.aread()
-                raise _failure(source.response)
-            async for event in source.aiter_sse():
-                yield event
-
-    async def _follow(self, path: Callable[[], str]) -> AsyncGenerator[ServerSentEvent, None]:
-        """Yields the events of one node after the other, each asked for what `path` says then."""
-
-        async def attempt(
-            node: str,
-        ) -> tuple[str, ServerSentEvent, AsyncGenerator[ServerSentEvent, None]]:
-            events = self._events(node + path())
-            return node, await events.__anext__(), events
-
+    async def _reconnect(self, connect: Callable[[str], Awaitable[_Events]]) -> _Events:
         while True:
-            node, event, events = await self._race(attempt)
-            try:
-                while event.event != "end":
-                    yield event
-                    event = await events.__anext__()
-                end = event.json()
-                if _is_final(failed := Failed(end["status"], end)):
-                    raise failed
-            except (httpx.RequestError, OSError, StopAsyncIteration):
-                pass
-            finally:
-                await events.aclose()
-            self._nodes.leave(node)
             await asyncio.sleep(_BACKOFF_MIN)
+            try:
+                return await self._race(connect, _STREAM_BACKOFF_MAX)
+            except Failed as failed:
+                if _is_final(failed):
+                    raise
 
     async def _submit(
         self, method: str, path: str, body: bytes | None, id: str | None
     ) -> dict[str, Any]:
-        id = str(id or new_id())
+        with suppress(_Misdated):
+            return await self._submit_as(str(id or self.next_id()), method, path, body, not id)
+        # The refusal has told the time.
+        return await self._submit_as(self.next_id(), method, path, body, False)
+
+    async def _submit_as(
+        self, id: str, method: str, path: str, body: bytes | None, is_replaceable: bool
+    ) -> dict[str, Any]:
+        """Only an id that is new, and unknown to the caller, is replaceable after `_Misdated`."""
         if not (id.isascii() and id.isprintable()):
             raise ValueError(f"{id!r} is not a transaction id; use new_id()")
         headers = {"Idempotency-Key": id}
@@ -563,8 +969,14 @@ class AsyncPlimsoll:
         # The attempts that may have arrived, and have not been refused.
         in_doubt: set[object] = set()
         is_over = False
+        was_born_expired = self._clock.expiry_test()
+        early: Failed | None = None
+        # One for each attempt, which is set when that has ended.
+        ends: list[asyncio.Event] = []
 
-        async def attempt(node: str) -> dict[str, Any]:
+        async def send(node: str) -> dict[str, Any]:
+            nonlocal early
+
             async def trace(event: str, _: object) -> None:
                 if event.endswith("send_request_headers.started"):
                     # Cancellation takes a while, and the caller may have been told "no effect".
@@ -580,18 +992,41 @@ class AsyncPlimsoll:
             except Failed as failed:
                 if _had_no_effect(failed):
                     in_doubt.discard(trace)
+                if is_replaceable and (told := _time_of(response)) is not None:
+                    if failed.answer.get("expired") and was_born_expired(told):
+                        raise _Misdated(409, failed.answer) from None
+                    if _is_from_future(failed):
+                        early = failed
                 raise
+
+        async def attempt(node: str) -> dict[str, Any]:
+            if early is None:
+                ends.append(end := asyncio.Event())
+                try:
+                    return await send(node)
+                except Failed as failed:
+                    if failed is not early:
+                        raise
+                finally:
+                    end.set()
+            # An id from the future becomes valid with time, so every attempt must be accounted for.
+            for other in ends:
+                await other.wait()
+            assert early is not None
+            raise early
 
         try:
             answer = await self._race(attempt)
+        except _Misdated:
+            in_doubt.clear()
+            raise
         except Failed as failed:
+            if early and not in_doubt and _is_from_future(failed):
+                raise _Misdated(failed.status, failed.answer) from None
             is_aborted = failed.answer.get("outcome") == "aborted" and _had_no_effect(failed)
             # An abort holds for every attempt, except that of an id from the future: nodes do not
             # record it, so another attempt may commit once their time has caught up.
-            is_recorded = is_aborted and not str(failed).startswith(
-                "the transaction id was created"
-            )
-            if is_recorded:
+            if is_aborted and not _is_from_future(failed):
                 in_doubt.clear()
                 self._doubts.pop(id, None)
             if in_doubt or id in self._doubts:
@@ -682,6 +1117,8 @@ class Plimsoll:
     def _attach(self) -> None:
         client, loop = self._new(), _Background.loop()
         self._attached = client, loop
+        # Listeners may block and call the client, so they cannot run on the event loop.
+        self._listeners = ThreadPoolExecutor(1, thread_name_prefix="plimsoll-listeners")
         weakref.finalize(self, _Background.discard, client, loop).atexit = False
 
     @property
@@ -698,7 +1135,9 @@ class Plimsoll:
         self.close()
 
     def close(self) -> None:
-        """Closes the connections, which otherwise happens when the client is garbage collected."""
+        """Ends the subscriptions, and closes the connections. Without subscriptions, that also
+        happens when the client is garbage collected.
+        """
         _Background.run(self._client.close())
 
     def call(self, thunk: str, arguments: object, id: str | None = None) -> Any:
@@ -757,6 +1196,50 @@ class Plimsoll:
     def live(self, name: str, arguments: object = None) -> Generator[Any, None, None]:
         """Yields the output of a query function, and again whenever it changes, without end."""
         yield from _Background.iterate(self._client.live(name, arguments))
+
+    def subscribe(
+        self, name: str, arguments: object, listener: Callable[[Update], object]
+    ) -> Callable[[], None]:
+        """Calls `listener` with the result of a query function, and again whenever that changes or
+        the connection is lost or restored. Returns a function that stops it.
+
+        It outlasts aborts and outages, and ends only with an error that would repeat, such as a
+        refused token or wrong arguments. The listeners of a client take turns on one thread, and
+        skip updates while that is busy.
+        """
+        _check_listener(listener)
+        client, loop = self._client, _Background.loop()
+        lock, stopped = threading.Lock(), threading.Event()
+        waiting: list[Update] = []
+
+        def tell() -> None:
+            with lock:
+                update = waiting.pop()
+            if not stopped.is_set() and not subscription.is_closed:
+                _tell(listener, update)
+
+        def notify() -> None:
+            with lock:
+                is_due, waiting[:] = bool(waiting), [subscription.update]
+            if not is_due:
+                with suppress(RuntimeError):  # The interpreter is exiting.
+                    self._listeners.submit(tell)
+
+        async def start() -> Callable[[], None]:
+            return client._serve(subscription)
+
+        subscription = _Subscription(name, arguments, notify)
+        remove = _Background.run(start())
+
+        def stop() -> None:
+            stopped.set()
+            loop.call_soon_threadsafe(remove)
+
+        return stop
+
+    def next_id(self) -> str:
+        """Like `new_id`, from the cluster's time, which is known from the first response on."""
+        return self._client.next_id()
 
     def status(self, id: str) -> Outcome:
         """Returns what one node knows of a transaction. After `none`, it may still take effect."""

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 # Generous, since the machine may be loaded. No test that passes waits this long.
 TIMEOUT = 90.0
@@ -74,7 +75,7 @@ class Cluster:
         (directory / "tokens").chmod(0o600)
         # QUIC uses the same port numbers as HTTP, but over UDP.
         self.addresses = [f"{n}=127.0.0.1:{port}" for n, port in enumerate(self.ports, 1)]
-        self.processes = []
+        self.processes: list[subprocess.Popen[bytes]] = []
         for n, (port, tls_port) in enumerate(zip(self.ports, tls_ports), 1):
             command = [self.binary, "serve", f"--folder=data/node-{n}"]
             command += [f"--peer={address}" for address in self.addresses]
@@ -82,10 +83,19 @@ class Cluster:
             command += [f"--listen=127.0.0.1:{port}", f"--http=127.0.0.1:{port}"]
             if secure:
                 command += [f"--https=127.0.0.1:{tls_port}", "--http-tokens=tokens"]
-            variables = {**os.environ, **environment(n - 1)}
-            with (directory / f"node-{n}.log").open("w") as log:
-                process = subprocess.Popen(command, cwd=directory, env=variables, stderr=log)
-            self.processes.append(process)
+            self.processes.append(self._start(n - 1, command, environment(n - 1)))
+
+    def _start(self, node: int, command: Any, variables: dict[str, str]) -> subprocess.Popen[bytes]:
+        with (self.directory / f"node-{node + 1}.log").open("a") as log:
+            variables = {**os.environ, **variables}
+            return subprocess.Popen(command, cwd=self.directory, env=variables, stderr=log)
+
+    def restart(self, node: int, **variables: str) -> None:
+        """Stops a node if it runs, and starts it with these further environment variables."""
+        process = self.processes[node]
+        process.terminate()
+        process.wait(TIMEOUT)
+        self.processes[node] = self._start(node, process.args, variables)
 
     def command(self, *arguments: object) -> list[str]:
         """A command line that reaches the cluster as its administrator."""

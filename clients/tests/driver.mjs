@@ -1,6 +1,7 @@
 // Runs the suite's jobs on the JavaScript client. driver.py describes the protocol.
 
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Plimsoll } from "plimsoll";
 
@@ -15,15 +16,39 @@ function encode(_, item) {
   return typeof item === "bigint" ? { $int: String(item) } : item;
 }
 
+const now = Date.now;
+const subscriptions = new Map();
+
+function subscribe(db, label, name, args) {
+  const updates = [];
+  const stop = db.subscribe(name, args, ({ output = null, error, isConnected }) => {
+    updates.push({ output, error: error?.constructor.name ?? null, connected: isConnected, status: error?.status ?? null });
+  });
+  subscriptions.set(label, { updates, stop });
+}
+
+async function until(label, fields) {
+  const { updates } = subscriptions.get(label);
+  const matches = (update) => Object.entries(fields).every(([name, value]) => update[name] === value);
+  while (!updates.some(matches)) await sleep(5);
+  return updates.splice(0, updates.findIndex(matches) + 1);
+}
+
 async function invoke(db, method, args) {
+  if (method === "subscribe") return subscribe(db, ...args);
+  if (method === "until") return until(...args);
+  if (method === "stop") return subscriptions.get(args[0]).stop();
   const found = [];
-  if (method === "scan") {
+  if (method === "skew") {
+    Date.now = () => now() + 1000 * args[0];
+  } else if (method === "scan") {
     if (args[1]?.table) Object.assign(args[1], { from: args[1].start, to: args[1].end });
     for await (const entry of db.scan(...args)) found.push(entry);
   } else if (method === "live") {
     for await (const output of db.live(args[0], args[1])) {
       if (found.push(output) > args[2].length) break;
-      await db.call(...args[2][found.length - 1]);
+      const call = args[2][found.length - 1];
+      if (call.length > 0) await db.call(...call);
     }
   } else if (method === "watch") {
     for await (const { changes, place } of db.watch(args[0], args[1])) {
@@ -47,6 +72,7 @@ async function run({ nodes, options, calls }) {
       results.push({ error: error.constructor.name, message, status, answer, id, detail });
     }
   }
+  for (const { stop } of subscriptions.values()) stop();
   return results;
 }
 

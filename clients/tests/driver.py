@@ -3,12 +3,17 @@
 Each line of input is a list of jobs, which run at once, and is answered by a line. A job makes a
 client and runs its calls in order. `{"$bytes": HEX}` and `{"$int": DIGITS}` stand for what JSON
 lacks. A watch takes the number of changes to collect as its last argument, and a live query
-the calls to make, one after each result. A scan may end with keyword arguments.
+the calls to make, one after each result, where `[]` is none. A scan may end with keyword arguments.
+
+`subscribe` takes a label first. `until` waits for an update of that label with the given fields,
+which ends the list of updates that it returns, and `stop` ends the subscription. `skew` sets the
+process's clock so many seconds ahead.
 """
 
 import asyncio
 import json
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from plimsoll import AsyncPlimsoll, Failed, Plimsoll
@@ -28,7 +33,37 @@ def failure(error):
     return said
 
 
+TIME_NS = time.time_ns
+# The updates of each label that `until` has not returned, and the function that stops them.
+UPDATES, STOPS = {}, {}
+
+
+def subscribe(db, label, name, arguments):
+    def note(update):
+        error = update.error and type(update.error).__name__
+        said = {"output": update.output, "error": error, "connected": update.is_connected}
+        UPDATES[label].append({**said, "status": update.error and update.error.status})
+
+    UPDATES[label] = []
+    STOPS[label] = db.subscribe(name, arguments, note)
+
+
+def seen(label, fields):
+    updates = UPDATES[label]
+    count = next((n for n, each in enumerate(updates, 1) if fields.items() <= each.items()), 0)
+    return [updates.pop(0) for _ in range(count)]
+
+
 def invoke(db, method, arguments):
+    if method == "subscribe":
+        return subscribe(db, *arguments)
+    if method == "stop":
+        return STOPS[arguments[0]]()
+    if method == "skew":
+        time.time_ns = lambda: TIME_NS() + arguments[0] * 10**9
+        return None
+    if method == "until":
+        return seen(*arguments)
     if method == "operations":
         return db.operations(*arguments[0], id=(arguments[1:] or [None])[0])
     if method == "scan" and len(arguments) == 2 and isinstance(arguments[1], dict):
@@ -44,10 +79,15 @@ def run_sync(job):
                 value = invoke(db, method, arguments)
                 if method == "scan":
                     value = list(value)
+                elif method == "until":
+                    while not value:
+                        time.sleep(0.005)
+                        value = seen(*arguments)
                 elif method == "live":
                     outputs, value = value, [next(value)]
                     for call in arguments[-1]:
-                        db.call(*call)
+                        if call:
+                            db.call(*call)
                         value.append(next(outputs))
                 elif method == "watch":
                     batches, value = value, []
@@ -69,10 +109,15 @@ async def run_async(job):
                 value = invoke(db, method, arguments)
                 if method == "scan":
                     value = [entry async for entry in value]
+                elif method == "until":
+                    while not value:
+                        await asyncio.sleep(0.005)
+                        value = seen(*arguments)
                 elif method == "live":
                     outputs, value = value, [await value.__anext__()]
                     for call in arguments[-1]:
-                        await db.call(*call)
+                        if call:
+                            await db.call(*call)
                         value.append(await outputs.__anext__())
                     await outputs.aclose()
                 elif method == "watch":
@@ -81,7 +126,7 @@ async def run_async(job):
                         value += [{**change, "cursor": cursor} for change in changes]
                         if len(value) >= arguments[-1]:
                             break
-                else:
+                elif asyncio.iscoroutine(value):
                     value = await value
                 results.append({"value": value})
             except Exception as error:  # noqa: BLE001

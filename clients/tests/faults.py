@@ -78,10 +78,64 @@ class Proxy:
                     sink.sendall(data)
 
 
+class Gateway:
+    """Forwards to a port while it is up, and notes the requests for live queries.
+
+    Without `takes_lists` the node answers `POST /v1/live` as one of 0.3.0 does, with 404.
+    """
+
+    def __init__(self, port: int, takes_lists: bool = True) -> None:
+        self.is_up = True
+        # The connections that it has closed while it was down.
+        self.dropped = 0
+        # The request of each open stream.
+        self.streams: dict[socket.socket, bytes] = {}
+        self._port, self._takes_lists = port, takes_lists
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def close(self) -> None:
+        self.is_up = False
+        self._listener.shutdown(socket.SHUT_RDWR)
+        self._listener.close()
+
+    def subscriptions(self) -> list[int]:
+        """How many each open stream has."""
+        return [max(1, sent.count(b'"query"')) for sent in list(self.streams.values())]
+
+    def _accept(self) -> None:
+        with suppress(OSError):
+            while True:
+                client, _ = self._listener.accept()
+                threading.Thread(target=self._relay, args=(client,), daemon=True).start()
+
+    def _relay(self, client: socket.socket) -> None:
+        with suppress(OSError), client, socket.create_connection(("127.0.0.1", self._port)) as node:
+            request = b""
+            while self.is_up:
+                for source in select.select([client, node], [], [], 0.02)[0]:
+                    if not (data := source.recv(1 << 16)):
+                        raise ConnectionResetError
+                    if source is node:
+                        if b"text/event-stream" in data:
+                            self.streams[client] = request
+                        request = b""
+                        client.sendall(data)
+                    else:
+                        request += data
+                        hidden = data.replace(b"POST /v1/live ", b"POST /v1/none ")
+                        node.sendall(data if self._takes_lists else hidden)
+            self.dropped += 1
+        self.streams.pop(client, None)
+
+
 class Scripted(ThreadingHTTPServer):
     """Gives these statuses and bodies in order, and then repeats the last."""
 
-    def __init__(self, *responses: tuple[int, object], delay: float = 0) -> None:
+    def __init__(
+        self, *responses: tuple[int, object], delay: float = 0, tells_time: bool = False
+    ) -> None:
         # The id and the body of each request.
         self.requests: list[tuple[str | None, bytes]] = []
         requests = self.requests
@@ -97,6 +151,8 @@ class Scripted(ThreadingHTTPServer):
                     self.send_response(status)
                     if text.startswith(b"id:"):
                         self.send_header("content-type", "text/event-stream")
+                    if tells_time:
+                        self.send_header("plimsoll-time", str(time.time_ns() // 10**6))
                     self.send_header("content-length", str(len(text)))
                     self.end_headers()
                     self.wfile.write(text)

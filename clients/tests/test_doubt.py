@@ -82,6 +82,27 @@ def test_without_a_majority_the_outcome_is_unknown_until_it_is_resolved(client, 
     assert cluster.number(prefix) == {"committed": 1, "cancelled": 0}[resolved["outcome"]]
 
 
+def test_a_client_with_a_wrong_clock_commits_once(client, cluster, prefix):
+    for count, seconds in enumerate((300, -3600, 86_400), 1):
+        assert client.values(cluster.urls[:1], ("skew", seconds), add(prefix))[1] == [count]
+    # The caller's own id is never replaced.
+    [result] = client.results(cluster.urls[:1], add(prefix, 1, new_id(age=-300)))
+    assert "error" in result and cluster.number(prefix) == 3
+
+
+def test_an_id_is_replaced_only_if_no_attempt_under_it_can_commit(client):
+    too_old = 504, {"outcome": "unknown", "expired": True, "reason": "the id has expired"}
+    for seconds, responses, ids in [
+        (300, [UNKNOWN, EARLY], 1),
+        (-590, [UNKNOWN, too_old, DENIED], 1),
+        (-3600, [UNKNOWN, too_old, COMMITTED], 2),
+    ]:
+        with Scripted(*responses, tells_time=True) as node:
+            _, result = client.results([node.url], ("skew", seconds), add("n"))
+        assert len({id for id, _ in node.requests}) == ids, responses
+        assert result.get("error") == ("Unknown" if ids == 1 else None), responses
+
+
 def test_a_slow_transaction_is_not_given_up(client):
     with Scripted(COMMITTED, delay=1) as one, Scripted(COMMITTED, delay=1) as two:
         assert client.values([one.url, two.url], add("n")) == [[1]]

@@ -2,12 +2,14 @@
 
 import json
 import os
+import shutil
 import subprocess
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import pytest
 from cluster import Cluster, eventually, run
-from faults import Fault, Proxy
+from conftest import CLIENTS
+from faults import Fault, Gateway, Proxy, Scripted
 
 
 @pytest.fixture(scope="module")
@@ -67,6 +69,92 @@ def test_a_live_query_neither_repeats_nor_misses_a_result_when_it_is_cut(client,
     with closing(Proxy(shop.ports[0], Fault("cut", "response", 700))) as proxy:
         [totals] = client.values([proxy.url], ("live", "total", {"customer": prefix}, calls))
     assert proxy.has_fired and totals == list(range(1, 31))
+
+
+def subscribe(label, customer):
+    return "subscribe", label, "total", {"customer": customer}
+
+
+def until(label, **fields):
+    return "until", label, fields
+
+
+@pytest.mark.parametrize("takes_lists", [True, False])
+def test_subscriptions_share_a_stream_outlast_aborts_and_end_alone(
+    client, shop, prefix, takes_lists
+):
+    names = [f"{prefix}{n}" for n in range(8)]
+    calls = [subscribe(name, name) for name in names]
+    calls += [subscribe("wrong", 7), until("wrong", status=400, connected=False)]
+    calls += [until(name, error="Aborted", connected=True) for name in names]
+    calls += [("call", *place(*(order(name, 1) for name in names)))]
+    calls += [until(name, output=1) for name in names]
+    # After the list has changed, the next update is a new result.
+    calls += [("stop", names[0]), subscribe("late", names[0]), until("late", output=1)]
+    calls += [("put", prefix, "changed"), until(names[1], output=2)]
+    with closing(Gateway(shop.ports[0], takes_lists)) as gateway:
+        client.start([([gateway.url], calls)])
+        eventually(lambda: shop.request(0, "GET", "/v1/kv/" + prefix)[0] == 200, "a new list")
+        eventually(lambda: gateway.subscriptions() == ([8] if takes_lists else [1] * 8), "streams")
+        shop.request(0, "POST", "/v1/call/place", json.dumps(place(order(names[1], 2))[1]).encode())
+        [results] = client.finish()
+        assert not [result for result in results if "error" in result]
+        assert [update["output"] for update in results[-1]["value"]] == [2]
+        eventually(lambda: not gateway.streams, "the end of the streams")
+
+
+def test_a_subscription_outlasts_an_outage(client, shop, prefix):
+    calls = [("call", *place(order(prefix, 1))), subscribe("a", prefix), until("a", output=1)]
+    calls += [("put", prefix, "subscribed"), until("a", connected=False), until("a", output=2)]
+    with closing(Gateway(shop.ports[0])) as gateway:
+        client.start([([gateway.url], calls)])
+        eventually(lambda: shop.request(0, "GET", "/v1/kv/" + prefix)[0] == 200, "a result")
+        gateway.is_up = False
+        eventually(lambda: gateway.dropped > 3 and not gateway.streams, "attempts to reconnect")
+        shop.request(0, "POST", "/v1/call/place", json.dumps(place(order(prefix, 2))[1]).encode())
+        gateway.is_up = True
+        [[*_, lost, back]] = client.finish()
+    assert lost["value"] == [{"output": 1, "error": "Failed", "connected": False, "status": None}]
+    assert back["value"][-1] == {"output": 2, "error": None, "connected": True, "status": None}
+
+
+def test_only_the_first_connection_of_a_stream_has_a_deadline(client):
+    def event(n):
+        return 200, f'id: {n}\ndata: {{"subscription": 0, "output": {n}, "changes": [{{}}]}}\n\n'
+
+    # No deadline has time for so many attempts. Only a loaded machine needs the longer ones.
+    for deadline, outage in (0.2, 6), (2, 9), (10, 18):
+        with ExitStack() as stack:
+            script = [event(1), *[(502, "")] * outage, event(2)]
+            nodes = [stack.enter_context(Scripted(*script)) for _ in range(2)]
+            calls = [("watch", "", None, 2), ("live", "total", {}, [[]])]
+            client.start(
+                [([node.url], [call]) for node, call in zip(nodes, calls)], deadline=deadline
+            )
+            [watched], [outputs] = client.finish()
+        if "value" in watched and "value" in outputs:
+            break
+    assert [change["cursor"] for change in watched["value"]] == ["1", "2"]
+    assert outputs["value"] == [1, 2]
+
+
+def test_a_subscription_that_a_node_refuses_for_now_moves_to_the_next(client, shop, prefix):
+    client.values(shop.urls, ("call", *place(order(prefix, 1))))
+    full = 'id: 1\ndata: {"subscription": 0, "status": 503, "reason": "no memory"}\n\n'
+    live = "live", "total", {"customer": prefix}, []
+    with Scripted((200, full)) as node:
+        assert client.values([node.url, shop.urls[0]], live) == [[1]]
+        # An iterator that gets no first result says why.
+        for deadline in 0.2, 3, 30:
+            [result] = client.results([node.url], live, deadline=deadline)
+            if result["status"]:
+                break
+    assert (result["status"], result["message"]) == (503, "no memory")
+
+
+def test_javascript_iterators_end_at_once(install, shop, prefix):
+    script = shutil.copy(CLIENTS / "tests/closing.mjs", install("javascript", "checkout"))
+    run("node", script, shop.urls[0], prefix)
 
 
 def test_the_command_line_runs_a_query(shop, prefix):

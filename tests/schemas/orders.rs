@@ -1,4 +1,5 @@
-//! The command line with a table and a query, for the tests of the Python and JavaScript clients.
+//! The command line with a table and queries, for the tests of the Python and JavaScript clients
+//! and for `benches/live_load.py`.
 
 use std::process::ExitCode;
 
@@ -36,8 +37,15 @@ fn total(db: &mut Evaluation<'_>, customer: String) -> Result<u64, Abort> {
     Ok(orders.iter().map(|(_, order)| order.cents).sum())
 }
 
+/// The value at a key. Subscribers share no runs unless they are the same `viewer`.
+#[query(name = "show")]
+fn show(db: &mut Evaluation<'_>, key: &str, viewer: u64) -> Result<(u64, Option<Value>), Abort> {
+    Ok((viewer, db.get(&key.into())?))
+}
+
 fn main() -> Result<ExitCode, RegistryError> {
     let mut registry = plimsoll_cli::registry();
     registry.table(Order::TABLE)?.register::<Place>()?.query::<Total>()?;
+    registry.query::<Show>()?;
     Ok(plimsoll_cli::main_with(registry))
 }

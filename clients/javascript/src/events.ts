@@ -1,6 +1,6 @@
 import { createParser } from "eventsource-parser";
 
-/** A node sends a watch an event every five seconds, so a longer silence means that it hangs. */
+/** A node sends an event at least every five seconds, so a longer silence means that it hangs. */
 const SILENCE_MAX_MS = 7000;
 
 /** A complete server-sent event. One without data only advances the cursor. */
@@ -10,31 +10,58 @@ export interface ServerEvent {
   data?: string;
 }
 
-/** Yields the events of a response until its connection ends, breaks or falls silent. */
-export async function* readEvents(response: Response): AsyncGenerator<ServerEvent, void> {
-  if (!response.body) return;
-  const reader = response.body.getReader();
-  const close = () => void reader.cancel().catch(() => undefined);
-  const decoder = new TextDecoder();
-  const events: ServerEvent[] = [];
-  const parser = createParser({
-    onId: (id) => events.push({ id }),
+/** The events of a response. */
+export class EventReader {
+  readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
+  readonly #decoder = new TextDecoder();
+  readonly #events: ServerEvent[] = [];
+  readonly #parser = createParser({
+    onId: (id) => this.#events.push({ id }),
     onEvent: (event) => {
       // `onId` has just reported this event's id, which must not count before its data.
-      if (event.id !== undefined) events.pop();
-      events.push(event);
+      if (event.id !== undefined) this.#events.pop();
+      this.#events.push(event);
     },
   });
-  try {
-    for (;;) {
-      const timer = setTimeout(close, SILENCE_MAX_MS);
-      const chunk = await reader.read().catch(() => undefined);
-      clearTimeout(timer);
-      if (!chunk || chunk.done) return;
-      parser.feed(decoder.decode(chunk.value, { stream: true }));
-      yield* events.splice(0);
+
+  private constructor(response: Response) {
+    this.#reader = response.body?.getReader();
+  }
+
+  /** Waits for the first event, which shows that the node serves. */
+  static async open(response: Response): Promise<EventReader> {
+    const reader = new EventReader(response);
+    if (await reader.#fill()) return reader;
+    throw new Error(`${response.url} sent no event`);
+  }
+
+  /** Yields the events until the connection ends, breaks or falls silent, or the signal aborts. */
+  async *events(signal: AbortSignal): AsyncGenerator<ServerEvent, void> {
+    signal.addEventListener("abort", this.#close);
+    try {
+      do {
+        for (const event of this.#events.splice(0)) {
+          if (signal.aborted) return;
+          yield event;
+        }
+      } while (!signal.aborted && (await this.#fill()));
+    } finally {
+      signal.removeEventListener("abort", this.#close);
+      this.#close();
     }
-  } finally {
-    close();
+  }
+
+  readonly #close = () => void this.#reader?.cancel().catch(() => undefined);
+
+  /** Reads until there is an event. Returns false if none will come. */
+  async #fill(): Promise<boolean> {
+    while (this.#events.length === 0) {
+      const timer = setTimeout(this.#close, SILENCE_MAX_MS);
+      const chunk = await this.#reader?.read().catch(() => undefined);
+      clearTimeout(timer);
+      if (!chunk || chunk.done) return false;
+      this.#parser.feed(this.#decoder.decode(chunk.value, { stream: true }));
+    }
+    return true;
   }
 }

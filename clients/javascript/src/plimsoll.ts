@@ -9,9 +9,13 @@
  * so it takes effect at most once however often it is sent.
  */
 
-import { readEvents } from "./events.js";
+import { Clock, timeOf } from "./clock.js";
+import { closable } from "./closable.js";
+import { EventReader } from "./events.js";
 import { hex, parse, stringify } from "./json.js";
 import { BACKOFF_MIN_MS, Racer } from "./race.js";
+import { expectJson, failureOf, hadNoEffect, isFinal, isFromFuture } from "./responses.js";
+import { Subscription, Subscriptions } from "./subscriptions.js";
 
 /** How many ids with an unknown outcome a client remembers. */
 const DOUBTS_MAX = 10_000;
@@ -55,6 +59,23 @@ export interface Options {
   token?: string | undefined;
   /** How long a call keeps trying, 10 seconds by default. */
   deadlineMs?: number | undefined;
+}
+
+export interface StreamOptions {
+  /** Ends the subscription or iteration at once, and without an error. */
+  signal?: AbortSignal | undefined;
+}
+
+/** The state of a subscription. */
+export interface Update<Output = unknown> {
+  /** The last result. There is none before the first, or if the function has aborted. */
+  output: Output | undefined;
+  /** While connected, the function's abort if there is one. Otherwise, why it is not connected. */
+  error: Failed | undefined;
+  /** The snapshot of the last result. */
+  at: string | undefined;
+  /** Whether a node keeps the result current. */
+  isConnected: boolean;
 }
 
 /** Which rows of a table to read. A bound lists the first parts of a key, of `index` if there is one. */
@@ -102,11 +123,15 @@ export class Unknown extends Failed {
   readonly id: string = this.answer.id ?? "";
 }
 
-/** Returns a new transaction id, a UUID of version 7. */
+/** Returns a new transaction id, a UUID of version 7. If this device's clock may be wrong, use `nextId`. */
 export function newId(): string {
+  return idAt(Date.now());
+}
+
+function idAt(unixMs: number): string {
   const random = hex(crypto.getRandomValues(new Uint8Array(10)));
   const variant = (8 + (parseInt(random.charAt(4), 16) & 3)).toString(16);
-  const time = Date.now().toString(16).padStart(12, "0");
+  const time = unixMs.toString(16).padStart(12, "0");
   const digits = `${time}7${random.slice(1, 4)}${variant}${random.slice(5)}`;
   return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }
@@ -134,8 +159,8 @@ function keyPath(key: Uint8Array): string {
   return `/v1/kv/${hex(key)}?hex=true`;
 }
 
-function queryPath(route: string, name: string, args: unknown): string {
-  return `/v1/${route}/${encodeURIComponent(name)}?args=${encodeURIComponent(stringify(args) ?? "{}")}`;
+function queryPath(name: string, args: unknown): string {
+  return `/v1/query/${encodeURIComponent(name)}?args=${encodeURIComponent(stringify(args) ?? "{}")}`;
 }
 
 function rowsQuery(prefix: unknown, { table, index, from, to, reverse, mode }: Rows): Record<string, string> {
@@ -161,58 +186,13 @@ function baseOf(node: string): string {
   throw new TypeError(`"${node}" is not a node's address; give one like http://127.0.0.1:7480`);
 }
 
-function objectOf(text: string): Answer | undefined {
-  try {
-    const answer = parse(text);
-    return typeof answer === "object" && answer !== null ? (answer as Answer) : undefined;
-  } catch {
-    return undefined;
-  }
-}
-
-async function failureOf(response: Response): Promise<Failed> {
-  const text = await response.text();
-  // A gateway answers in its own format.
-  const reason = `HTTP ${String(response.status)}: ${JSON.stringify(text.slice(0, 200))}`;
-  return new Failed(response.status, objectOf(text) ?? { reason });
-}
-
-/** Returns the JSON of a successful response, which must have this field. */
-async function expectJson(response: Response, field: string): Promise<unknown> {
-  if (!response.ok) throw await failureOf(response);
-  const answer = objectOf(await response.text());
-  if (answer && field in answer) return answer;
-  throw new Failed(null, { reason: `invalid response from ${response.url}` });
-}
-
-function isFinal(error: unknown): boolean {
-  if (!(error instanceof Failed) || error.status === null) return false;
-  if (error.status === 500) return "outcome" in error.answer;
-  return error.status < 500 && error.status !== 408 && error.status !== 429;
-}
-
-/** Whether `fetch` failed before it sent anything. Browsers do not tell. */
-function isUnsent(cause: unknown): boolean {
-  if (cause instanceof AggregateError) return cause.errors.every(isUnsent);
-  const { syscall, code } = (cause ?? {}) as { syscall?: string; code?: string };
-  const handshake = /CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^UND_ERR_CONNECT_TIMEOUT$/;
-  return syscall === "connect" || syscall === "getaddrinfo" || handshake.test(code ?? "");
-}
-
-/** Whether the error proves that this one attempt did nothing. */
-function hadNoEffect(error: unknown): boolean {
-  if (!(error instanceof Failed)) return error instanceof Error && isUnsent(error.cause);
-  const { outcome } = error.answer;
-  // Older nodes report an expired id as aborted, although it may have committed before.
-  if (outcome === "aborted") return !error.message.startsWith("the transaction id has expired");
-  const status = error.status ?? 0;
-  return outcome === "refused" || (outcome === undefined && status >= 400 && status < 500);
-}
-
 function unknown(id: string, cause: Failed): Unknown {
   const reason = `the outcome of ${id} is unknown; resend it under this id, or resolve it: ${cause.message}`;
   return new Unknown(cause.status, { outcome: "unknown", id, reason });
 }
+
+/** The client's own id had a wrong time, and no attempt under it can commit. */
+class Misdated extends Failed {}
 
 interface Committed {
   timestamp: string;
@@ -235,6 +215,15 @@ export class Plimsoll {
   deadlineMs: number;
   readonly #racer = new Racer();
   readonly #doubts = new Set<string>();
+  readonly #clock = new Clock();
+  readonly #subscriptions = new Subscriptions({
+    fetch: (url, init) => this.#request(url, init),
+    race: (attempt, closed) => this.#race(attempt, closed),
+    leave: (node) => {
+      this.#leave(node);
+    },
+    failure: (cause) => this.#failure(cause),
+  });
 
   /** @param nodes Addresses like `http://127.0.0.1:7480`. */
   constructor(nodes: readonly string[], { token, deadlineMs = 10_000 }: Options = {}) {
@@ -288,7 +277,7 @@ export class Plimsoll {
     }
     const path = `${keyPath(bytes)}&mode=${encodeURIComponent(mode)}`;
     return this.#race(async (node, signal) => {
-      const response = await fetch(node + path, { signal, headers: this.headers });
+      const response = await this.#request(node + path, { signal });
       if (response.ok) return new Uint8Array(await response.arrayBuffer());
       const failed = await failureOf(response);
       // A gateway's 404 says nothing about the key. Its CORS rules may hide the header, though.
@@ -319,19 +308,17 @@ export class Plimsoll {
    * Yields batches of changes to keys with a prefix, each with its cursor `place`, without end.
    * It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
    */
-  async *watch(prefix: Data = "", after?: string): AsyncGenerator<{ changes: Change[]; place: string }, void> {
-    const query = new URLSearchParams({ hex: "true", prefix: hex(toBytes(prefix)) });
-    if (after) query.set("after", after);
-    for await (const { id, said } of this.#follow(() => `/v1/watch?${query.toString()}`)) {
-      // The cursor moves only with a complete event, so a cut one is sent again.
-      if (id) query.set("after", id);
-      if (said.changes) yield { changes: said.changes as Change[], place: id ?? "" };
-    }
+  watch(
+    prefix: Data = "",
+    after?: string,
+    { signal }: StreamOptions = {},
+  ): AsyncGenerator<{ changes: Change[]; place: string }, void> {
+    return closable(signal, (closed) => this.#changes(prefix, after, closed));
   }
 
   /** Runs a query function, and returns its output. */
   async query<Output = unknown>(name: string, args?: unknown, mode = "strict"): Promise<Output> {
-    const path = `${queryPath("query", name, args)}&mode=${encodeURIComponent(mode)}`;
+    const path = `${queryPath(name, args)}&mode=${encodeURIComponent(mode)}`;
     try {
       return ((await this.#fetch("GET", path, "output")) as { output: Output }).output;
     } catch (error) {
@@ -341,17 +328,32 @@ export class Plimsoll {
   }
 
   /** Yields the output of a query function, and again whenever it changes, without end. */
-  async *live<Output = unknown>(name: string, args?: unknown): AsyncGenerator<Output, void> {
-    const path = queryPath("live", name, args);
-    let last: string | undefined;
-    for await (const { said } of this.#follow(() => path)) {
-      if (said.outcome === "aborted") throw new Aborted(409, said);
-      const text = stringify(said.output);
-      // Each connection begins with the current result.
-      if (text === undefined || text === last) continue;
-      last = text;
-      yield said.output as Output;
-    }
+  live<Output = unknown>(name: string, args?: unknown, { signal }: StreamOptions = {}): AsyncGenerator<Output, void> {
+    const outputs = closable(signal, (closed) => this.#subscriptions.outputs(name, args, this.deadlineMs, closed));
+    return outputs as AsyncGenerator<Output, void>;
+  }
+
+  /**
+   * Calls `listener` with the result of a query function, and again whenever that changes or the
+   * connection is lost or restored. It outlasts aborts and outages, and ends only with an error that
+   * would repeat, such as a refused token or wrong arguments. Returns a function that stops it.
+   */
+  subscribe<Output = unknown>(
+    name: string,
+    args: unknown,
+    listener: (update: Update<Output>) => void,
+    { signal }: StreamOptions = {},
+  ): () => void {
+    if (typeof listener !== "function") throw new TypeError("the third argument of `subscribe` must be a function");
+    const subscription: Subscription = new Subscription(name, args, () => {
+      listener({ ...subscription.update } as Update<Output>);
+    });
+    return this.#subscriptions.add(subscription, signal);
+  }
+
+  /** Like `newId`, from the cluster's time. The client knows that from its first response on. */
+  nextId(): string {
+    return idAt(this.#clock.now());
   }
 
   /** Returns what one node knows of a transaction. After `none`, it may still take effect. */
@@ -370,19 +372,34 @@ export class Plimsoll {
     }
   }
 
-  #race<T>(attempt: (node: string, signal: AbortSignal) => Promise<T>): Promise<T> {
+  async #request(url: string, init: RequestInit): Promise<Response> {
+    const headers = new Headers(this.headers);
+    new Headers(init.headers).forEach((value, name) => {
+      headers.set(name, value);
+    });
+    const response = await fetch(url, { ...init, headers });
+    this.#clock.learn(response);
+    return response;
+  }
+
+  #failure(cause: unknown): Failed {
+    if (cause instanceof Failed) return cause;
+    const why = cause instanceof Error ? `: ${String(cause.cause instanceof Error ? cause.cause : cause)}` : "";
+    return new Failed(null, { reason: `no node answers within ${String(this.deadlineMs)} ms${why}` });
+  }
+
+  #race<T>(attempt: (node: string, signal: AbortSignal) => Promise<T>, closed?: AbortSignal): Promise<T> {
     const { nodes, deadlineMs } = this;
-    const timedOut = (last: unknown) => {
-      if (last instanceof Failed) return last;
-      const why = last instanceof Error ? `: ${String(last.cause instanceof Error ? last.cause : last)}` : "";
-      return new Failed(null, { reason: `no node answers within ${String(deadlineMs)} ms${why}` });
-    };
-    return this.#racer.run({ nodes, deadlineMs, attempt, isFinal, timedOut });
+    return this.#racer.run({ nodes, deadlineMs, attempt, isFinal, timedOut: (last) => this.#failure(last), closed });
+  }
+
+  #leave(node: string): void {
+    this.nodes.sort((a, b) => Number(a === node) - Number(b === node));
   }
 
   #fetch(method: string, path: string, field: string): Promise<unknown> {
     return this.#race(async (node, signal) =>
-      expectJson(await fetch(node + path, { method, signal, headers: this.headers }), field),
+      expectJson(await this.#request(node + path, { method, signal }), field),
     );
   }
 
@@ -391,66 +408,93 @@ export class Plimsoll {
     return (await this.#fetch("GET", `/v1/scan?${parameters.toString()}`, "entries")) as Page;
   }
 
-  /** Yields the events of one node after the other, each asked for what `path` says then. */
-  async *#follow(path: () => string): AsyncGenerator<{ id: string | undefined; said: Answer }, void> {
-    for (;;) {
-      const { node, first, events } = await this.#open(path());
-      try {
-        for (let next = first; !next.done; next = await events.next()) {
-          const { id, event, data } = next.value;
-          const said = (data ? parse(data) : {}) as Answer & { status?: number };
-          if (event === "end") {
-            const failed = new Failed(said.status ?? null, said);
-            if (isFinal(failed)) throw failed;
-            break;
-          }
-          yield { id, said };
+  /** Yields the changes from one node after the other. Only its first connection has a deadline. */
+  async *#changes(
+    prefix: Data,
+    after: string | undefined,
+    closed: AbortSignal,
+  ): AsyncGenerator<{ changes: Change[]; place: string }, void> {
+    const query = new URLSearchParams({ hex: "true", prefix: hex(toBytes(prefix)) });
+    if (after) query.set("after", after);
+    const connect = async (node: string, signal: AbortSignal) => {
+      const response = await this.#request(`${node}/v1/watch?${query.toString()}`, { signal });
+      if (!response.ok) throw await failureOf(response);
+      return { node, reader: await EventReader.open(response) };
+    };
+    for (let hasBegun = false; !closed.aborted; hasBegun = true) {
+      const opened = await this.#race(connect, closed).catch((error: unknown) => {
+        if (!closed.aborted && (!hasBegun || isFinal(error))) throw error;
+      });
+      if (!opened) continue;
+      for await (const { id, event, data } of opened.reader.events(closed)) {
+        const said = (data ? parse(data) : {}) as Answer & { status?: number };
+        if (event === "end") {
+          const failed = new Failed(said.status ?? null, said);
+          if (isFinal(failed)) throw failed;
+          break;
         }
-      } finally {
-        await events.return();
+        // The cursor moves only with a complete event, so a cut one is sent again.
+        if (id) query.set("after", id);
+        if (said.changes) yield { changes: said.changes as Change[], place: id ?? "" };
       }
-      this.nodes.sort((a, b) => Number(a === node) - Number(b === node));
+      this.#leave(opened.node);
       await new Promise((resolve) => setTimeout(resolve, BACKOFF_MIN_MS));
     }
   }
 
-  /** Returns a node, the first event of its stream, and the later ones. */
-  #open(path: string) {
-    return this.#race(async (node, signal) => {
-      const response = await fetch(node + path, { signal, headers: this.headers });
-      if (!response.ok) throw await failureOf(response);
-      const events = readEvents(response);
-      const first = await events.next();
-      if (first.done) throw new Error(`${node} sent no event`);
-      return { node, first: first as Awaited<ReturnType<typeof events.next>>, events };
-    });
+  async #submit(method: string, path: string, body: BodyInit | undefined, given?: string): Promise<Committed> {
+    const request = { method, body: body ?? null };
+    try {
+      return await this.#submitAs(given ?? this.nextId(), path, request, given == null);
+    } catch (error) {
+      if (!(error instanceof Misdated)) throw error;
+      // The refusal has told the time.
+      return this.#submitAs(this.nextId(), path, request, false);
+    }
   }
 
-  async #submit(method: string, path: string, body: BodyInit | undefined, given?: string): Promise<Committed> {
-    const id = given ?? newId();
-    const headers = new Headers({ ...this.headers, "Idempotency-Key": id });
-    if (method === "POST") headers.set("Content-Type", "application/json");
+  /** @param isReplaceable Whether to throw `Misdated`. The id must be new, and unknown to the caller. */
+  async #submitAs(id: string, path: string, request: RequestInit, isReplaceable: boolean): Promise<Committed> {
+    const headers = new Headers({ "Idempotency-Key": id });
+    if (request.method === "POST") headers.set("Content-Type", "application/json");
+    const wasBornExpired = this.#clock.expiryTest();
     // The attempts that may have arrived, and have not been refused.
     let inDoubt = 0;
+    let early: Failed | undefined;
+    const send = async (node: string, signal: AbortSignal) => {
+      inDoubt++;
+      let time: number | undefined;
+      try {
+        const response = await this.#request(node + path, { ...request, signal, headers });
+        time = isReplaceable ? timeOf(response) : undefined;
+        return (await expectJson(response, "timestamp")) as Committed;
+      } catch (error) {
+        if (hadNoEffect(error)) inDoubt--;
+        if (time !== undefined && isFromFuture(error)) early = error as Failed;
+        const hasExpired = error instanceof Failed && error.answer.expired === true;
+        throw hasExpired && time !== undefined && wasBornExpired(time) ? new Misdated(409, error.answer) : error;
+      }
+    };
+    const sent: Promise<Committed>[] = [];
     try {
       const committed = await this.#race(async (node, signal) => {
-        inDoubt++;
-        try {
-          const response = await fetch(node + path, { method, body: body ?? null, signal, headers });
-          return (await expectJson(response, "timestamp")) as Committed;
-        } catch (error) {
-          if (hadNoEffect(error)) inDoubt--;
+        const attempt = early ? Promise.reject(early) : send(node, signal);
+        sent.push(attempt);
+        return attempt.catch(async (error: unknown) => {
+          // An id from the future becomes valid with time, so every attempt must be accounted for.
+          if (early && error === early) await Promise.allSettled(sent);
           throw error;
-        }
+        });
       });
       this.#doubts.delete(id);
       return committed;
     } catch (error) {
-      if (!(error instanceof Failed)) throw error;
+      if (!(error instanceof Failed) || error instanceof Misdated) throw error;
+      if (early && inDoubt === 0 && isFromFuture(error)) throw new Misdated(error.status, error.answer);
       const isAborted = error.answer.outcome === "aborted" && hadNoEffect(error);
       // An abort holds for every attempt, except that of an id from the future: nodes do not record
       // it, so another attempt may commit once their time has caught up.
-      if (isAborted && !error.message.startsWith("the transaction id was created")) {
+      if (isAborted && !isFromFuture(error)) {
         this.#doubts.delete(id);
       } else if (inDoubt > 0 || this.#doubts.has(id)) {
         this.#rememberDoubt(id);

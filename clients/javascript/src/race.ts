@@ -3,6 +3,8 @@ const HEDGE_MIN_MS = 200;
 /** The first and the longest pause before a node that has failed is asked again. */
 export const BACKOFF_MIN_MS = 20;
 const BACKOFF_MAX_MS = 250;
+/** The same for streams, whose clients keep trying throughout an outage. */
+const STREAM_BACKOFF_MAX_MS = 2000;
 
 export interface Race<T> {
   /** In the order to try. The node that answers is rotated to the front. */
@@ -14,6 +16,8 @@ export interface Race<T> {
   isFinal: (error: unknown) => boolean;
   /** Makes the error for the deadline from the last failure, if there was one. */
   timedOut: (last: unknown) => Error;
+  /** Given for a stream, whose subscriber may leave. It ends the race as the deadline does. */
+  closed?: AbortSignal | undefined;
 }
 
 /**
@@ -32,7 +36,7 @@ export class Racer {
   }
 
   /** Resolves to the first result. Rejects with the first final failure, or at the deadline. */
-  async run<T>({ nodes, deadlineMs, attempt, isFinal, timedOut }: Race<T>): Promise<T> {
+  async run<T>({ nodes, deadlineMs, attempt, isFinal, timedOut, closed }: Race<T>): Promise<T> {
     let nextStart = performance.now();
     const end = nextStart + deadlineMs;
     const hedge = this.#hedgeMs(deadlineMs);
@@ -41,6 +45,11 @@ export class Racer {
     const decided: { node: string; began: number; control: AbortController; result: Promise<T> }[] = [];
     let last: unknown;
     let wake: (() => void) | undefined;
+    const onClosed = () => {
+      for (const control of running) control.abort();
+      wake?.();
+    };
+    closed?.addEventListener("abort", onClosed);
 
     const start = async (target: (typeof targets)[number], began: number) => {
       const control = new AbortController();
@@ -59,7 +68,7 @@ export class Racer {
         nextStart = performance.now();
         target.open--;
         target.due = nextStart + (target.backoff * (1 + Math.random())) / 2;
-        target.backoff = Math.min(2 * target.backoff, BACKOFF_MAX_MS);
+        target.backoff = Math.min(2 * target.backoff, closed ? STREAM_BACKOFF_MAX_MS : BACKOFF_MAX_MS);
       }
       wake?.();
     };
@@ -75,7 +84,7 @@ export class Racer {
           this.#latencies.push(now - winner.began);
           return await winner.result;
         }
-        if (!(now < end)) throw timedOut(last);
+        if (!(now < end) || closed?.aborted) throw timedOut(last);
         const target = targets.reduce((best, other) => (other.due < best.due ? other : best));
         const due = Math.max(nextStart, target.due);
         if (due <= now) {
@@ -91,6 +100,7 @@ export class Racer {
         });
       }
     } finally {
+      closed?.removeEventListener("abort", onClosed);
       for (const control of running) control.abort();
     }
   }

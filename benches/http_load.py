@@ -107,6 +107,17 @@ def stall(port: int, until: float) -> str:
     return f"{rounds} rounds of 1,000 silent connections and 100 stalled uploads"
 
 
+def peak_bytes(node: subprocess.Popen[bytes]) -> int:
+    return int(Path(f"/proc/{node.pid}/status").read_text().split("VmHWM:")[1].split()[0]) << 10
+
+
+def report(name: str, times: list[float], failed: int, limit_ms: int) -> bool:
+    """Prints what `measure` has returned, and returns whether it is good."""
+    p50, p99 = times[len(times) // 2], times[len(times) * 99 // 100]
+    print(f"{name}: p50 {p50:.1f}, p99 {p99:.1f}, max {times[-1]:.1f} ms; {failed} of {len(times)} failed")
+    return p99 < limit_ms and not failed
+
+
 def run(node: subprocess.Popen[bytes], port: int, values: int, seconds: int, limit_ms: int) -> bool:
     insist(port, "GET", "/readyz")
     for number in range(values):
@@ -118,13 +129,10 @@ def run(node: subprocess.Popen[bytes], port: int, values: int, seconds: int, lim
         for load in loads:
             print(load.result())
         for name, client in clients.items():
-            times, failed = client.result()
-            p50, p99 = times[len(times) // 2], times[len(times) * 99 // 100]
-            print(f"{name}: p50 {p50:.1f}, p99 {p99:.1f}, max {times[-1]:.1f} ms; {failed} of {len(times)} failed")
-            is_good &= p99 < limit_ms and not failed
+            is_good &= report(name, *client.result(), limit_ms)
     if node.poll() is not None:
         sys.exit("the node has exited")
-    peak = int(Path(f"/proc/{node.pid}/status").read_text().split("VmHWM:")[1].split()[0]) << 10
+    peak = peak_bytes(node)
     print(f"peak resident memory: {peak >> 20} MiB")
     return is_good and peak < CAP_BYTES
 

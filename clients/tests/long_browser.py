@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -49,7 +50,15 @@ http {{
   upstream nodes {{ {" ".join(f"server 127.0.0.1:{node};" for node in cluster.ports)} }}
   server {{ listen 127.0.0.1:{port}; root site; location /v1/ {{ proxy_pass http://nodes; }} }}
 }}""")
-    command = [os.environ["NGINX"], "-p", str(directory), "-c", "nginx.conf", "-e", "nginx.log"]
+    command = [
+        os.environ["NGINX_PROGRAM"],
+        "-p",
+        str(directory),
+        "-c",
+        "nginx.conf",
+        "-e",
+        "nginx.log",
+    ]
     (directory / "nginx.pid").unlink(missing_ok=True)
     with subprocess.Popen(command) as process:
         try:
@@ -66,6 +75,10 @@ def all_show(page: Page, text: str) -> None:
 def order(page: Page, number: int) -> None:
     page.evaluate(f"order({number})")
     all_show(page, f"{number} current")
+
+
+def active_build(cluster: Cluster) -> list[bytes]:
+    return re.findall(rb'active="(\w+)"', cluster.request(0, "GET", "/metrics")[1])
 
 
 def streams(cluster: Cluster) -> list[int]:
@@ -107,11 +120,11 @@ def test_a_page_is_current_after_a_killed_node_a_deploy_and_a_minute_offline(
         cluster.restart(serving)
         cluster.wait_until_ready()
 
+        first = active_build(cluster)
         for node in range(3):
             cluster.restart(node, PLIMSOLL_BUILD_NAME="second")
             cluster.wait_until_ready()
-        active = b'active="second'
-        eventually(lambda: active in cluster.request(0, "GET", "/metrics")[1], "the switch")
+        eventually(lambda: active_build(cluster) not in (first, []), "the switch")
         order(page, 3)
 
         page.context.set_offline(True)

@@ -103,6 +103,17 @@ def test_an_id_is_replaced_only_if_no_attempt_under_it_can_commit(client):
         assert result.get("error") == ("Unknown" if ids == 1 else None), responses
 
 
+def test_an_id_from_the_future_is_kept_while_an_attempt_is_unanswered(client):
+    with Scripted(COMMITTED, delay=60) as hung, Scripted(EARLY, tells_time=True) as node:
+        # Only a loaded machine needs the longer deadlines to reach the second node.
+        for deadline in 0.4, 3, 10:
+            [result] = client.results([hung.url, node.url], add("n"), deadline=deadline)
+            if node.requests:
+                break
+    assert_unknown(result)
+    assert [id for id, _ in node.requests] == [result["id"]]
+
+
 def test_a_slow_transaction_is_not_given_up(client):
     with Scripted(COMMITTED, delay=1) as one, Scripted(COMMITTED, delay=1) as two:
         assert client.values([one.url, two.url], add("n")) == [[1]]

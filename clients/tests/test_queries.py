@@ -157,6 +157,30 @@ def test_javascript_iterators_end_at_once(install, shop, prefix):
     run("node", script, shop.urls[0], prefix)
 
 
+def test_python_listeners_may_call_the_client_and_closing_it_ends_iterators(install, shop, prefix):
+    program = f"""
+import queue
+from concurrent.futures import ThreadPoolExecutor
+from plimsoll import Plimsoll
+
+db, read = Plimsoll(*{shop.urls}, deadline=90), queue.Queue()
+show = "show", {{"key": "{prefix}", "viewer": 1}}
+db.subscribe(*show, lambda update: 1 / 0)
+db.subscribe(*show, lambda update: read.put(db.get("{prefix}")))
+assert read.get(timeout=90) is None
+db.put("{prefix}", "news")
+while read.get(timeout=90) != b"news":
+    pass
+outputs = db.live(*show)
+assert next(outputs) == [1, "news"]
+with ThreadPoolExecutor() as pool:
+    waiting = pool.submit(next, outputs)
+    db.close()
+    assert str(waiting.exception(90)) == "the client is closed"
+"""
+    run(install("python", "checkout") / "bin/python", "-I", "-c", program)
+
+
 def test_the_command_line_runs_a_query(shop, prefix):
     query = shop.command("query", "total", json.dumps({"customer": prefix}))
     refused = subprocess.run(query, capture_output=True, text=True, check=False)

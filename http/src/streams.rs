@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::response::sse::Event;
+use axum::response::sse::{Event, KeepAlive};
 use axum::response::{IntoResponse, Response, Sse};
 use futures_util::stream::{Stream, StreamExt, unfold};
 use serde_json::json;
@@ -25,6 +25,10 @@ use crate::tokens::Grant;
 /// of a watch also advances its cursor. Replicas keep changes for half a minute, so a client that is
 /// cut off has time.
 pub(crate) const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
+
+/// A stream sends no heartbeat while its event waits to be converted. A comment then keeps its
+/// client, which leaves after seven seconds of silence, from adding to the load by reconnecting.
+const COMMENT_AFTER: Duration = Duration::from_millis(5_500);
 
 /// The permission to answer a request with a stream.
 pub(crate) struct Admitted {
@@ -73,8 +77,9 @@ impl Admitted {
                 Err(problem) => (end(&problem), None),
             })
         });
+        let events = Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::new().interval(COMMENT_AFTER));
         // By default nginx holds a response back until its buffer is full.
-        ([("x-accel-buffering", "no")], Sse::new(events.map(Ok::<_, Infallible>))).into_response()
+        ([("x-accel-buffering", "no")], events).into_response()
     }
 
     async fn withdrawn(&self) -> Problem {

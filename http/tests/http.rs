@@ -5,6 +5,7 @@
 mod arguments;
 mod batch;
 mod grouped;
+mod guards;
 mod live;
 #[allow(dead_code, reason = "each test binary uses a part of it")]
 #[path = "../../tests/loopback/mod.rs"]

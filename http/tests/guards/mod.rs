@@ -87,7 +87,11 @@ mod second {
     program!("second");
 }
 
-fn act(db: &mut plimsoll::thunk::Evaluation<'_>, how: &str, release: &str) -> Result<String, plimsoll::Abort> {
+fn act(
+    db: &mut plimsoll::thunk::Evaluation<'_>,
+    how: &str,
+    release: &str,
+) -> Result<String, plimsoll::transaction::Abort> {
     /// Takes 4 MiB and more, which is twice the stack of an async thread.
     fn recurse(depth: u32) -> u32 {
         let locals = std::hint::black_box([0_u8; 4 << 10]);
@@ -182,7 +186,9 @@ async fn every_entry_point_has_every_guard() {
     let (cluster, tokens) = (Cluster::new("guards", 3), tokens());
     let nodes = try_join_all((1..=3).map(|node| start(&cluster, node, "first")));
     let mut nodes = nodes.await.unwrap();
-    let embedded = super::shape::builder().registry(registry("first")).evaluation_threads(2);
+    let embedded = super::shape::builder()
+        .registry(registry("first"))
+        .evaluation_threads(2);
     let site = Site {
         embedded: embedded.deadline(PATIENCE).open().await.unwrap(),
         service: Service::of(nodes[2].clone(), Access::Tokens(tokens.clone())).await,
@@ -222,6 +228,8 @@ async fn loses_its_credentials(site: &Site) {
         let error = loop {
             match way.next().await {
                 Ok(_) => sleep(Duration::from_millis(100)).await,
+                // The connection has closed under a transaction. The next call says why.
+                Err(error) if error.contains("is unknown") => {}
                 Err(error) => break error,
             }
         };
@@ -233,7 +241,7 @@ async fn loses_its_credentials(site: &Site) {
 }
 
 /// The node that takes the calls keeps the first release, while the second becomes active.
-async fn meets_a_deploy(site: &Site, nodes: &mut [Plimsoll]) {
+async fn meets_a_deploy(site: &Site, nodes: &mut Vec<Plimsoll>) {
     let count = ROWS.iter().filter(|row| applies(Guard::MeetsADeploy, **row)).count();
     let [all_served, is_deployed] = [(); 2].map(|()| tokio::sync::Barrier::new(count + 1));
     let checked = site.check(Guard::MeetsADeploy, async |number, row| {
@@ -256,10 +264,7 @@ async fn meets_a_deploy(site: &Site, nodes: &mut [Plimsoll]) {
     });
     let deploy = async {
         while_written(site, all_served.wait()).await;
-        for (node, number) in nodes.iter_mut().zip(1..=2) {
-            node.clone().shutdown().await;
-            *node = start(&site.cluster, number, "second").await.unwrap();
-        }
+        restart_two(site, nodes, "second").await;
         let release = async || nodes[0].submit(&second::tell("open")).await.map(|done| done.output);
         while !release().await.is_ok_and(|text| text.contains("second")) {
             sleep(Duration::from_millis(50)).await;
@@ -277,13 +282,17 @@ async fn meets_a_deploy(site: &Site, nodes: &mut [Plimsoll]) {
         () = deploy => {}
     }
     // The next column looks for its functions on the third node, so that must run them again.
-    for (node, number) in nodes.iter_mut().zip(1..=2) {
-        node.clone().shutdown().await;
-        *node = start(&site.cluster, number, "first").await.unwrap();
-    }
+    restart_two(site, nodes, "first").await;
     let release = async || nodes[2].query(&first::ask("open")).await;
     while !release().await.is_ok_and(|text| text.contains("first")) {
         sleep(Duration::from_millis(50)).await;
+    }
+}
+
+async fn restart_two(site: &Site, nodes: &mut Vec<Plimsoll>, release: &str) {
+    for index in 0..2 {
+        nodes.remove(index).shutdown().await;
+        nodes.insert(index, start(&site.cluster, index as u32 + 1, release).await.unwrap());
     }
 }
 

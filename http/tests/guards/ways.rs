@@ -75,7 +75,14 @@ impl<'a> Way<'a> {
                 let issued = authority.issue(&Caller::Writer(client.clone()), Some(ends)).unwrap();
                 let credentials = Credentials::from_pem(&issued.certificate, &issued.key, authority.certificate());
                 let builder = Plimsoll::remote(credentials.ok()?).node(3, site.cluster.address(3));
-                Some(builder.registry(registry("first")).deadline(PATIENCE).open().await.ok()?)
+                Some(
+                    builder
+                        .registry(registry("first"))
+                        .deadline(PATIENCE)
+                        .open()
+                        .await
+                        .ok()?,
+                )
             }
             Path::Http => None,
         };
@@ -99,7 +106,12 @@ impl<'a> Way<'a> {
         match self.entry {
             Entry::Query => database.query(&ask(self.how)).await.map_err(text),
             Entry::Call => Ok(database.submit(&tell(self.how)).await.map_err(text)?.output),
-            Entry::DryRun => database.dry_run(&tell(self.how)).await.map_err(text)?.outcome.map_err(text),
+            Entry::DryRun => database
+                .dry_run(&tell(self.how))
+                .await
+                .map_err(text)?
+                .outcome
+                .map_err(text),
             Entry::Live | Entry::LiveList => {
                 let live = match &mut self.live {
                     Some(live) => live,
@@ -124,7 +136,10 @@ impl<'a> Way<'a> {
         while let Some(line) = lines.next_line().await.map_err(text)? {
             if line.starts_with("HTTP/") {
                 status = line;
-            } else if let Ok(json @ Value::Object(_)) = serde_json::from_str(line.trim_start_matches("data:")) {
+            } else if let Ok(json @ Value::Object(_)) = serde_json::from_str(line.trim_start_matches("data:"))
+                // That is a heartbeat.
+                && json != json!({})
+            {
                 self.events = line.starts_with("data:").then_some(lines);
                 let result = json.get("output").or(json.get("changes"));
                 return result.map(text).ok_or(format!("{status} {json}"));

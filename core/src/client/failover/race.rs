@@ -22,8 +22,12 @@ const BETWEEN_ROUNDS: Duration = Duration::from_millis(100);
 /// How long an impatient question waits for a replica that is not ready.
 const IMPATIENCE: Duration = Duration::from_millis(500);
 
-/// The least time for the answer to a probe. A second run costs far more than a second read.
-const PROBE_PATIENCE_MIN: Duration = Duration::from_millis(300);
+/// A dry run gets a probe after this part of a read's patience, so most end without one.
+const PROBE_AFTER_PART: u32 = 4;
+
+/// The least time for the answer to a probe once a dry run is under way twice. If two replicas seem
+/// slow, the fault may well be the client's.
+const LATER_PROBE_PATIENCE: Duration = Duration::from_millis(500);
 
 /// What a race needs to know of its call.
 #[derive(Clone, Copy, Debug)]
@@ -111,6 +115,9 @@ pub struct Race {
     home: Vec<NodeId>,
     /// `None` unless this is a dry run whose shell sends probes.
     probe: Option<Probe>,
+    /// From when an impatient question counts its time. A dry run may be refused after it has waited
+    /// for its snapshot, if that has another build, so it counts from the first refusal.
+    impatient_from: Option<Monotonic>,
 }
 
 /// An empty read in a dry run's mode, at the replica that has the dry run. If it is answered, the
@@ -120,6 +127,7 @@ enum Probe {
     NotDue,
     Due(usize),
     Sent(usize, Monotonic),
+    Answered,
 }
 
 /// How a shell lets dry runs fail over like reads. The type is released, so inherent methods would
@@ -155,6 +163,7 @@ impl Probing for Race {
             return;
         };
         router.on_result(probed, Some(self.read_pace()), now.since(at));
+        self.probe = Some(Probe::Answered);
         if let Stage::Awaiting { place, .. } = self.stage {
             self.stage = Stage::Awaiting {
                 place,
@@ -208,6 +217,7 @@ impl Race {
             backoff: PAUSE,
             home: Vec::new(),
             probe: None,
+            impatient_from: (!matches!(question.kind, Kind::DryRun(_))).then_some(now),
         }
     }
 
@@ -249,9 +259,14 @@ impl Race {
                     was_suspect,
                 } if until <= now && self.probe == Some(Probe::NotDue) => {
                     self.probe = Some(Probe::Due(place));
+                    let least = if self.hedges > 0 {
+                        LATER_PROBE_PATIENCE
+                    } else {
+                        Duration::ZERO
+                    };
                     Stage::Awaiting {
                         place,
-                        until: now.plus(router.patience(self.read_pace(), 0).max(PROBE_PATIENCE_MIN)),
+                        until: now.plus(router.patience(self.read_pace(), 0).max(least)),
                         was_suspect,
                     }
                 }
@@ -317,6 +332,7 @@ impl Race {
                 if let Refusal::Unreachable { .. } | Refusal::NoConnection { .. } | Refusal::Behind { .. } = refusal {
                     router.pass_over(place, now);
                 }
+                self.impatient_from.get_or_insert(now);
                 keep(&mut self.round.refusal, refusal);
             }
             Miss::NotTaken(None) => self.round.stopped += 1,
@@ -357,9 +373,11 @@ impl Race {
         self.began.plus(self.question.deadline)
     }
 
-    /// The pace of the call's own answer; `None` if that depends on its function.
+    /// The pace of the call's answer; `None` if its function may be what takes the time.
     fn pace(&self) -> Option<Pace> {
-        (!matches!(self.question.kind, Kind::DryRun(_))).then(|| self.read_pace())
+        let is_function =
+            matches!(self.question.kind, Kind::DryRun(_)) && matches!(self.probe, None | Some(Probe::Answered));
+        (!is_function).then(|| self.read_pace())
     }
 
     fn read_pace(&self) -> Pace {
@@ -381,10 +399,14 @@ impl Race {
     }
 
     fn awaiting(&self, router: &Router, place: usize, now: Monotonic) -> Stage {
-        let pace = self.pace().or(self.probe.map(|_| self.read_pace()));
-        let (pace, was_suspect) = (pace.filter(|_| router.hedges()), router.is_suspect(place));
+        let (pace, was_suspect) = (self.pace().filter(|_| router.hedges()), router.is_suspect(place));
+        let part = if self.probe == Some(Probe::NotDue) {
+            PROBE_AFTER_PART
+        } else {
+            1
+        };
         let patiences = [
-            pace.map(|pace| router.patience(pace, self.question.bytes)),
+            pace.map(|pace| router.patience(pace, self.question.bytes) / part),
             was_suspect.then_some(SUSPECT_PATIENCE),
         ];
         let patience = patiences.into_iter().flatten().min();
@@ -399,7 +421,7 @@ impl Race {
     /// Goes on to the next replica although the one at `place` has not answered, if the router
     /// allows it.
     fn hedge(&mut self, router: &mut Router, place: usize, now: Monotonic) -> Stage {
-        if (self.pace().is_some() || self.probe.is_some()) && router.hedges() {
+        if self.pace().is_some() && router.hedges() {
             if router.hedges >= HEDGES_MAX {
                 return self.awaiting(router, place, now);
             }
@@ -445,7 +467,8 @@ impl Race {
     /// Whether the race waits for this refusal to pass.
     fn waits_for(&self, refusal: &Refusal, now: Monotonic) -> bool {
         let is_not_ready = matches!(refusal, Refusal::Behind { .. } | Refusal::NotMember { .. });
-        is_passing(refusal) && !(is_not_ready && self.question.is_impatient && now.since(self.began) >= IMPATIENCE)
+        let has_waited = self.impatient_from.is_some_and(|from| now.since(from) >= IMPATIENCE);
+        is_passing(refusal) && !(is_not_ready && self.question.is_impatient && has_waited)
     }
 
     /// Why there is no result, once no replica can give one. A refusal says nothing of what another

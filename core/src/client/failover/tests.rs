@@ -90,12 +90,12 @@ fn a_dry_run_leaves_a_node_that_answers_no_probe_and_stays_at_one_that_does() {
     let router = &mut Router::new(Reach::Network, NODES);
     let mut call = race(Kind::DryRun(ReadMode::Strict), ms(0)).probing();
     assert_eq!((call.next(router, ms(0)), call.take_probe(ms(0))), (Next::Ask(0), None));
-    for (place, now) in [(0, 100), (1, 500)] {
+    for (place, now, until) in [(0, 25, 125), (1, 150, 650)] {
         assert_eq!(call.next(router, ms(now)), Next::Wait);
         assert_eq!(call.take_probe(ms(now)), Some((place, ReadMode::Strict)));
-        assert_eq!((call.take_probe(ms(now)), call.wake_at()), (None, ms(now + 300)));
+        assert_eq!((call.take_probe(ms(now)), call.wake_at()), (None, ms(until)));
         if place == 0 {
-            assert_eq!(call.next(router, ms(400)), Next::Ask(1));
+            assert_eq!(call.next(router, ms(until)), Next::Ask(1));
         }
     }
     call.on_probe_answered(router, ms(510));

@@ -32,6 +32,8 @@ pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
 const STAGGER: Duration = Duration::from_millis(300);
 /// The pause after a refused switch, since the rows that stand in its way may be corrected.
 const REFUSED_FOR: Duration = Duration::from_secs(2);
+/// How long a node waits for the declarations that have led to the last switch.
+const DECLARATIONS_WITHIN: Duration = Duration::from_secs(5);
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(100);
 
 /// What a node knows of the builds in its cluster.
@@ -205,6 +207,11 @@ impl Builds {
         let peers = cx.running(own, &cx.root.membership().members, now.monotonic);
         let rank = peers.filter(|node| *node < cx.id()).count();
         let due_at = *self.switch_at.get_or_insert(now.monotonic.plus(STAGGER * rank as u32));
+        let due_at = if may_be_outdated(cx, own) {
+            due_at.plus(DECLARATIONS_WITHIN)
+        } else {
+            due_at
+        };
         if self.is_switching || now.monotonic < due_at || !may_switch(cx, now.monotonic) {
             return None;
         }
@@ -317,6 +324,17 @@ fn should_take_over(cx: &Context, own: Build, now: Monotonic) -> bool {
     };
     let has_evaluator = |(_, node): (_, &Node)| cx.running(own, &node.membership().members, now).next().is_some();
     outnumbers && cx.owners().all(has_evaluator)
+}
+
+/// Whether the count for `own` may rest on declarations that members have replaced. A node that was
+/// cut off can learn of a switch before it learns who has changed builds, and would undo the switch.
+fn may_be_outdated(cx: &Context, own: Build) -> bool {
+    let Some(active) = &cx.active else { return false };
+    let declared = |member: NodeId| cx.root.build_of(member).zip(cx.root.switches_of(member));
+    let others = cx.root.all_members().into_iter().filter(|member| *member != cx.id());
+    let others = Vec::from_iter(others.filter_map(declared));
+    let is_from_before = |(build, switches): &(Build, u32)| *build == own && *switches < active.switches;
+    others.iter().any(is_from_before) && !others.contains(&(active.build, active.switches))
 }
 
 /// Whether a switch would be evaluated at once, or could else be voided. Any other switch would

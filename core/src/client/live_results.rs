@@ -149,7 +149,7 @@ mod tests {
     fn run(at: u64, output: &[u8]) -> Queried {
         let basis = Basis {
             at: Hlc::from_bits(at),
-            read: Footprint::new().read("a".into()),
+            read: Footprint::new().read("a"),
             until: Hlc::MAX,
             build: None,
         };

@@ -291,7 +291,7 @@ mod tests {
     #[test]
     fn threads_are_limited_for_a_client_and_for_all_but_the_engine_always_has_some() {
         let mut pool = Pool::new(2);
-        let in_ten_seconds = |pool: &mut Pool<String>, from| {
+        let in_ten_seconds = |pool: &mut Pool<String>, from: u64| {
             let moments = (0..100).map(|step| ms(from + 100 * step));
             moments.map(|now| begun(pool, now).len()).sum::<usize>()
         };

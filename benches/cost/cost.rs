@@ -7,6 +7,8 @@
 //! - `range`, `scan`: a row, of 20 by the plain index and of 1,000 by key.
 //! - `transfer`: declared keys, two numbers, returns a struct. `update`: open, loads and saves a user.
 //!   `insert`: a user and two entries. These have 64 clients, and SQLite commits 64 at once. `update_1` has one client.
+//! - `order`: like `update`, for a row with options, an enum, a list, a nested struct and a date. It comes last, after
+//!   a restart that adds its table. SQLite has no such figure.
 //! - `index`: a row into a new index. The cost of a restart without one is taken off.
 //!
 //! Writes include the next six seconds, and so their flush. The cost of six seconds after a single write is taken off.
@@ -21,6 +23,7 @@ macro_rules! ensure {
 
 mod application;
 mod meter;
+mod orders;
 mod ours;
 mod sqlite;
 mod workload;

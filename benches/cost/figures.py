@@ -35,7 +35,7 @@ def print_table(wanted: list[str]) -> None:
         total = int(re.findall(r"^totals: (\d+)", profile, re.MULTILINE)[0])
         found = [total - merges, sum(times for times, _ in calls_of(profile, ALLOCATORS)), int(wakes), int(calls)]
         counts[who, name] = [count - off for count, off in zip(found, counts.get((who, idle), [0] * 4))] + [merges]
-        if who == "sqlite" and (name in wanted or not wanted):
+        if (who == "sqlite" or name == "order") and (name in wanted or not wanted):
             sizes[name] = int(operations)
         if keep := os.environ.get("KEEP"):
             shutil.copy(path, f"{keep}/{who}.{name}")
@@ -44,7 +44,7 @@ def print_table(wanted: list[str]) -> None:
         if (processes[0], "load") in counts:
             for name, size in sizes.items():
                 each = [[count / size for count in counts[who, name]] for who in processes]
-                print(row(f"{part}.{name}", each, counts["sqlite", name][0] / size))
+                print(row(f"{part}.{name}", each, counts.get(("sqlite", name), [0])[0] / size))
 
 
 def row(figure: str, processes: list[list[float]], sqlite: float) -> str:
@@ -52,7 +52,8 @@ def row(figure: str, processes: list[list[float]], sqlite: float) -> str:
     client, *nodes = (process[0] for process in processes)
     shares = "".join(f"{share:9.0f}" for share in [client, *sorted(nodes, reverse=True)]) if nodes else ""
     ours = f"{instructions:12.0f}{allocations:13.1f}{wakes:10.2f}{calls:10.2f}{merges:9.0f}"
-    return f"{figure:18}{ours}{sqlite:10.0f}{instructions / sqlite:8.2f}{shares}"
+    theirs = f"{sqlite:10.0f}{instructions / sqlite:8.2f}" if sqlite else f"{'-':>10}{'-':>8}"
+    return f"{figure:18}{ours}{theirs}{shares}"
 
 
 def read_instructions(table: str) -> dict[str, int]:

@@ -17,6 +17,7 @@ use tokio::time::sleep;
 use crate::Fallible;
 use crate::application::{ACCOUNTS, Thunks, User, add_accounts, add_users, next, pay_in, transfer};
 use crate::meter::mark;
+use crate::orders::{Order, OrderThunks, add_orders, pay_order};
 use crate::workload::*;
 
 const STRICT: ReadMode = ReadMode::Strict;
@@ -39,19 +40,19 @@ pub(crate) async fn serve(own: u32) -> Fallible {
     while let Some(line) = tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await? {
         match line?.as_str() {
             "close" => db.take().ok_or("it is not open")?.shutdown().await,
-            release @ ("first" | "next") => {
+            release @ ("first" | "next" | "orders") => {
                 let mut node = Plimsoll::node(Credentials::read(&credentials(&own.to_string()))?)
                     .folder(own.to_string())
                     .listen(address(own));
                 for peer in (1..=3).filter(|peer| *peer != own) {
                     node = node.peer(peer, address(peer).into());
                 }
-                node = if release == "next" {
-                    node.table(next::User::TABLE)
-                } else {
-                    node.table(User::TABLE)
-                };
-                // Gossip calms down sooner, which only shortens the run.
+                node = match release {
+"first" => node.table(User::TABLE),
+"next" => node.table(next::User::TABLE),
+_ => node.table(User::TABLE).table(Order::TABLE).thunks::<OrderThunks>(),
+};
+// Gossip calms down sooner, which only shortens the run.
                 node = node.profile(Profile {
                     active_for: Duration::from_millis(40),
                     ..Profile::lan()
@@ -129,15 +130,16 @@ impl Ours {
                 .memory(4 << 30)
                 .table(ACCOUNTS)
                 .thunks::<Thunks>();
-            if release == "next" {
-                builder.table(next::User::TABLE)
-            } else {
-                builder.table(User::TABLE)
-            }
-            .open()
+            match release {
+"first" => builder.table(User::TABLE),
+"next" => builder.table(next::User::TABLE),
+_ => builder.table(User::TABLE).table(Order::TABLE).thunks::<OrderThunks>(),
+}
+.open()
             .await?
         } else {
-            let remote = Plimsoll::remote(Credentials::read(&credentials("client"))?);
+            let mut remote = Plimsoll::remote(Credentials::read(&credentials("client"))?);
+if release == "orders" { remote = remote.thunks::<OrderThunks>(); }
             (1..=3)
                 .fold(remote, |remote, node| remote.node(node, address(node).into()))
                 .thunks::<Thunks>()
@@ -151,8 +153,8 @@ impl Ours {
                     .rows_by(STRICT, next::User::TABLE, Scan::forward(next::User::BY_JOINED.all(), 1))
                     .await
                     .is_ok(),
-                _ => db
-                    .rows_by(STRICT, User::TABLE, Scan::forward(User::BY_CITY.all(), 1))
+                "orders" => db.rows_by(STRICT, Order::TABLE, Scan::forward(Order::BY_CUSTOMER.all(), 1)).await.is_ok(),
+_ => db.rows_by(STRICT, User::TABLE, Scan::forward(User::BY_CITY.all(), 1))
                     .await
                     .is_ok(),
             };
@@ -199,7 +201,8 @@ impl Ours {
                     .map(|_| Vec::new())?,
                 Call::Transfer => db.submit(&transfer(id, payee(id), 1)).await.map(|_| Vec::new())?,
                 Call::Update => db.submit(&pay_in(id, 1)).await.map(|_| Vec::new())?,
-                Call::Insert => db.submit(&add_users([user(id)])).await.map(|_| Vec::new())?,
+                Call::Order => db.submit(&pay_order(id, 1)).await.map(|_| Vec::new())?,
+Call::Insert => db.submit(&add_users([user(id)])).await.map(|_| Vec::new())?,
             },
         )
     }
@@ -296,8 +299,14 @@ impl Ours {
             "(rows, sum of balances) is {found:?}, and not {:?}",
             totals()
         );
-        for node in &mut self.0 {
-            node.kill().and_then(|()| node.wait())?;
+        if is_wanted(ORDER.0) {
+self.close(db).await?;
+db = self.open("orders").await?;
+for first in (0..rows()).step_by(BATCH as usize) { db.submit(&add_orders(first)).await?; }
+Self::rest(&db).await?;
+self.measure(&db, ORDER).await?;
+}
+for node in &mut self.0 { node.kill().and_then(|()| node.wait())?;
         }
         Ok(())
     }

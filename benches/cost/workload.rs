@@ -25,13 +25,15 @@ pub(crate) enum Call {
     Load,
     Transfer,
     Update,
-    Insert,
+Insert,
+Order,
 }
 
 /// A name, its call, how many clients make how many calls in all, and the operations in a call.
 #[derive(Clone, Copy)]
 pub(crate) struct Figure(pub &'static str, pub Call, pub u64, pub u64, pub u64);
 pub(crate) const LOAD: Figure = Figure("load", Call::Load, 1, 3, BATCH);
+pub(crate) const ORDER: Figure = Figure("order", Call::Order, 64, 1_024, 1);
 pub(crate) const FIGURES: [Figure; 8] = [
     Figure("transfer", Call::Transfer, 64, 1_024, 1),
     Figure("update", Call::Update, 64, 1_024, 1),

@@ -63,7 +63,13 @@ impl<'de> Deserialize<'de> for Date {
             }
 
             fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Date, E> {
-                let parse = || Some(Date(text.get(..4)?.parse().ok()?, text.get(5..7)?.parse().ok()?, text.get(8..)?.parse().ok()?));
+                let parse = || {
+                    Some(Date(
+                        text.get(..4)?.parse().ok()?,
+                        text.get(5..7)?.parse().ok()?,
+                        text.get(8..)?.parse().ok()?,
+                    ))
+                };
                 parse().ok_or_else(|| E::custom("expected a date"))
             }
         }
@@ -73,7 +79,11 @@ impl<'de> Deserialize<'de> for Date {
 
 /// The orders come in 96 combinations of options, variants and list lengths.
 fn order(id: u64) -> Order {
-    let line = |number| Line { product: id * 31 + number, quantity: 1 + number as u32, price: 1_999 };
+    let line = |number| Line {
+        product: id * 31 + number,
+        quantity: 1 + number as u32,
+        price: 1_999,
+    };
     Order {
         id,
         customer: id * 7 % 500,

@@ -48,11 +48,11 @@ pub(crate) async fn serve(own: u32) -> Fallible {
                     node = node.peer(peer, address(peer).into());
                 }
                 node = match release {
-"first" => node.table(User::TABLE),
-"next" => node.table(next::User::TABLE),
-_ => node.table(User::TABLE).table(Order::TABLE).thunks::<OrderThunks>(),
-};
-// Gossip calms down sooner, which only shortens the run.
+                    "first" => node.table(User::TABLE),
+                    "next" => node.table(next::User::TABLE),
+                    _ => node.table(User::TABLE).table(Order::TABLE).thunks::<OrderThunks>(),
+                };
+                // Gossip calms down sooner, which only shortens the run.
                 node = node.profile(Profile {
                     active_for: Duration::from_millis(40),
                     ..Profile::lan()
@@ -131,15 +131,17 @@ impl Ours {
                 .table(ACCOUNTS)
                 .thunks::<Thunks>();
             match release {
-"first" => builder.table(User::TABLE),
-"next" => builder.table(next::User::TABLE),
-_ => builder.table(User::TABLE).table(Order::TABLE).thunks::<OrderThunks>(),
-}
-.open()
+                "first" => builder.table(User::TABLE),
+                "next" => builder.table(next::User::TABLE),
+                _ => builder.table(User::TABLE).table(Order::TABLE).thunks::<OrderThunks>(),
+            }
+            .open()
             .await?
         } else {
             let mut remote = Plimsoll::remote(Credentials::read(&credentials("client"))?);
-if release == "orders" { remote = remote.thunks::<OrderThunks>(); }
+            if release == "orders" {
+                remote = remote.thunks::<OrderThunks>();
+            }
             (1..=3)
                 .fold(remote, |remote, node| remote.node(node, address(node).into()))
                 .thunks::<Thunks>()
@@ -153,8 +155,12 @@ if release == "orders" { remote = remote.thunks::<OrderThunks>(); }
                     .rows_by(STRICT, next::User::TABLE, Scan::forward(next::User::BY_JOINED.all(), 1))
                     .await
                     .is_ok(),
-                "orders" => db.rows_by(STRICT, Order::TABLE, Scan::forward(Order::BY_CUSTOMER.all(), 1)).await.is_ok(),
-_ => db.rows_by(STRICT, User::TABLE, Scan::forward(User::BY_CITY.all(), 1))
+                "orders" => db
+                    .rows_by(STRICT, Order::TABLE, Scan::forward(Order::BY_CUSTOMER.all(), 1))
+                    .await
+                    .is_ok(),
+                _ => db
+                    .rows_by(STRICT, User::TABLE, Scan::forward(User::BY_CITY.all(), 1))
                     .await
                     .is_ok(),
             };
@@ -202,7 +208,7 @@ _ => db.rows_by(STRICT, User::TABLE, Scan::forward(User::BY_CITY.all(), 1))
                 Call::Transfer => db.submit(&transfer(id, payee(id), 1)).await.map(|_| Vec::new())?,
                 Call::Update => db.submit(&pay_in(id, 1)).await.map(|_| Vec::new())?,
                 Call::Order => db.submit(&pay_order(id, 1)).await.map(|_| Vec::new())?,
-Call::Insert => db.submit(&add_users([user(id)])).await.map(|_| Vec::new())?,
+                Call::Insert => db.submit(&add_users([user(id)])).await.map(|_| Vec::new())?,
             },
         )
     }
@@ -300,13 +306,16 @@ Call::Insert => db.submit(&add_users([user(id)])).await.map(|_| Vec::new())?,
             totals()
         );
         if is_wanted(ORDER.0) {
-self.close(db).await?;
-db = self.open("orders").await?;
-for first in (0..rows()).step_by(BATCH as usize) { db.submit(&add_orders(first)).await?; }
-Self::rest(&db).await?;
-self.measure(&db, ORDER).await?;
-}
-for node in &mut self.0 { node.kill().and_then(|()| node.wait())?;
+            self.close(db).await?;
+            db = self.open("orders").await?;
+            for first in (0..rows()).step_by(BATCH as usize) {
+                db.submit(&add_orders(first)).await?;
+            }
+            Self::rest(&db).await?;
+            self.measure(&db, ORDER).await?;
+        }
+        for node in &mut self.0 {
+            node.kill().and_then(|()| node.wait())?;
         }
         Ok(())
     }

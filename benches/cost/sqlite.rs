@@ -150,7 +150,7 @@ pub(crate) fn sqlite() -> Fallible {
                 }
                 Call::Update => update.write(&[id, get.run(&[id], &[], Statement::user)[0].1.balance as u64 + 1], &[]),
                 Call::Insert => add(user(id)),
-Call::Order => unreachable!("SQLite has no orders"),
+                Call::Order => unreachable!("SQLite has no orders"),
             }
             if is_write && (number + 1) % clients == 0 {
                 commit.write(&[], &[]);

@@ -25,8 +25,8 @@ pub(crate) enum Call {
     Load,
     Transfer,
     Update,
-Insert,
-Order,
+    Insert,
+    Order,
 }
 
 /// A name, its call, how many clients make how many calls in all, and the operations in a call.

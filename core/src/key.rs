@@ -4,6 +4,7 @@
 //! these. Clones of a key or a value share its bytes, unless they are few, because the log, the
 //! network and the executor hold the same ones.
 
+mod bytes;
 mod readable;
 mod string;
 
@@ -16,6 +17,7 @@ use bincode::{BorrowDecode, Decode, Encode};
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub(crate) use bytes::{KEPT_BYTES_MAX, text_of, with_buffer};
 use string::ByteString;
 
 /// A byte string: a value, an argument, an output.
@@ -39,6 +41,20 @@ impl Value {
         Self(ByteString::new(bytes.as_ref()))
     }
 
+    /// The value with the bytes of these parts, one after the other.
+    #[inline]
+    pub(crate) fn joined<const N: usize>(parts: [&[u8]; N]) -> Self {
+        let Ok(joined) = ByteString::filled(parts.iter().map(|part| part.len()).sum(), |mut rest| {
+            for part in parts {
+                rest.split_off_mut(..part.len())
+                    .expect("it was measured")
+                    .copy_from_slice(part);
+            }
+            Ok::<_, std::convert::Infallible>(())
+        });
+        Self(joined)
+    }
+
     /// The bytes.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
@@ -52,6 +68,12 @@ impl Key {
         Self(Value::new(bytes))
     }
 
+    /// See [`Value::joined`].
+    #[inline]
+    pub(crate) fn joined<const N: usize>(parts: [&[u8]; N]) -> Self {
+        Self(Value::joined(parts))
+    }
+
     /// The bytes. Their order is the order of keys.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
@@ -61,7 +83,7 @@ impl Key {
     /// The first key after this one.
     #[must_use]
     pub fn next(&self) -> Self {
-        Self::new([self.as_bytes(), &[0]].concat())
+        Self::joined([self.as_bytes(), &[0]])
     }
 }
 
@@ -72,6 +94,9 @@ pub const SYSTEM_PREFIX: [u8; 2] = [0xFF, 0xFF];
 /// The prefix of the rows in which a group keeps what it has given to others. They are written
 /// once, hardly read and soon deleted, so the store does not count them as live data.
 pub(crate) const TRANSIENT_PREFIX: &[u8] = b"\xff\xffg";
+
+/// The prefix of the catalog's rows that list the indexes of a table. Every write of a row reads one.
+pub(crate) const INDEXES_PREFIX: &[u8] = b"~plimsoll.indexes\0";
 
 impl Key {
     /// Whether the key belongs to Plimsoll.
@@ -143,9 +168,17 @@ impl fmt::Display for Key {
 }
 
 impl Encode for Value {
+    #[inline]
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        use bincode::config::{Config, IntEncoding};
         let bytes = self.as_bytes();
-        (bytes.len() as u64).encode(encoder)?;
+        match bytes.len() {
+            // This is what bincode writes, without its call.
+            length @ ..=250 if encoder.config().int_encoding() == IntEncoding::Variable => {
+                encoder.writer().write(&[length as u8])?
+            }
+            length => (length as u64).encode(encoder)?,
+        }
         encoder.writer().write(bytes)
     }
 }
@@ -233,16 +266,19 @@ impl KeyRange {
     }
 
     /// The first key that the range may hold.
+    #[inline]
     pub fn start(&self) -> &Key {
         &self.start
     }
 
     /// The first key after the range; absent if the range goes to the last key.
+    #[inline]
     pub fn end(&self) -> Option<&Key> {
         self.end.as_ref()
     }
 
     /// Whether `key` lies in the range.
+    #[inline]
     pub fn contains(&self, key: &Key) -> bool {
         *key >= self.start && self.end.as_ref().is_none_or(|end| key < end)
     }

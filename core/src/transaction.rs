@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec;
 use crate::id::TransactionId;
-use crate::key::{Key, KeyRange, Value};
+use crate::key::{Key, KeyRange, Value, text_of};
 use crate::limits::ABORT_TEXT_BYTES_MAX;
 use crate::time::{Hlc, Timestamp};
 
@@ -45,7 +45,7 @@ impl<Context> Decode<Context> for ThunkId {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
         // A value has the encoding of a string, and a short one needs no allocation.
         let (name, version) = <(Value, u32)>::decode(decoder)?;
-        let name = str::from_utf8(name.as_bytes()).map_err(|inner| DecodeError::Utf8 { inner })?;
+        let name = text_of(name.as_bytes()).map_err(|inner| DecodeError::Utf8 { inner })?;
         let name = name.into();
         Ok(Self { name, version })
     }
@@ -116,13 +116,13 @@ impl Record {
         const FIXED_BYTES: usize = 64;
         const PER_KEY_BYTES: usize = 8;
         let footprint = &self.transaction.footprint;
-        let keys = footprint.reads.iter().chain(&footprint.writes);
-        let ranges = footprint
-            .ranges
-            .iter()
-            .flat_map(|range| [Some(range.start()), range.end()])
-            .flatten();
-        let keys: usize = keys.chain(ranges).map(|key| key.as_bytes().len() + PER_KEY_BYTES).sum();
+        let (weight, mut keys) = (|key: &Key| key.as_bytes().len() + PER_KEY_BYTES, 0);
+        for list in [&footprint.reads, &footprint.writes] {
+            keys += list.iter().map(weight).sum::<usize>();
+        }
+        for range in &footprint.ranges {
+            keys += weight(range.start()) + range.end().map_or(0, weight);
+        }
         FIXED_BYTES + self.transaction.thunk.name.len() + self.transaction.arguments.as_bytes().len() + keys
     }
 }

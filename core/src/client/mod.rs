@@ -18,7 +18,7 @@ use crate::limits::{FOOTPRINT_KEYS_MAX, KEY_BYTES_MAX, RECORD_BYTES_MAX};
 use crate::thunk::{
     FootprintError, Keys, RESERVED_PREFIX, Registry, Resolution, Resolve, Thunk, Wrapped, catch, unwrapped,
 };
-use crate::transaction::{Abort, Outcome, ThunkId, Transaction};
+use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 
 /// Why a transaction was not submitted. It had no effect. This node will refuse the same
 /// transaction again, unless the reason is a missing thunk that is registered later.
@@ -82,13 +82,23 @@ pub fn admit(
     thunk: ThunkId,
     arguments: Value,
 ) -> Result<Transaction, NotSubmitted> {
+    admit_with(id, (thunk, arguments), |thunk, arguments| {
+        registry.footprint(thunk, arguments)
+    })
+}
+
+fn admit_with(
+    id: TransactionId,
+    (thunk, arguments): (ThunkId, Value),
+    footprint: impl FnOnce(&ThunkId, &Value) -> Result<Footprint, FootprintError>,
+) -> Result<Transaction, NotSubmitted> {
     let submitted = || unwrapped(&thunk, &arguments).0;
     let bytes = arguments.as_bytes().len();
     if bytes > RECORD_BYTES_MAX {
         let thunk = submitted();
         return Err(NotSubmitted::RecordTooLarge { thunk, bytes });
     }
-    let footprint = registry.footprint(&thunk, &arguments)?;
+    let footprint = footprint(&thunk, &arguments)?;
     let count = footprint.len();
     if count > FOOTPRINT_KEYS_MAX {
         let thunk = submitted();
@@ -106,6 +116,10 @@ pub fn admit(
         arguments,
         footprint,
     };
+    // No part adds more than two keys and their lengths, so most records need not be measured.
+    if bytes + transaction.thunk.name.len() + (count + 1) * 3 * KEY_BYTES_MAX <= RECORD_BYTES_MAX {
+        return Ok(transaction);
+    }
     let bytes = codec::encoded_len(&transaction);
     if bytes > RECORD_BYTES_MAX {
         return Err(NotSubmitted::RecordTooLarge {
@@ -168,7 +182,9 @@ fn wrap(
     }
     let wrapped = Wrapped::new(thunk.clone(), arguments.clone(), keys);
     let is_declared = !wrapped.yields();
-    match admit(registry, id, Wrapped::id(), wrapped.encode()) {
+    match admit_with(id, (Wrapped::id(), wrapped.to_value()), |_, _| {
+        wrapped.footprint(registry)
+    }) {
         // It may fit without the wrapper.
         Err(NotSubmitted::RecordTooLarge { .. }) if is_declared => Ok(None),
         admitted => admitted.map(Some),

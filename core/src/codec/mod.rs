@@ -28,7 +28,7 @@ pub(crate) use value::dialect::{inexactly, is_exact, is_revised, of_first_format
 pub(crate) use value::fit::{Fit, reads_variant_as_text};
 pub(crate) use value::label::{has_other_label, labelled, split_names, unlabelled, with_names};
 pub(crate) use value::named::{Survey, Unknown};
-pub(crate) use value::row::{Encoded, check_size, decode_row, empty_row, encode_like, encode_row};
+pub(crate) use value::row::{Encoded, check_size, decode_exactly, decode_row, empty_row, encode_like, encode_row};
 pub(crate) use value::sample::{Outline, sample};
 pub(crate) use value::{decode_strictly, encode_trusted, encode_value_within};
 pub use value::{decode_value, encode_value};

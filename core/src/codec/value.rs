@@ -27,6 +27,8 @@ mod read;
 pub(super) mod row;
 pub(super) mod sample;
 mod shape;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod write;
 
@@ -84,8 +86,9 @@ pub(crate) fn encode_value_within<T: Serialize + DeserializeOwned>(
 
 /// Does the same without reading the value back: for types of Plimsoll's own.
 pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Value, EncodeError> {
-    let mut writer = ValueWriter::new();
-    value.serialize(&mut writer).map_err(fault::Fault::into_encode_error)?;
+    let mut lent = ValueWriter::lent(false);
+    let writer = &mut *lent;
+    value.serialize(&mut *writer).map_err(fault::Fault::into_encode_error)?;
     let elements = writer.check_elements();
     // A value that consists of nothing has no shape either.
     if writer.written.len() > 0 && !writer.is_bare && Dialect::spoken() != Dialect::Shapeless {

@@ -1,7 +1,9 @@
 //! The requests that the engine has made of the host, and who waits for each.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use ahash::RandomState;
+use indexmap::IndexMap;
 
 use super::call::{Answer, Caller};
 use super::context::Context;
@@ -23,7 +25,8 @@ const COUNTED_FROM_BYTES: usize = 4 << 10;
 pub(crate) struct Callers<C> {
     pub(crate) gate: Arc<Gate>,
     pub(crate) answers: Arc<AnswerLedger>,
-    waiting: BTreeMap<RequestId, Waiting<C>>,
+    /// In no useful order. A tree would move several of these large entries for each change.
+    waiting: IndexMap<RequestId, Waiting<C>, RandomState>,
     /// The prices of the transactions that the host answers at the moment.
     pub(crate) prices: Prices,
 }
@@ -56,7 +59,7 @@ impl<C: Caller> Callers<C> {
         Self {
             gate,
             answers: AnswerLedger::new(ANSWERS_BYTES_MAX),
-            waiting: BTreeMap::new(),
+            waiting: IndexMap::default(),
             prices: Prices::default(),
         }
     }
@@ -73,7 +76,7 @@ impl<C: Caller> Callers<C> {
     }
 
     pub(crate) fn take(&mut self, request: RequestId) -> Option<Waiting<C>> {
-        self.waiting.remove(&request)
+        self.waiting.swap_remove(&request)
     }
 
     /// How many of the open requests came from callers, and not from the engine itself.
@@ -107,6 +110,7 @@ impl<C: Caller> Callers<C> {
 
     /// Sends the callers that need a current replica from `node` to other members.
     pub(crate) fn abandon(&mut self, node: NodeId, effects: &mut Vec<Effect<C>>) {
+        self.waiting.sort_unstable_keys();
         for waiting in self.waiting.values_mut() {
             match std::mem::replace(waiting, Waiting::Abandoned) {
                 Waiting::Submit(caller, ..) => {

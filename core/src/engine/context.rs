@@ -163,35 +163,23 @@ impl Context {
             incarnation,
             message,
         }));
-        effects.extend(self.sending(
-            to,
-            Frame {
-                envelope,
-                ..Frame::default()
-            },
-            now,
-        ));
+        self.send_frame(to, |frame| frame.envelope = envelope, now, effects);
     }
 
     /// Tells the fronts what the replicas here lack.
     pub(crate) fn send_notices<C>(&mut self, now: Now, effects: &mut Vec<Effect<C>>) {
         while let Some((to, notices)) = self.host.limits.to_send.pop_first() {
-            effects.extend(self.sending(
-                to,
-                Frame {
-                    notices,
-                    ..Frame::default()
-                },
-                now,
-            ));
+            self.send_frame(to, |frame| frame.notices = notices, now, effects);
         }
     }
 
-    fn sending<C>(&self, to: NodeId, mut frame: Frame, now: Now) -> Option<Effect<C>> {
-        self.root.trusts(to).then(|| {
+    fn send_frame<C>(&self, to: NodeId, fill: impl FnOnce(&mut Frame), now: Now, effects: &mut Vec<Effect<C>>) {
+        if self.root.trusts(to) {
+            let mut frame = Frame::default();
+            fill(&mut frame);
             frame.messages.extend(self.root.introduction(to, now));
-            Effect::Send { to, frame }
-        })
+            effects.push(Effect::Send { to, frame });
+        }
     }
 
     /// Makes a replica that cannot evaluate the record at `at` continue from a peer's snapshot.

@@ -42,6 +42,7 @@ impl ByteString {
 
     /// Makes a string of this length, which `fill` writes over zeros. Returns the error of `fill`,
     /// if it fails.
+    #[inline]
     pub(super) fn filled<E>(length: usize, fill: impl FnOnce(&mut [u8]) -> Result<(), E>) -> Result<Self, E> {
         let mut bytes = [0; SHORT_BYTES];
         if let Some(place) = bytes.get_mut(..length) {

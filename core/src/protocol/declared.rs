@@ -40,7 +40,8 @@ pub(crate) struct Declarations {
     blocked: Option<ThunkId>,
     /// The last declaration of each node, this one included.
     known: BTreeMap<NodeId, Declaration>,
-    /// Thunks that all of these have, ascending. A transaction of one needs no look at each node.
+    /// Thunks that all of these have, [shortest first](by_length). A transaction of one needs no look
+    /// at each node.
     common: Vec<ThunkId>,
     /// The build of each node that has declared one, and how many switches it has applied.
     builds: BTreeMap<NodeId, (Build, u32)>,
@@ -168,6 +169,7 @@ impl Declarations {
         for known in self.known.values() {
             self.common.retain(|thunk| known.thunks.binary_search(thunk).is_ok());
         }
+        self.common.sort_by(by_length);
         self.peers.values_mut().for_each(|told| told.knows_all = false);
         before
     }
@@ -271,7 +273,7 @@ impl Declarations {
 
     /// Whether every node that has declared its code has `thunk`.
     pub(crate) fn is_common(&self, thunk: &ThunkId) -> bool {
-        self.common.binary_search(thunk).is_ok()
+        self.common.binary_search_by(|common| by_length(common, thunk)).is_ok()
     }
 
     /// The members that have declared their code without this thunk. `present` are the members that
@@ -361,6 +363,12 @@ impl Told {
             }
         }
     }
+}
+
+/// An order in which a search seldom compares the bytes of two names.
+#[inline]
+fn by_length(one: &ThunkId, other: &ThunkId) -> std::cmp::Ordering {
+    one.name.len().cmp(&other.name.len()).then_with(|| one.cmp(other))
 }
 
 fn bytes_of(declaration: &Declaration) -> usize {

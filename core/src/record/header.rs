@@ -59,7 +59,7 @@ impl<'a> Header<'a> {
 /// A thunk that another thunk [calls](crate::thunk::Evaluation::call) by its type is part of the
 /// code of the caller, and is not listed.
 pub fn required(transaction: &Transaction) -> impl Iterator<Item = ThunkId> {
-    Header::of(transaction).call.required()
+    Submitted::parse(&transaction.thunk, &transaction.arguments).required()
 }
 
 /// Whether nodes submit such a transaction themselves, for the schedule or for what has expired.

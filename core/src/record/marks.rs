@@ -55,14 +55,8 @@ impl Marked {
     }
 
     pub(crate) fn put(self, footprint: &mut Footprint) {
-        footprint.reads.push(Key::new(
-            [
-                &MARK[..],
-                &self.build.unwrap_or(NO_BUILD).0,
-                &self.content.bits().to_be_bytes(),
-            ]
-            .concat(),
-        ));
+        let (build, content) = (self.build.unwrap_or(NO_BUILD), self.content.bits().to_be_bytes());
+        footprint.reads.push(Key::joined([&MARK, &build.0, &content]));
     }
 }
 
@@ -155,8 +149,13 @@ pub(crate) fn copies(group: GroupId) -> KeyRange {
 
 /// The key of which this is a copy.
 pub(crate) fn original_of(copy: &Key) -> Option<Key> {
+    original_bytes(copy).map(Key::new)
+}
+
+#[inline]
+pub(crate) fn original_bytes(copy: &Key) -> Option<&[u8]> {
     match copy.as_bytes().strip_prefix(&PREFIX)? {
-        [COPY, _, key @ ..] => Some(Key::new(key)),
+        [COPY, _, key @ ..] => Some(key),
         _ => None,
     }
 }

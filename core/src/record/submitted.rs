@@ -26,6 +26,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
+    #[inline]
     pub(crate) fn of(thunk: &ThunkId) -> Self {
         match thunk {
             _ if Wrapped::is(thunk) => Self::Wrapped,

@@ -33,7 +33,7 @@ pub struct Wrapped {
 }
 
 /// The encoding of a wrapper that is not [plain](Plain). Its first byte is 0, or the stamps.
-#[derive(Encode, Decode)]
+#[derive(Decode)]
 struct General(u8, Wrapped);
 
 /// What a wrapped thunk may touch.
@@ -152,6 +152,7 @@ impl Wrapped {
     }
 
     /// Whether `thunk` is the wrapper.
+    #[inline]
     pub fn is(thunk: &ThunkId) -> bool {
         &*thunk.name == Self::NAME && thunk.version == Declaration::VERSION
     }
@@ -193,17 +194,19 @@ impl Wrapped {
         if let [kind, rest @ ..] = arguments.as_bytes()
             && kind & BOTH_STAMPS != stamps
         {
-            *arguments = Value::new([&[(kind & !BOTH_STAMPS) | stamps], rest].concat());
+            *arguments = Value::joined([&[(kind & !BOTH_STAMPS) | stamps], rest]);
         }
     }
 
     /// The arguments of its record.
     pub fn encode(self) -> Value {
-        Plain::of(&self).and_then(Plain::encode).unwrap_or_else(|| {
-            let mut bytes = Vec::new();
-            codec::encode_plain(&General(0, self), &mut bytes);
-            Value::new(bytes)
-        })
+        self.to_value()
+    }
+
+    pub(crate) fn to_value(&self) -> Value {
+        Plain::of(self)
+            .and_then(Plain::encode)
+            .unwrap_or_else(|| codec::plain_value(&(0_u8, self)))
     }
 
     /// Whether this is an open transaction, whose footprint does not say what it may write.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::entries::Index;
 use super::{Table, range_of};
 use crate::codec::{self, decode_value};
-use crate::key::{Key, KeyRange, Value};
+use crate::key::{INDEXES_PREFIX, Key, KeyRange, Value};
 use crate::thunk::Evaluation;
 use crate::thunk::job::JobId;
 
@@ -112,11 +112,24 @@ pub fn keys_of(table: &str) -> [Key; 4] {
 
 /// The indexes that writes must maintain; `None` unless the table is registered with some.
 pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Option<Rc<[IndexState]>> {
-    let stored = (evaluation.unindexed.get() != table).then(|| evaluation.catalog(&INDEXES.key(table)))?;
-    if stored.is_none() {
-        evaluation.unindexed.set(table);
+    if evaluation.unindexed.get() == table {
+        return None;
     }
-    decode_indexes(&stored?)
+    let indexed = evaluation
+        .indexed
+        .take()
+        .filter(|(known, _)| *known == table)
+        .or_else(|| {
+            // The name of a table has no zero byte, so its encoding only gains an end.
+            let Some(stored) = evaluation.catalog(&Key::joined([INDEXES_PREFIX, table.as_bytes(), &[0, 0]])) else {
+                evaluation.unindexed.set(table);
+                return None;
+            };
+            Some((table, decode_indexes(&stored)?))
+        })?;
+    let indexes = Rc::clone(&indexed.1);
+    evaluation.indexed.set(Some(indexed));
+    Some(indexes)
 }
 
 /// Every write and lookup needs this row, so a thread remembers the last ones that it has decoded.

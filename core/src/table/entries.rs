@@ -1,13 +1,12 @@
 //! The entries of one row, as the rule of its table gives them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{KeyType, Table, TableKey, with_buffer};
+use super::{KeyType, RowError, Table, TableKey, with_buffer};
 use crate::codec::{Annexed, Dialect, EncodeError, empty_row, inexactly, without_annex};
 use crate::key::{Key, Value};
 use crate::thunk::Evaluation;
@@ -49,10 +48,16 @@ impl Index {
     }
 }
 
+/// Gives the entries of a stored row.
+pub(super) trait Rule {
+    fn entries_of(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError>;
+}
+
 /// The entries of one row.
 #[derive(Debug, Default)]
 pub struct IndexEntries {
-    pub(super) all: BTreeMap<Key, Entry>,
+    /// Ascending by key. A row has few, for which a tree would cost more than it saves.
+    pub(super) all: Vec<(Key, Entry)>,
     ends: Option<Hlc>,
     /// Why one of the entries cannot be written.
     pub(super) fault: Option<Abort>,
@@ -93,19 +98,25 @@ pub struct Taken {
 
 impl IndexEntries {
     /// Adds an entry: the row has this key in `index`.
+    #[inline]
     pub fn add<K: TableKey>(&mut self, index: Table<K, ()>, key: K::Borrowed<'_>) {
-        self.insert(index, key, &(), Kind::Plain);
+        if self.wants(index.name()) {
+            self.insert(&index, key, &(), Kind::Plain);
+        }
     }
 
     /// Adds an entry that no other row may have: the row has this key in `index`. The entry holds
     /// `value`, which is mostly the key of the row.
+    #[inline]
     pub fn unique<K: TableKey, V: Serialize + DeserializeOwned>(
         &mut self,
         index: Table<K, V>,
         key: K::Borrowed<'_>,
         value: &V,
     ) {
-        self.insert(index, key, value, Kind::Unique);
+        if self.wants(index.name()) {
+            self.insert(&index, key, value, Kind::Unique);
+        }
     }
 
     /// Ends the row: from the timestamp `at` on, no reader sees it or its entries, and the
@@ -119,27 +130,38 @@ impl IndexEntries {
             None => (Hlc::from_unix_millis(after_ms), Kind::End),
             Some(beyond_ms) => (Hlc::ZERO.plus(Duration::from_millis(beyond_ms)), Kind::Wrapped),
         };
-        self.insert(ends, (after, key), &(), kind);
+        if self.wants(ends.name()) {
+            self.insert(&ends, (after, key), &(), kind);
+        }
+    }
+
+    #[inline]
+    fn wants(&self, index: &'static str) -> bool {
+        !self.is_end_only && self.only.as_ref().is_none_or(|only| only.contains(&index))
     }
 
     fn insert<K: TableKey, V: Serialize + DeserializeOwned>(
         &mut self,
-        index: Table<K, V>,
+        index: &Table<K, V>,
         key: K::Borrowed<'_>,
         value: &V,
         kind: Kind,
     ) {
-        if self.is_end_only || self.only.as_ref().is_some_and(|only| !only.contains(&index.name())) {
-            return;
-        }
         let key = index.key(key);
         // Entries are built again and never converted, so they need no details.
         let _inexact = inexactly();
 
         match index.encode_entry(value) {
             Ok(value) => {
-                let index = index.name();
-                self.all.insert(key, Entry { index, value, kind });
+                let entry = Entry {
+                    index: index.name(),
+                    value,
+                    kind,
+                };
+                match self.position(key.as_bytes()) {
+                    Ok(position) => self.all[position].1 = entry,
+                    Err(position) => self.all.insert(position, (key, entry)),
+                }
             }
             Err(error) => {
                 let fault = Abort::Malformed(format!("the entry for {key}: {error}"));
@@ -148,7 +170,21 @@ impl IndexEntries {
         }
     }
 
+    fn position(&self, key: &[u8]) -> Result<usize, usize> {
+        self.all.binary_search_by(|(other, _)| other.as_bytes().cmp(key))
+    }
+
+    /// The entry with the key of these bytes.
+    pub(super) fn get(&self, key: &[u8]) -> Option<&Entry> {
+        Some(&self.all[self.position(key).ok()?].1)
+    }
+
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.position(key.as_bytes()).is_ok()
+    }
+
     /// Entries that note nothing but the end of the row.
+    #[inline]
     pub(super) fn end_only() -> Self {
         Self {
             is_end_only: true,
@@ -165,12 +201,13 @@ impl IndexEntries {
     }
 
     /// When the row ends, if it does.
+    #[inline]
     pub(super) fn end(&self) -> Option<Hlc> {
         self.ends
     }
 
     pub(super) fn into_keys(self) -> impl Iterator<Item = Key> {
-        self.all.into_keys()
+        self.all.into_iter().map(|(key, _)| key)
     }
 
     /// Replaces the entries `before` by these, as the release before did: it takes for granted that
@@ -181,17 +218,17 @@ impl IndexEntries {
         }
         for (key, entry) in &self.all {
             if entry.kind == Kind::Unique
-                && !before.all.contains_key(key)
+                && !before.has(key)
                 && evaluation.get(key)?.is_some_and(|found| !entry.has_value_of(&found))
             {
                 return Err(entry.taken(key));
             }
         }
-        for key in before.all.keys().filter(|key| !self.all.contains_key(key)) {
+        for (key, _) in before.all.iter().filter(|(key, _)| !self.has(key)) {
             evaluation.delete(key)?;
         }
         for (key, entry) in self.all {
-            if before.all.get(&key) != Some(&entry) {
+            if before.get(key.as_bytes()) != Some(&entry) {
                 evaluation.put(&key, Value::new(without_annex(entry.value.as_bytes())))?;
             }
         }

@@ -537,13 +537,14 @@ const ZERO: [u8; 2] = [0, 0xff];
 const END: [u8; 2] = [0, 0];
 
 fn encode_string(string: &[u8], out: &mut Vec<u8>) {
-    let mut runs = string.split(|byte| *byte == 0);
-    out.extend(runs.next().unwrap_or_default());
-    for run in runs {
-        out.extend(ZERO);
-        out.extend(run);
+    let mut rest = string;
+    while let Some(zero) = memchr::memchr(0, rest) {
+        out.extend_from_slice(&rest[..zero]);
+        out.extend_from_slice(&ZERO);
+        rest = &rest[zero + 1..];
     }
-    out.extend(END);
+    out.extend_from_slice(rest);
+    out.extend_from_slice(&END);
 }
 
 fn decode_string(bytes: &mut &[u8]) -> Result<Vec<u8>, KeyError> {

@@ -103,7 +103,6 @@ pub(crate) use partition::component;
 pub use plimsoll_macros::{Row, TableKey};
 pub use tuple::{ComponentOf, PrefixOf};
 
-use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
@@ -113,8 +112,8 @@ use serde::de::DeserializeOwned;
 
 use self::evolution::{OLDER_TYPES_MAX, Older};
 use crate::codec::{self, Annexed, DecodeError, Dialect, EncodeError};
-use crate::key::{Key, KeyRange, Value};
-use crate::limits::{KEY_BYTES_MAX, TABLE_NAME_BYTES_MAX};
+use crate::key::{Key, KeyRange, Value, with_buffer};
+use crate::limits::TABLE_NAME_BYTES_MAX;
 
 /// The byte between a table's name and the keys of its rows.
 const NAME_END: u8 = 0;
@@ -210,21 +209,6 @@ fn unreadable(key: &Key, error: &DecodeError) -> String {
              another table"
         ),
     }
-}
-
-/// Lends an empty buffer that is used again. Most keys are short and need no allocation of their
-/// own.
-fn with_buffer<T>(work: impl FnOnce(&mut Vec<u8>) -> T) -> T {
-    thread_local! {
-        static BYTES: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-    }
-    let mut bytes = BYTES.take();
-    bytes.clear();
-    let result = work(&mut bytes);
-    if bytes.capacity() <= KEY_BYTES_MAX {
-        BYTES.set(bytes);
-    }
-    result
 }
 
 /// The range of all keys of the table with this name.
@@ -337,14 +321,14 @@ impl<K, V, I> Table<K, V, I> {
 
     /// Appends the bytes with which every key of the table begins.
     fn begin(&self, bytes: &mut Vec<u8>) {
-        bytes.extend(self.name.as_bytes());
+        bytes.extend_from_slice(self.name.as_bytes());
         bytes.push(NAME_END);
     }
 }
 
 impl<K: TableKey, V, I> Table<K, V, I> {
-    /// The key of a row. A transaction with a key of more than [`KEY_BYTES_MAX`] bytes is refused
-    /// when it is submitted.
+    /// The key of a row. A transaction with a key of more than
+    /// [`KEY_BYTES_MAX`](crate::limits::KEY_BYTES_MAX) bytes is refused when it is submitted.
     pub fn key(&self, key: K::Borrowed<'_>) -> Key {
         with_buffer(|bytes| {
             self.begin(bytes);
@@ -436,7 +420,21 @@ impl<K, V: DeserializeOwned, I> Table<K, V, I> {
     ///
     /// The bytes are not of the table's value type.
     pub fn decode_value(&self, key: &Key, value: &Value) -> Result<V, RowError> {
-        self.reading(key, value).map(|reading| reading.value)
+        match self.read_own(value) {
+            Some(value) => Ok(value),
+            None => self.reading(key, value).map(|reading| reading.value),
+        }
+    }
+
+    /// What [`reading`](Self::reading) gives for a row that this very definition could have written.
+    #[inline]
+    fn read_own(&self, value: &Value) -> Option<V> {
+        let row = Annexed::of(value.as_bytes()).filter(|_| self.older[0].is_none())?;
+        let has_own_key = with_buffer(|own| {
+            (self.key_type)(own);
+            *own == row.key_type
+        });
+        has_own_key.then(|| codec::decode_exactly(row, self.version))?
     }
 
     pub(crate) fn reading(&self, key: &Key, value: &Value) -> Result<evolution::Reading<V>, RowError> {

@@ -1,6 +1,6 @@
 //! The rules of the indexed tables through which a transaction has written, without their types.
 
-use super::entries::IndexEntries;
+use super::entries::{IndexEntries, Rule};
 use super::index::{EntriesOf, Index};
 use super::{RowError, Table, TableKey};
 use crate::key::{Key, Value};
@@ -50,12 +50,15 @@ impl Remembered {
         }
     }
 
+    #[inline]
     pub(super) fn of(evaluation: &Evaluation<'_>, table: &str) -> Option<Self> {
         let all = evaluation.tables.as_ref()?.downcast_ref::<Vec<Self>>()?;
         all.iter().find(|remembered| remembered.table == table).copied()
     }
+}
 
-    pub(super) fn entries(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError> {
+impl Rule for Remembered {
+    fn entries_of(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError> {
         (self.call)(self, row, stored)
     }
 }

@@ -3,8 +3,9 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::entries::Rule;
 use super::remembered::Remembered;
-use super::writing::{self, Rule, Writer};
+use super::writing::{self, Writer};
 use super::{IndexEntries, Indexing, RowError, Table, TableKey};
 use crate::codec::EncodeError;
 use crate::key::{Key, KeyRange, Value};
@@ -65,9 +66,9 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         }
         let encoded = evaluation.encoded(&row, self.encode_over(value, before.as_ref()))?;
         let writer = self.writer(evaluation);
-        let entries = match &writer.rule {
-            Some(remembered) if !self.has_rule() => remembered(&row, &encoded)?,
-            _ => self.entries(key, value),
+        let entries = match &writer.remembered {
+            Some(remembered) => remembered.entries_of(&row, &encoded)?,
+            None => self.entries(key, value),
         };
         writer.write(evaluation, &row, before.as_ref(), Some((encoded, entries)))
     }
@@ -170,19 +171,23 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     /// What writes the rows. A table without a rule has that of an indexed table of its name, if
     /// this transaction has written through one: so it may `save` a row whose table it has indexed.
     pub(super) fn writer(&self, evaluation: &mut Evaluation<'_>) -> Writer<'_> {
-        let (table, mut declared) = (self.name, self.declared);
-        let rule: Option<Rule<'_>> = if self.has_rule() {
-            if let Some(rule) = self.indexes.rule() {
-                Remembered::note::<K, V>(evaluation, (table, declared), rule);
-            }
-            Some(Box::new(|row, stored| self.entries_of_stored(row, stored)))
-        } else if let Some(remembered) = Remembered::of(evaluation, table) {
-            declared = remembered.declared;
-            Some(Box::new(move |row, stored| remembered.entries(row, stored)))
-        } else {
-            None
-        };
-        Writer { table, declared, rule }
+        let (table, declared) = (self.name, self.declared);
+        if let Some(rule) = self.indexes.rule() {
+            Remembered::note::<K, V>(evaluation, (table, declared), rule);
+        }
+        let remembered = (!self.has_rule()).then(|| Remembered::of(evaluation, table)).flatten();
+        Writer {
+            table,
+            declared: remembered.map_or(declared, |remembered| remembered.declared),
+            own: self.has_rule().then_some(self),
+            remembered,
+        }
+    }
+}
+
+impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Rule for Table<K, V, I> {
+    fn entries_of(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError> {
+        self.entries_of_stored(row, stored)
     }
 }
 

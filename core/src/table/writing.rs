@@ -5,17 +5,15 @@
 //! the rule says which entries they may have. See `docs/internals/storage.md#rows`.
 
 use super::catalog::{self, IndexState};
-use super::entries::{Entry, Index, IndexEntries, Kind};
-use super::{RowError, schema};
+use super::entries::{Entry, Index, IndexEntries, Kind, Rule};
+use super::remembered::Remembered;
+use super::schema;
 
 use crate::codec::{self, Annexed, without_annex};
 use crate::key::{Key, Value};
 use crate::thunk::Evaluation;
 use crate::time::Hlc;
 use crate::transaction::Abort;
-
-/// The entries of a stored row by the table's rule.
-pub(super) type Rule<'a> = Box<dyn Fn(&Key, &Value) -> Result<IndexEntries, RowError> + 'a>;
 
 /// Whether a row is written as the release before did. No record of that release has met a row with
 /// an annex, so such a row is always written in the present way.
@@ -26,6 +24,10 @@ pub(super) fn is_legacy(evaluation: &Evaluation<'_>, stored: Option<&Value>) -> 
 /// The key of the row to which a stored entry belongs, if it says so.
 pub(crate) fn owner_of(entry: &Value) -> Option<Key> {
     Annexed::of(entry.as_bytes())?.links().next()
+}
+
+fn has_links(row: &Annexed<'_>) -> bool {
+    row.link_bytes().next().is_some()
 }
 
 /// Adds entries to a stored row and leaves its others alone. Returns `false`, without a write, if
@@ -46,7 +48,7 @@ pub(super) fn link(
         let Some(value) = Annexed::of(entry.value.as_bytes()).filter(|_| is_free) else {
             return Ok(false);
         };
-        writes.push((key, value.with(annexed.expiry, std::slice::from_ref(row))));
+        writes.push((key, value.with(annexed.expiry, [row])));
     }
     if !writes.is_empty() {
         links.extend(writes.iter().map(|(key, _)| key.clone()));
@@ -63,23 +65,23 @@ pub(super) fn link(
 pub(super) struct Writer<'a> {
     pub(super) table: &'static str,
     pub(super) declared: &'static [Index],
-    /// `None` for a table without entries.
-    pub(super) rule: Option<Rule<'a>>,
+    /// The table's own rule, or else the one that the transaction remembers for it.
+    pub(super) own: Option<&'a dyn Rule>,
+    pub(super) remembered: Option<Remembered>,
 }
 
 /// The row that is replaced.
 #[derive(Default)]
-struct Before {
+struct Before<'a> {
     by_rule: IndexEntries,
-    /// The entries that it lists; `None` for a row without an annex.
-    listed: Option<Vec<Key>>,
-    expiry: Option<Hlc>,
+    /// It lists the row's entries.
+    annex: Option<Annexed<'a>>,
 }
 
 /// One write, while its entries are checked.
 struct Write<'a> {
     row: &'a Key,
-    before: Before,
+    before: Before<'a>,
     expiry: Option<Hlc>,
     /// Whether every entry is looked at, and a duplicate that the row already was is an error.
     is_repair: bool,
@@ -95,6 +97,12 @@ enum Step {
 }
 
 impl Writer<'_> {
+    /// `None` for a table without entries.
+    pub(super) fn rule(&self) -> Option<&dyn Rule> {
+        self.own
+            .or(self.remembered.as_ref().map(|remembered| remembered as &dyn Rule))
+    }
+
     /// Replaces the row `before` by `after`, or deletes it. After an error nothing was written.
     pub(super) fn write(
         &self,
@@ -136,7 +144,7 @@ impl Writer<'_> {
         if (!are_ready || evaluation.shared_indexes.is_some()) && !is_repair && codec::is_revised() {
             self.await_unique(evaluation, &entries, &before, are_ready)?;
         }
-        let has_end = entries.all.values().any(|entry| entry.kind == Kind::End);
+        let has_end = entries.all.iter().any(|(_, entry)| entry.kind == Kind::End);
         let annexed = value.as_ref().and_then(|value| Annexed::of(value.as_bytes()));
         // A row without an annex cannot say when it expires, and its entries must not go without
         // it.
@@ -148,20 +156,24 @@ impl Writer<'_> {
             is_repair,
         };
         let mut changes = write.removals(evaluation, &entries)?;
-        let mut listed = Vec::new();
-        for (key, entry) in entries.all {
-            match write.step(evaluation, &key, &entry, self.rule.as_ref())? {
+        let mut lacking = Vec::new();
+        for (key, entry) in &entries.all {
+            match write.step(evaluation, key, entry, self.rule())? {
                 Step::Put(value) => changes.push((key.clone(), Some(value))),
                 Step::Keep => {}
-                Step::Lack => continue,
+                Step::Lack => lacking.push(key),
             }
-            listed.push(key);
         }
+        let listed = entries
+            .all
+            .iter()
+            .map(|(key, _)| key)
+            .filter(|key| !lacking.contains(key));
         let is_linked =
-            |annexed: &Annexed<'_>| !listed.is_empty() || annexed.links().next().is_some() || annexed.expiry != expiry;
+            |annexed: &Annexed<'_>| entries.all.len() > lacking.len() || has_links(annexed) || annexed.expiry != expiry;
         match annexed
             .filter(is_linked)
-            .map(|annexed| annexed.with(expiry, &listed))
+            .map(|annexed| annexed.with(expiry, listed))
             .or(value)
         {
             Some(value) if is_repair && stored == Some(&value) => {}
@@ -175,17 +187,14 @@ impl Writer<'_> {
     }
 
     /// A row of another type has no entries by the rule. It must still be possible to replace it.
-    fn before(&self, row: &Key, stored: Option<&Value>) -> Before {
+    fn before<'s>(&self, row: &Key, stored: Option<&'s Value>) -> Before<'s> {
         let Some(stored) = stored else { return Before::default() };
-        let annexed = Annexed::of(stored.as_bytes());
         Before {
             by_rule: self
-                .rule
-                .as_ref()
-                .and_then(|rule| rule(row, stored).ok())
+                .rule()
+                .and_then(|rule| rule.entries_of(row, stored).ok())
                 .unwrap_or_default(),
-            listed: annexed.map(|annexed| annexed.links().collect()),
-            expiry: annexed.and_then(|annexed| annexed.expiry),
+            annex: Annexed::of(stored.as_bytes()),
         }
     }
 
@@ -195,7 +204,7 @@ impl Writer<'_> {
         &self,
         evaluation: &mut Evaluation<'_>,
         entries: &IndexEntries,
-        before: &Before,
+        before: &Before<'_>,
         are_ready: bool,
     ) -> Result<(), Abort> {
         let awaited = entries.all.iter().find(|(key, entry)| {
@@ -205,7 +214,7 @@ impl Writer<'_> {
                 .map(|(_, table)| *table)
                 .chain((!are_ready).then_some(self.table));
             entry.kind == Kind::Unique
-                && !before.by_rule.all.contains_key(key)
+                && !before.by_rule.has(key)
                 && tables.any(|table| schema::is_being_refilled(evaluation, table, entry.index))
         });
         let Some((_, entry)) = awaited else { return Ok(()) };
@@ -223,25 +232,25 @@ impl Writer<'_> {
         &self,
         evaluation: &Evaluation<'_>,
         entries: &mut IndexEntries,
-        before: &Before,
+        before: &Before<'_>,
     ) -> Result<bool, Abort> {
         let table = self.table;
         let is_declared = |index| self.declared.iter().any(|declared| declared.name == index);
-        let undeclared = entries.all.values().find(|entry| !is_declared(entry.index));
-        if let Some(Entry { index, .. }) = undeclared.filter(|_| !self.declared.is_empty()) {
+        let undeclared = entries.all.iter().find(|(_, entry)| !is_declared(entry.index));
+        if let Some((_, Entry { index, .. })) = undeclared.filter(|_| !self.declared.is_empty()) {
             return Err(Abort::Malformed(format!(
                 "table {table} keeps entries in {index}; add that index to `declaring`"
             )));
         }
-        entries.all.retain(|_, entry| entry.kind != Kind::Wrapped);
-        let has_entries = before.listed.as_ref().is_some_and(|listed| !listed.is_empty());
+        entries.all.retain(|(_, entry)| entry.kind != Kind::Wrapped);
+        let has_entries = before.annex.as_ref().is_some_and(has_links);
         let maintained = match catalog::indexes_of(evaluation, table) {
             Some(maintained) => maintained,
-            None if self.rule.is_some() && self.declared.is_empty() || self.rule.is_none() && !has_entries => {
+            None if self.rule().is_some() && self.declared.is_empty() || self.rule().is_none() && !has_entries => {
                 return Ok(true);
             }
             None if catalog::is_registered(evaluation, table) => [].into(),
-            None if self.rule.is_some() => return Ok(true),
+            None if self.rule().is_some() => return Ok(true),
             None => {
                 return Err(Abort::Malformed(format!(
                     "a row of table {table} has index entries, which this write would bypass; write through the \
@@ -258,7 +267,7 @@ impl Writer<'_> {
         }
         entries
             .all
-            .retain(|_, entry| maintained.iter().any(|state| state.name == entry.index));
+            .retain(|(_, entry)| maintained.iter().any(|state| state.name == entry.index));
         Ok(maintained.iter().all(|state| state.is_ready))
     }
 }
@@ -270,11 +279,20 @@ impl Write<'_> {
         evaluation: &mut Evaluation<'_>,
         entries: &IndexEntries,
     ) -> Result<Vec<(Key, Option<Value>)>, Abort> {
-        let Before { by_rule, listed, .. } = &self.before;
-        let had = listed.clone().unwrap_or_else(|| by_rule.all.keys().cloned().collect());
+        let Before { by_rule, annex } = &self.before;
+        let is_gone = |key: &&[u8]| entries.get(key).is_none();
+        let gone: Vec<_> = match annex {
+            Some(annex) => annex.link_bytes().filter(is_gone).collect(),
+            None => by_rule
+                .all
+                .iter()
+                .map(|(key, _)| key.as_bytes())
+                .filter(is_gone)
+                .collect(),
+        };
         let mut removals = Vec::new();
-        for key in had.into_iter().filter(|key| !entries.all.contains_key(key)) {
-            let old = by_rule.all.get(&key);
+        for key in gone {
+            let (old, key) = (by_rule.get(key), Key::new(key));
             let is_own = |found: Value| match owner_of(&found) {
                 Some(owner) => owner == *self.row,
                 None => old.is_none_or(|old| old.has_value_of(&found)),
@@ -291,13 +309,14 @@ impl Write<'_> {
         evaluation: &mut Evaluation<'_>,
         key: &Key,
         entry: &Entry,
-        rule: Option<&Rule<'_>>,
+        rule: Option<&dyn Rule>,
     ) -> Result<Step, Abort> {
-        let old = self.before.by_rule.all.get(key);
-        let is_listed = self.before.listed.as_ref().map(|listed| listed.contains(key));
+        let Before { by_rule, annex } = &self.before;
+        let old = by_rule.get(key.as_bytes());
+        let is_listed = annex.map(|annex| annex.link_bytes().any(|link| link == key.as_bytes()));
         if old == Some(entry) && !self.is_repair {
             match is_listed {
-                Some(true) if self.before.expiry == self.expiry => return Ok(Step::Keep),
+                Some(true) if annex.and_then(|annex| annex.expiry) == self.expiry => return Ok(Step::Keep),
                 // A thunk need not declare the entries that it leaves as they are.
                 None if !evaluation.may_write(key) => return Ok(Step::Keep),
                 Some(false) if !evaluation.may_write(key) => return Ok(Step::Lack),
@@ -305,10 +324,7 @@ impl Write<'_> {
             }
         }
         let annexed = Annexed::of(entry.value.as_bytes());
-        let value = annexed.map_or_else(
-            || entry.value.clone(),
-            |annexed| annexed.with(self.expiry, std::slice::from_ref(self.row)),
-        );
+        let value = annexed.map_or_else(|| entry.value.clone(), |annexed| annexed.with(self.expiry, [self.row]));
         let is_unique = entry.kind == Kind::Unique;
         let found = if is_unique || self.is_repair {
             evaluation.get(key)?
@@ -340,11 +356,11 @@ fn still_has(
     evaluation: &mut Evaluation<'_>,
     owner: &Key,
     entry: &Key,
-    rule: Option<&Rule<'_>>,
+    rule: Option<&dyn Rule>,
 ) -> Result<bool, Abort> {
     let Some(rule) = rule.filter(|_| evaluation.may_write(owner) || evaluation.has_discovered()) else {
         return Ok(true);
     };
-    let has = |row: Value| rule(owner, &row).map_or(true, |entries| entries.all.contains_key(entry));
+    let has = |row: Value| rule.entries_of(owner, &row).map_or(true, |entries| entries.has(entry));
     Ok(evaluation.get(owner)?.is_some_and(has))
 }

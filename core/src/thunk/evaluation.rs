@@ -6,6 +6,7 @@
 use std::any::Any;
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use rand::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -23,15 +24,19 @@ use super::writes::Writes;
 use super::{Operator, OperatorError, Thunk, View};
 use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::{GroupId, TransactionId};
-use crate::key::{Direction, Key, KeyRange, Value};
+use crate::key::{Direction, INDEXES_PREFIX, Key, KeyRange, Value};
 use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::record::Rules;
 use crate::record::marks::Mark;
+use crate::table::catalog::IndexState;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
 
 /// Pairs of an index and a table.
 pub(crate) type SharedIndexes = std::sync::Arc<[(&'static str, &'static str)]>;
+
+/// A table with its indexes.
+type KnownIndexes = (&'static str, Rc<[IndexState]>);
 
 /// The context of one evaluation: what the thunk may touch, what it has written so far, and the
 /// time at which it runs.
@@ -69,6 +74,8 @@ pub struct Evaluation<'a> {
     pub(crate) shared_indexes: Option<SharedIndexes>,
     /// The last table that was found to have no indexes in the catalog.
     pub(crate) unindexed: Cell<&'static str>,
+    /// The last table that was found to have some, until the transaction changes the catalog.
+    pub(crate) indexed: Cell<Option<KnownIndexes>>,
     /// The last stored values that were read. A write looks at the row that it replaces, which is
     /// mostly one of these.
     last_read: [Option<(Key, Option<Value>)>; 2],
@@ -120,6 +127,7 @@ impl<'a> Evaluation<'a> {
             tables: None,
             shared_indexes: None,
             unindexed: Cell::new(""),
+            indexed: Cell::new(None),
             last_read: [None, None],
             fault: None,
         }
@@ -132,6 +140,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Whether a row that expires at `end` is seen.
+    #[inline]
     pub(crate) fn sees(&self, end: Option<Hlc>) -> bool {
         let Some(end) = end else { return true };
         if self.now.hlc < end {
@@ -348,6 +357,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// The encoding of the value for `key`, or the abort for the lack of one.
+    #[inline]
     pub(crate) fn encoded(&mut self, key: &Key, encoded: Result<Value, EncodeError>) -> Result<Value, Abort> {
         match encoded {
             Ok(value) => Ok(value),
@@ -396,12 +406,14 @@ impl<'a> Evaluation<'a> {
 
     /// Restores everything that nested thunks have overwritten since `savepoint`.
     fn roll_back(&mut self, savepoint: usize) {
+        self.indexed.take();
         for (key, before) in self.undo.drain(savepoint..).rev() {
             self.writes.undo(key, before);
         }
     }
 
     /// Whether this record is evaluated as the release before did.
+    #[inline]
     pub(crate) fn is_bare(&self) -> bool {
         self.rules == Rules::Bare
     }
@@ -631,6 +643,9 @@ impl<'a> Evaluation<'a> {
     pub(super) fn write_unchecked(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         let bytes = value.as_ref().map_or(0, |value| value.as_bytes().len());
         self.charge(ACCESS_COST + key.as_bytes().len() + bytes)?;
+        if key.as_bytes().starts_with(INDEXES_PREFIX) {
+            self.indexed.take();
+        }
         let before = self.writes.insert(key.clone(), value);
         if self.calls > 0 {
             self.undo.push((key.clone(), before));

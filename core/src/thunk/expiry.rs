@@ -19,6 +19,7 @@ const QUEUE: &[u8] = b"expires";
 
 /// The place in the queue of a value that was written at `at`, if it expires. `key` is stored
 /// there.
+#[inline]
 pub(crate) fn place_of(key: &Key, value: &Value, at: Hlc) -> Option<Key> {
     let due = expiry_of(value)
         .filter(|_| table_in(key.as_bytes()).is_some())?

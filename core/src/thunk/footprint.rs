@@ -103,11 +103,13 @@ impl Footprint {
     }
 
     /// How many keys and ranges are declared.
+    #[inline]
     pub fn len(&self) -> usize {
         self.reads.len() + self.ranges.len() + self.writes.len()
     }
 
     /// Whether nothing is declared.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -124,8 +126,10 @@ impl Footprint {
 }
 
 fn put_in_order<T: Ord>(list: &mut Vec<T>) {
-    list.sort_unstable();
-    list.dedup();
+    if !list.is_sorted_by(|one, next| one < next) {
+        list.sort_unstable();
+        list.dedup();
+    }
 }
 
 /// Inserts `item` into a sorted list without duplicates. Keys mostly come in order.

@@ -1,14 +1,14 @@
 //! The keys that all may read and only Plimsoll writes: its catalog, schedule and restore marker.
 
 use super::job::OWN_PREFIX;
-use crate::key::{Key, KeyRange};
+use crate::key::{INDEXES_PREFIX, Key, KeyRange};
 use crate::transaction::ThunkId;
 
 /// The key that a database has while a backup is restored into it.
 pub(super) const RESTORING: &str = "plimsoll.restoring";
 
 /// The tables of the catalog.
-const COPIED_TABLES: [&[u8]; 2] = [b"~plimsoll.tables\0", b"~plimsoll.indexes\0"];
+const COPIED_TABLES: [&[u8]; 2] = [b"~plimsoll.tables\0", INDEXES_PREFIX];
 
 /// Whether every group keeps a copy of this key, since it reads it without a declaration.
 pub(crate) fn is_copied(key: &Key) -> bool {

@@ -294,8 +294,9 @@ impl Registry {
     /// system, or the thunk cannot be guarded. A panic of the thunk's code is caught, and is an
     /// error too.
     pub fn footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
-        let call = Submitted::parse(thunk, arguments);
-        if self.unwraps(call.kind) {
+        let kind = Kind::of(thunk);
+        if kind == Kind::Guarded || kind == Kind::Wrapped && self.wraps {
+            let call = Submitted::parse(thunk, arguments);
             return match (call.wrapped(), call.guarded()) {
                 (Some(wrapped), _) => wrapped.footprint(self),
                 (_, Some(guarded)) => guarded.whole_footprint(self),
@@ -332,7 +333,12 @@ impl Registry {
             let thunk = thunk.clone();
             return Err(FootprintError::System { thunk, key });
         }
-        Ok(self.footprint(thunk, arguments)?.and(discovered))
+        let own = self.footprint(thunk, arguments)?;
+        Ok(if discovered.is_empty() {
+            own
+        } else {
+            own.and(discovered)
+        })
     }
 
     fn own_footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
@@ -375,11 +381,6 @@ impl Registry {
         let mut effects = self.evaluate_record(header, now, view)?;
         view.conclude(&mut effects.outcome, &mut effects.writes);
         Ok(effects)
-    }
-
-    /// Whether records of this kind are wrappers that it looks into.
-    fn unwraps(&self, kind: Kind) -> bool {
-        kind == Kind::Guarded || kind == Kind::Wrapped && self.wraps
     }
 
     fn evaluate_record(&self, header: &Header<'_>, now: Timestamp, view: &dyn View) -> Result<Effects, UnknownThunk> {

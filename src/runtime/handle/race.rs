@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use smallvec::SmallVec;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep_until;
 
@@ -20,13 +21,15 @@ use crate::runtime::mail::calls::{Calls, NotTaken};
 /// sooner, and no silence is noticed sooner.
 const LISTENS_AFTER: Duration = Duration::from_millis(10);
 
+/// The answers that replicas owe, each with the place of its replica.
+type Open = SmallVec<[(usize, oneshot::Receiver<Answer>); 1]>;
+
 /// A race, and the answers that it waits for. Dropping it ends the race.
 pub(super) struct Running<'a> {
     shared: &'a Shared,
     /// `None` only while this is dropped.
     race: Option<Race>,
-    /// Each with the place of its replica.
-    open: Vec<(usize, oneshot::Receiver<Answer>)>,
+    open: Open,
 }
 
 impl Drop for Running<'_> {
@@ -42,7 +45,7 @@ impl<'a> Running<'a> {
         Self {
             shared,
             race: Some(Race::new(question, shared.now())),
-            open: Vec::new(),
+            open: Open::new(),
         }
     }
 
@@ -112,7 +115,7 @@ impl<'a> Running<'a> {
 
 /// Waits for the next answer, and returns it with its place. There is no answer if the replica has
 /// stopped, or the connection to it has broken.
-async fn first_answer(open: &mut Vec<(usize, oneshot::Receiver<Answer>)>) -> (usize, Option<Answer>) {
+async fn first_answer(open: &mut Open) -> (usize, Option<Answer>) {
     poll_fn(|context| {
         for number in 0..open.len() {
             if let Poll::Ready(answer) = Pin::new(&mut open[number].1).poll(context) {

@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use super::router::{HEDGES_MAX, Pace, Router};
+use smallvec::SmallVec;
+
+use super::router::{HEDGES_MAX, Order, Pace, Router};
 use super::{PAUSE, SUSPECT_PATIENCE, is_final, is_passing, keep};
 use crate::executor::SnapshotError;
 use crate::id::NodeId;
@@ -95,7 +97,7 @@ pub struct Race {
     stage: Stage,
     round: Round,
     /// The places that owe an answer, each with the time at which it was asked.
-    open: Vec<(usize, Monotonic)>,
+    open: SmallVec<[(usize, Monotonic); 1]>,
     /// How many of the router's hedges are its own.
     hedges: usize,
     /// The last [`Miss::Unknown`] of a transaction.
@@ -111,7 +113,7 @@ pub struct Race {
 #[derive(Debug, Default)]
 struct Round {
     /// The places that are still to be asked, the next one last.
-    unasked: Vec<usize>,
+    unasked: Order,
     refusal: Option<Refusal>,
     unreadable: Option<SnapshotError>,
     /// How many replicas have stopped.
@@ -144,7 +146,7 @@ impl Race {
             began: now,
             stage: Stage::Pausing(now),
             round: Round::default(),
-            open: Vec::new(),
+            open: SmallVec::new(),
             hedges: 0,
             doubt: None,
             refusal: None,
@@ -272,7 +274,7 @@ impl Race {
     /// Gives back what the race holds of the router.
     pub fn end(self, router: &mut Router) {
         router.hedges -= self.hedges;
-        self.open.into_iter().for_each(|(place, _)| router.on_left(place));
+        self.open.iter().for_each(|(place, _)| router.on_left(*place));
     }
 
     fn is_transaction(&self) -> bool {

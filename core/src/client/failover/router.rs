@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use smallvec::SmallVec;
+
 use crate::id::NodeId;
 use crate::time::Monotonic;
 
@@ -34,6 +36,9 @@ pub(super) const ROUND: usize = 512;
 
 /// A node counts as equally near if its round trip is at most this much longer.
 const NEAR: Duration = Duration::from_millis(1);
+
+/// Places in the order in which they are asked.
+pub(super) type Order = SmallVec<[usize; 5]>;
 
 /// Where the replicas of a handle are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,8 +162,12 @@ impl Router {
 
     /// All places from `turn` on and round again. Those of silent nodes come last.
     pub fn order_from(&self, turn: usize) -> Vec<usize> {
-        let count = self.routes.len();
-        let mut order: Vec<usize> = (turn..turn + count).map(|turn| turn % count).collect();
+        self.rotated(turn).into_vec()
+    }
+
+    fn rotated(&self, turn: usize) -> Order {
+        let (count, mut order) = (self.routes.len(), Order::new());
+        (turn..turn + count).for_each(|turn| order.push(turn % count));
         if !self.words.is_empty() {
             order.sort_by_key(|place| self.is_suspect(*place));
         }
@@ -167,18 +176,25 @@ impl Router {
 
     /// The places in the order in which the next call asks them.
     pub fn order(&mut self, now: Monotonic) -> Vec<usize> {
+        self.order_for(&[], now).into_vec()
+    }
+
+    fn relieved(&mut self, now: Monotonic) -> Order {
         let turn = self.turn(now);
-        let mut order = self.order_from(turn);
+        let mut order = self.rotated(turn);
         if let Some(relief) = self.relief(turn) {
             order.sort_by_key(|place| *place != relief);
         }
         order
     }
 
-    /// The same for a transaction whose home group has these members. One of them comes first if it
+    /// The order for a transaction whose home group has these members. One of them comes first if it
     /// is about as near, which saves a copy of the record and the message with the outcome.
-    pub(super) fn order_for(&mut self, members: &[NodeId], now: Monotonic) -> Vec<usize> {
-        let mut order = self.order(now);
+    pub(super) fn order_for(&mut self, members: &[NodeId], now: Monotonic) -> Order {
+        let mut order = self.relieved(now);
+        if members.is_empty() {
+            return order;
+        }
         let farthest = self.routes[order[0]].round_trip.map(|trip| trip + NEAR);
         let is_fit = |place: &usize| {
             let route = &self.routes[*place];

@@ -7,10 +7,10 @@
 //! plain value | flags | key type | expiry? | links, details? | description | length | marker
 //! ```
 
-use super::counted::{push_counted, take_counted};
+use super::counted::{push_counted, push_number, take_counted};
 use super::details::Details;
 use super::dialect::is_exact;
-use crate::key::{Key, Value};
+use crate::key::{Key, Value, with_buffer};
 use crate::limits::TABLE_NAME_BYTES_MAX;
 use crate::time::Hlc;
 
@@ -40,18 +40,7 @@ impl<'a> Annexed<'a> {
     /// Returns `None` for a value without an annex.
     #[inline]
     pub fn of(value: &'a [u8]) -> Option<Self> {
-        Self::parse(value.strip_suffix(&MARKER)?)
-    }
-
-    fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let (length, rest) = match bytes.split_last()? {
-            (&LONG, rest) => {
-                let (rest, length) = rest.split_last_chunk()?;
-                (u32::from_le_bytes(*length) as usize, rest)
-            }
-            (length, rest) => (usize::from(*length), rest),
-        };
-        let (plain, annex) = rest.split_at(rest.len().checked_sub(length)?);
+        let (plain, annex) = split(value)?;
         let (flags, mut rest) = annex.split_first()?;
         let key_type = take_counted(&mut rest)?;
         let mut expiry = None;
@@ -73,23 +62,30 @@ impl<'a> Annexed<'a> {
         })
     }
 
-    pub(super) fn new(plain: &'a [u8], key_type: &'a [u8], links: &'a [u8], description: &'a [u8]) -> Self {
+    #[inline]
+    pub(super) fn new(plain: &'a [u8], key_type: &'a [u8], description: &'a [u8]) -> Self {
         Self {
             plain,
             key_type,
             expiry: None,
-            links,
+            links: &[],
             description,
         }
     }
 
     /// For a row the keys of its index entries, and for an index entry the key of its row.
     pub fn links(&self) -> impl Iterator<Item = Key> + use<'a> {
+        self.link_bytes().map(Key::new)
+    }
+
+    #[inline]
+    pub(crate) fn link_bytes(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let mut rest = self.links;
-        std::iter::from_fn(move || take_counted(&mut rest).map(Key::new))
+        std::iter::from_fn(move || take_counted(&mut rest))
     }
 
     /// Level 3 knows no details, and no program of that level has a table with a version.
+    #[inline]
     pub(super) fn details(&self) -> Option<Details<'a>> {
         Details::behind(self.links).filter(|details| details.version > 1 || is_exact())
     }
@@ -106,10 +102,7 @@ impl<'a> Annexed<'a> {
 
     /// The same row, which has no links yet, with these exclusions.
     pub(crate) fn excluding(self, exclusions: Option<&[[u8; 8]]>) -> Value {
-        let mut links = Vec::new();
-        self.details()
-            .inspect(|details| Details { exclusions, ..*details }.append_to(&mut links));
-        Annexed { links: &links, ..self }.to_value()
+        self.assemble([], self.details().map(|details| Details { exclusions, ..details }))
     }
 
     /// Whether a reader that does not see its details cannot decode it.
@@ -120,37 +113,61 @@ impl<'a> Annexed<'a> {
 
     /// Whether both have the same parts, whatever their contents.
     pub(crate) fn looks_like(&self, other: &Annexed<'_>) -> bool {
-        self.description == other.description && self.details() == other.details()
+        self.description == other.description && (self.links == other.links || self.details() == other.details())
     }
 
     /// The same value with this expiry and these links.
-    pub(crate) fn with(self, expiry: Option<Hlc>, links: &[Key]) -> Value {
-        let mut bytes = Vec::with_capacity(links.iter().map(|link| link.as_bytes().len() + 2).sum::<usize>() + 8);
-        links.iter().for_each(|link| push_counted(&mut bytes, link.as_bytes()));
-        self.details().inspect(|details| details.append_to(&mut bytes));
-        let links = &bytes;
-        Annexed { expiry, links, ..self }.to_value()
+    pub(crate) fn with<'k>(self, expiry: Option<Hlc>, links: impl IntoIterator<Item = &'k Key>) -> Value {
+        Annexed { expiry, ..self }.assemble(links, self.details())
     }
 
-    pub(super) fn to_value(self) -> Value {
-        let parts = [self.plain, self.key_type, self.links, self.description];
-        let mut bytes = Vec::with_capacity(parts.map(<[u8]>::len).iter().sum::<usize>() + 32);
-        bytes.extend(self.plain);
-        bytes.push(self.expiry.map_or(0, |_| EXPIRES) | if self.links.is_empty() { 0 } else { HAS_LINKS });
-        push_counted(&mut bytes, self.key_type);
-        bytes.extend(self.expiry.iter().flat_map(|expiry| expiry.bits().to_le_bytes()));
-        if !self.links.is_empty() {
-            push_counted(&mut bytes, self.links);
-        }
-        bytes.extend(self.description);
-        let length = bytes.len() - self.plain.len();
-        match u8::try_from(length) {
-            Ok(length) if length != LONG => bytes.push(length),
-            _ => bytes.extend((length as u32).to_le_bytes().into_iter().chain([LONG])),
-        }
-        bytes.extend(MARKER);
-        Value::new(bytes)
+    /// The value with these links and details in place of its own.
+    pub(super) fn assemble<'k>(self, links: impl IntoIterator<Item = &'k Key>, details: Option<Details<'_>>) -> Value {
+        with_buffer(|bytes| {
+            bytes.extend_from_slice(self.plain);
+            bytes.push(self.expiry.map_or(0, |_| EXPIRES));
+            push_counted(bytes, self.key_type);
+            self.expiry
+                .inspect(|expiry| bytes.extend_from_slice(&expiry.bits().to_le_bytes()));
+            // The length of the links nearly always takes one byte.
+            let start = bytes.len();
+            bytes.push(0);
+            links.into_iter().for_each(|link| push_counted(bytes, link.as_bytes()));
+            details.inspect(|details| details.append_to(bytes));
+            let length = bytes.len() - start - 1;
+            match length {
+                0 => bytes.truncate(start),
+                1..0x80 => bytes[start] = length as u8,
+                _ => {
+                    let mut number = Vec::new();
+                    push_number(&mut number, length);
+                    bytes.splice(start..=start, number);
+                }
+            }
+            bytes[self.plain.len()] |= if length == 0 { 0 } else { HAS_LINKS };
+            bytes.extend_from_slice(self.description);
+            let length = bytes.len() - self.plain.len();
+            match u8::try_from(length) {
+                Ok(length) if length != LONG => bytes.push(length),
+                _ => bytes.extend((length as u32).to_le_bytes().into_iter().chain([LONG])),
+            }
+            bytes.extend_from_slice(&MARKER);
+            Value::new(bytes)
+        })
     }
+}
+
+/// The plain value and the annex, without its length and marker.
+#[inline]
+fn split(value: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = match value.strip_suffix(&MARKER)?.split_last()? {
+        (&LONG, rest) => {
+            let (rest, length) = rest.split_last_chunk()?;
+            (u32::from_le_bytes(*length) as usize, rest)
+        }
+        (length, rest) => (usize::from(*length), rest),
+    };
+    Some(rest.split_at(rest.len().checked_sub(length)?))
 }
 
 /// The bytes of a value without its annex, if it has one.
@@ -161,7 +178,8 @@ pub fn without_annex(value: &[u8]) -> &[u8] {
 /// From when on no reader sees a stored value.
 #[inline]
 pub fn expiry_of(value: &Value) -> Option<Hlc> {
-    Annexed::of(value.as_bytes())?.expiry
+    let (_, annex) = split(value.as_bytes())?;
+    (annex.first()? & EXPIRES != 0).then(|| Annexed::of(value.as_bytes())?.expiry)?
 }
 
 /// Whether no reader sees a stored value at `now`.

@@ -3,7 +3,6 @@
 use serde::Serialize;
 use serde::de::value::{MapAccessDeserializer, StrDeserializer};
 use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::annex::Annexed;
 use super::decode_strictly;
@@ -12,7 +11,7 @@ use super::fault::Fault;
 use super::named::Unknown;
 use super::parsed::{Draft, Parsed};
 use super::read::ValueReader;
-use super::row::{decode_row, encode_row};
+use super::row::{complete, decode_row, encode_row, first_details};
 use super::tree::Tree;
 use crate::codec::DecodeError;
 use crate::key::Value;
@@ -26,7 +25,16 @@ pub(crate) fn by_name<T: Serialize + DeserializeOwned>(value: &T) -> Option<Valu
 /// The same, but a number or a text keeps its plain bytes.
 pub(crate) fn output_by_name<T: Serialize + DeserializeOwned>(value: &T) -> Option<Value> {
     let draft = Draft::write(None, &|writer| value.serialize(writer)).ok()?;
-    draft.description.has_names().then(|| by_name(value))?
+    if !draft.writer.description.has_names() {
+        return None;
+    }
+    // The draft is what the first attempt of `by_name` would write.
+    let first = complete(draft, value, &[], first_details(1))
+        .ok()
+        .map(|encoded| encoded.value);
+    first
+        .filter(|named| Annexed::of(named.as_bytes()).is_some())
+        .or_else(|| by_name(value))
 }
 
 /// Decodes an output, and skips the fields that a later build has added.
@@ -73,46 +81,9 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
 
 /// A hash that stays when fields are moved, widened, or added with an empty default. It is stored.
 pub(crate) fn hash_by_name<T: Serialize>(value: &T) -> Option<u64> {
-    hash_of_draft(&Draft::write(None, &|writer| value.serialize(writer)).ok()?)
-}
-
-fn hash_of_draft(draft: &Draft) -> Option<u64> {
-    Some(hash(&draft.reader(None).tree().ok()?))
-}
-
-/// It is 0 for zero, `false`, `None` and whatever is empty.
-fn hash(tree: &Tree<'_>) -> u64 {
-    let bytes = |bytes: &[u8]| {
-        if bytes.is_empty() {
-            0
-        } else {
-            xxh3_64_with_seed(bytes, 0)
-        }
-    };
-    let number = |number: u128| if number == 0 { 0 } else { bytes(&number.to_le_bytes()) };
-    let pair = |first: u64, second: u64| xxh3_64_with_seed(&second.to_le_bytes(), first);
-    match tree {
-        Tree::Unit | Tree::None => 0,
-        Tree::Byte(value) => number((*value).into()),
-        Tree::SignedByte(value) => number(*value as u128),
-        Tree::Unsigned(value) => number(*value),
-        Tree::Signed(value) => number(*value as u128),
-        Tree::Bool(value) => number((*value).into()),
-        Tree::Char(value) => number((*value).into()),
-        Tree::Float32(bits) => number(f64::from(f32::from_bits(*bits)).to_bits().into()),
-        Tree::Float64(bits) => number((*bits).into()),
-        Tree::Text(text) => bytes(text.as_bytes()),
-        Tree::Bytes(value) => bytes(value),
-        Tree::Some(content) => match (&**content, hash(content)) {
-            (Tree::Some(_), hash) | (_, hash @ 0) => pair(1, hash),
-            (_, hash) => hash,
-        },
-        Tree::Variant(name, _, content) => pair(bytes(name.as_bytes()), hash(content)),
-        Tree::List(_, elements) => elements.iter().map(hash).fold(0, pair),
-        Tree::Map(tag, entries) => {
-            let entries = entries.iter().map(|(key, value)| (hash(key), hash(value)));
-            let counted = entries.filter(|(_, value)| *value != 0 || *tag != Tag::Struct);
-            counted.map(|(key, value)| pair(key, value)).fold(0, u64::wrapping_add)
-        }
-    }
+    Draft::write(None, &|writer| value.serialize(writer))
+        .ok()?
+        .reader(None)
+        .hash()
+        .ok()
 }

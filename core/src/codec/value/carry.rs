@@ -82,7 +82,7 @@ pub(crate) fn carry(
         return Ok((None, found));
     };
     foreign.extend(merged.details.skipped());
-    let skipped = encode_names(foreign.into_iter().collect());
+    let skipped = encode_names(&mut Vec::from_iter(foreign));
     merged.details.skipped = &skipped;
     merged.details.widths += row.details.widths.saturating_sub(known.details.widths);
     let merged = merged.to_value(None)?;

@@ -47,8 +47,7 @@ pub(super) enum Tag {
 #[derive(Default)]
 pub(super) struct Description {
     pub(super) bytes: Vec<u8>,
-    /// Where the bytes of each name so far are, and where its length is.
-    names: Vec<(Range<usize>, usize)>,
+    names: Vec<Name>,
     open: Vec<Container>,
     /// How many of those are open maps, whose entries will be moved.
     open_maps: usize,
@@ -62,6 +61,15 @@ pub(super) struct Description {
     pub(super) unsorted: Option<usize>,
 }
 
+/// A name that is spelled out.
+struct Name {
+    /// Its length and last byte, which tell nearly all names apart.
+    print: usize,
+    /// Where its length is, and where its bytes are.
+    place: usize,
+    start: usize,
+}
+
 #[derive(Default)]
 struct Container {
     /// Where the present element begins.
@@ -71,7 +79,7 @@ struct Container {
     /// Of an open map: where each entry begins, in the plain encoding and here.
     entries: Option<Vec<(usize, usize)>>,
     /// In a compact description: the number of each element that is spelled out.
-    spelled: BTreeMap<Vec<u8>, usize>,
+    spelled: Option<BTreeMap<Vec<u8>, usize>>,
     /// Of a map of unknown type: how many keys have come, the last one, and whether any was out of
     /// order.
     keys: usize,
@@ -86,24 +94,46 @@ pub(super) fn key_order(key: &[u8]) -> (Option<&[u8]>, Option<&u8>) {
 }
 
 impl Description {
-    /// A name is twice its length and its bytes, or twice the place of that and one.
-    pub(super) fn name(&mut self, name: &str) {
-        if let Some((_, place)) = self
-            .names
-            .iter()
-            .find(|(known, _)| self.bytes[known.clone()] == *name.as_bytes())
-        {
+    /// Makes it empty, and keeps its buffers.
+    #[inline]
+    pub(super) fn clear(&mut self) {
+        let Self {
+            bytes,
+            names,
+            open,
+            open_maps,
+            is_reordered,
+            is_compact,
+            skipped,
+            unsorted,
+        } = self;
+        bytes.clear();
+        names.clear();
+        open.clear();
+        skipped.clear();
+        (*open_maps, *is_reordered, *is_compact, *unsorted) = (0, false, false, None);
+    }
+
+    /// Adds a tag and a name, which is twice its length and its bytes, or twice the place of that and
+    /// one.
+    pub(super) fn name(&mut self, tag: Tag, name: &str) {
+        self.bytes.push(tag as u8);
+        let name = name.as_bytes();
+        let print = name.len() << 8 | usize::from(*name.last().unwrap_or(&0));
+        let is_same = |known: &&Name| known.print == print && self.bytes[known.start..].starts_with(name);
+        if let Some(Name { place, .. }) = self.names.iter().find(is_same) {
             return push_number(&mut self.bytes, 2 * place + 1);
         }
         let place = self.bytes.len();
         push_number(&mut self.bytes, 2 * name.len());
         if self.open_maps == 0 {
-            self.names
-                .push((self.bytes.len()..self.bytes.len() + name.len(), place));
+            let start = self.bytes.len();
+            self.names.push(Name { print, place, start });
         }
-        self.bytes.extend(name.as_bytes());
+        self.bytes.extend_from_slice(name);
     }
 
+    #[inline]
     pub(super) fn has_names(&self) -> bool {
         !self.names.is_empty()
     }
@@ -118,6 +148,7 @@ impl Description {
     }
 
     /// Begins an element or an entry at this place of the plain encoding.
+    #[inline]
     pub(super) fn begin_element(&mut self, plain_place: usize) {
         if let Some(container) = self.open.last_mut() {
             container.start = self.bytes.len();
@@ -148,6 +179,7 @@ impl Description {
             return;
         };
         if self.is_compact && self.bytes[*start..] != self.bytes[last.clone()] {
+            let spelled = spelled.get_or_insert_default();
             if let Some(number) = spelled.get(&self.bytes[*start..]) {
                 self.bytes.truncate(*start);
                 self.bytes.push(Tag::Like as u8);

@@ -40,6 +40,7 @@ impl<'a> Details<'a> {
     }
 
     /// Finds them behind the links of a row.
+    #[inline]
     pub(super) fn behind(mut links: &'a [u8]) -> Option<Self> {
         while take_counted(&mut links).is_some() {}
         let (exclusions, head) = match take_number(&mut links) {
@@ -61,6 +62,7 @@ impl<'a> Details<'a> {
 
     /// Appends them as a link that claims more bytes than are left. Readers of level 3 take that
     /// for the end of the links, so they read the row without any translation.
+    #[inline]
     pub(super) fn append_to(self, links: &mut Vec<u8>) {
         if let Some(outlines) = self.exclusions {
             links.extend(EXCLUSIVE);
@@ -72,7 +74,9 @@ impl<'a> Details<'a> {
         let flags = (usize::from(self.is_textual) * IS_TEXTUAL) | (usize::from(self.is_compact) * IS_COMPACT);
         push_number(links, (self.version as usize) << 2 | flags);
         push_number(links, self.widths);
-        links.extend(self.skipped);
+        if !self.skipped.is_empty() {
+            links.extend(self.skipped);
+        }
     }
 
     pub(super) fn skipped(self) -> impl Iterator<Item = &'a str> {
@@ -82,7 +86,8 @@ impl<'a> Details<'a> {
 }
 
 /// The encoding of [`Details::skipped`].
-pub(super) fn encode_names(mut names: Vec<&str>) -> Vec<u8> {
+#[inline]
+pub(super) fn encode_names(names: &mut [&str]) -> Vec<u8> {
     names.sort_unstable();
     let mut bytes = Vec::new();
     names.iter().for_each(|name| push_counted(&mut bytes, name.as_bytes()));

@@ -37,6 +37,7 @@ pub(crate) fn unrevised() -> Unrevised {
 /// Whether the rules of level 5 apply: a row can say that it needs no conversion, the catalog knows
 /// conversions by their outlines, and calls wait for an index that has failed or is built again.
 /// Named arguments and outputs can also be decoded by position.
+#[inline]
 pub(crate) fn is_revised() -> bool {
     IS_REVISED.get()
 }
@@ -53,15 +54,18 @@ pub(crate) struct Inexact(bool);
 /// Makes this thread read and write rows as level 3 does: without [details](super::details), and
 /// refusing unknown fields. This is no variant of [`Dialect`], because that enum is released.
 #[must_use]
+#[inline]
 pub(crate) fn inexactly() -> Inexact {
     Inexact(IS_EXACT.replace(false))
 }
 
+#[inline]
 pub(crate) fn is_exact() -> bool {
     IS_EXACT.get()
 }
 
 impl Drop for Inexact {
+    #[inline]
     fn drop(&mut self) {
         IS_EXACT.set(self.0);
     }
@@ -78,6 +82,7 @@ impl Dialect {
         Spoken(SPOKEN.replace(self.max(SPOKEN.get())))
     }
 
+    #[inline]
     pub(crate) fn spoken() -> Self {
         SPOKEN.get()
     }
@@ -98,6 +103,7 @@ pub fn marked_as_first_format(value: &Value) -> Value {
 }
 
 /// The bytes before that mark; `None` if the value has none.
+#[inline]
 pub(crate) fn of_first_format(value: &Value) -> Option<&[u8]> {
     value
         .as_bytes()

@@ -8,7 +8,7 @@ use super::super::DecodeError;
 use super::annex::Annexed;
 use super::description::Tag;
 use super::fault::DUPLICATE_FIELD;
-use super::named::Survey;
+use super::named::{Names, Survey};
 use super::parsed::Parsed;
 use super::tree::Tree;
 use crate::key::Value;
@@ -35,12 +35,16 @@ pub(crate) struct Fit {
 impl Fit {
     pub(crate) fn of(row: &Value, survey: Survey, read: Read<'_>) -> Self {
         let Survey {
-            unknown: mut ignored,
-            absent: mut defaulted,
+            names,
             widths,
             is_opaque,
             ..
         } = survey;
+        let Names {
+            unknown: mut ignored,
+            absent: mut defaulted,
+            ..
+        } = *names.unwrap_or_default();
         let mut lacks = 0;
         if let Some(details) = Annexed::of(row.as_bytes()).and_then(|annexed| annexed.details()) {
             lacks += details.skipped().filter(|name| !defaulted.remove(*name)).count();
@@ -96,9 +100,9 @@ impl Survey {
     /// Whether a struct has a stored field that its type lacks, and lacks one that its type has.
     /// That may be a rename, so to skip the one and default the other could misread the row.
     pub(crate) fn looks_renamed(&self, row: &Value, read: Read<'_>) -> bool {
-        if self.suspects.is_empty() {
+        let Some(Names { suspects, .. }) = self.names.as_deref().filter(|names| !names.suspects.is_empty()) else {
             return false;
-        }
+        };
         let Some(parsed) = Parsed::of(row) else { return true };
         let mut structs = BTreeMap::new();
         parsed.tree.each_field(&mut Vec::new(), &mut |path, _, parent| {
@@ -113,7 +117,7 @@ impl Survey {
                     read(row).is_err_and(|error| error.to_string().contains(DUPLICATE_FIELD))
                 })
         };
-        !self.suspects.iter().all(|(unknown, absent)| {
+        !suspects.iter().all(|(unknown, absent)| {
             let mut parents = structs
                 .iter()
                 .filter(|(path, _)| path.last() == Some(&unknown.as_str()));

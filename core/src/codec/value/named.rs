@@ -3,6 +3,7 @@
 //!
 //! Like the plain reader, this one must accept any bytes.
 
+mod hash;
 mod tree;
 
 use std::collections::BTreeSet;
@@ -18,6 +19,7 @@ use super::details::Details;
 use super::dialect::is_exact;
 use super::fault::Fault;
 use super::read::ValueReader;
+use crate::key::text_of;
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
 
 /// How many tags a value may have for each of its bytes, when its runs are spelled out.
@@ -43,6 +45,13 @@ pub(crate) struct Survey {
     pub(crate) is_opaque: bool,
     /// See [`Details::widths`].
     pub(super) widths: usize,
+    /// `None` unless they were [asked for](Unknown::Survey).
+    pub(super) names: Option<Box<Names>>,
+}
+
+/// The names in which a value and its type differ.
+#[derive(Debug, Default)]
+pub(super) struct Names {
     /// The stored fields that the type lacks.
     pub(super) unknown: BTreeSet<String>,
     /// The fields and aliases of the type that were not stored.
@@ -71,6 +80,7 @@ fn damaged() -> Fault {
 }
 
 impl<'de> NamedReader<'de> {
+    #[inline]
     pub(super) fn new(annexed: Annexed<'de>, details: Option<Details<'_>>, unknown: Unknown) -> Self {
         let bytes = annexed.plain.len() + annexed.description.len();
         Self {
@@ -94,12 +104,20 @@ impl<'de> NamedReader<'de> {
     }
 
     /// Reads the whole value.
+    #[inline]
     pub(super) fn read<T: Deserialize<'de>>(mut self) -> Result<(T, Survey), DecodeError> {
-        let decoded = T::deserialize(&mut self).and_then(|decoded| self.check_end().map(|()| decoded));
-        Ok((decoded.map_err(Fault::into_decode_error::<T>)?, self.survey))
+        Ok((self.whole().map_err(Fault::into_decode_error::<T>)?, self.survey))
+    }
+
+    /// The same without the survey.
+    #[inline]
+    pub(super) fn whole<T: Deserialize<'de>>(&mut self) -> Result<T, Fault> {
+        let decoded = T::deserialize(&mut *self)?;
+        self.check_end().map(|()| decoded)
     }
 
     /// Fails unless all of the value was read.
+    #[inline]
     fn check_end(&self) -> Result<(), Fault> {
         match self.rest.is_empty() && self.plain.left() == 0 {
             true => Ok(()),
@@ -129,7 +147,19 @@ impl<'de> NamedReader<'de> {
             let length = take_number(&mut earlier)? / 2;
             earlier.get(..length)
         };
-        read().and_then(|name| str::from_utf8(name).ok()).ok_or_else(damaged)
+        read().and_then(|name| text_of(name).ok()).ok_or_else(damaged)
+    }
+
+    /// Takes the next tag, if it is this one.
+    #[inline]
+    fn takes(&mut self, tag: Tag) -> bool {
+        match (self.rest, self.tags_left.checked_sub(1)) {
+            ([first, rest @ ..], Some(left)) if *first == tag as u8 => {
+                (self.rest, self.tags_left) = (rest, left);
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Takes the tag and name of a field, if it is this one and spelled out.
@@ -141,6 +171,7 @@ impl<'de> NamedReader<'de> {
         Some(())
     }
 
+    #[inline]
     fn within<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
         if self.depth == VALUE_NESTING_MAX {
             return Err(Fault::too_deep());
@@ -152,6 +183,7 @@ impl<'de> NamedReader<'de> {
     }
 
     /// Reads a container whose tag was just taken.
+    #[inline]
     fn container<T>(
         &mut self,
         tag: Tag,
@@ -186,6 +218,7 @@ impl<'de> NamedReader<'de> {
     }
 
     /// Shows such a container to a type, which has these `fields` if it is a struct.
+    #[inline]
     fn parts<V: Visitor<'de>>(
         &mut self,
         tag: Tag,
@@ -204,6 +237,7 @@ impl<'de> NamedReader<'de> {
     }
 
     /// Shows a type whatever comes next.
+    #[inline(never)]
     fn visit<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value, Fault> {
         if self.peek()? == Tag::Variant {
             return Variant::next(self)?.visit(visitor);
@@ -243,10 +277,15 @@ impl<'de> NamedReader<'de> {
 }
 
 /// Requests that are answered with whatever is stored, each with its width if it is for an integer.
+/// Some name the tag that they nearly always meet, and what [`NamedReader::visit`] does for it.
 macro_rules! as_stored {
-    ($($read:ident($($hint:ty),*) $($width:literal)?),*) => {$(
+    ($($read:ident($($hint:ty),*) $($width:literal)? $(, $tag:ident $plain:ident)?;)*) => {$(
+        #[inline]
         fn $read<V: Visitor<'de>>(self, $(_: $hint,)* visitor: V) -> Result<V::Value, Fault> {
             $(self.survey.widths += $width;)?
+            $(if !self.plain.is_wide() && self.takes(Tag::$tag) {
+                return self.plain.$plain(visitor);
+            })?
             self.visit(visitor)
         }
     )*};
@@ -359,10 +398,18 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
     }
 
     as_stored! {
-        deserialize_u8() 1, deserialize_u16() 2, deserialize_u32() 4, deserialize_u64() 8, deserialize_u128() 16,
-        deserialize_i8() 1, deserialize_i16() 2, deserialize_i32() 4, deserialize_i64() 8, deserialize_i128() 16,
-        deserialize_bool(), deserialize_char(), deserialize_str(), deserialize_string(), deserialize_identifier(),
-        deserialize_unit(), deserialize_unit_struct(&'static str), deserialize_map()
+        deserialize_u8() 1, Byte deserialize_u8;
+        deserialize_u16() 2, Unsigned deserialize_u64;
+        deserialize_u32() 4, Unsigned deserialize_u64;
+        deserialize_u64() 8, Unsigned deserialize_u64;
+        deserialize_i16() 2, Signed deserialize_i64;
+        deserialize_i32() 4, Signed deserialize_i64;
+        deserialize_i64() 8, Signed deserialize_i64;
+        deserialize_bool(), Bool deserialize_bool;
+        deserialize_str(), Text deserialize_str;
+        deserialize_string(), Text deserialize_str;
+        deserialize_i8() 1; deserialize_u128() 16; deserialize_i128() 16; deserialize_char(); deserialize_identifier();
+        deserialize_unit(); deserialize_unit_struct(&'static str); deserialize_map();
     }
 }
 
@@ -391,11 +438,18 @@ impl Parts<'_, '_> {
     /// Moves the reader to the next part, or to the end of the container.
     #[inline]
     fn has_next(&mut self) -> Result<bool, Fault> {
-        if self.again.is_none() && !self.reader.is_compact && self.reader.rest.first() == Some(&(Tag::Field as u8)) {
-            (self.last, self.count) = (self.reader.rest, self.count + 1);
-            return Ok(true);
+        match self.reader.rest.first() {
+            Some(&tag)
+                if self.again.is_none()
+                    && !self.reader.is_compact
+                    && (tag == Tag::Field as u8 || tag == Tag::End as u8) =>
+            {
+                let has_next = tag != Tag::End as u8;
+                (self.last, self.count) = (self.reader.rest, self.count + usize::from(has_next));
+                Ok(has_next)
+            }
+            _ => self.has_next_of_any_kind(),
         }
-        self.has_next_of_any_kind()
     }
 
     fn has_next_of_any_kind(&mut self) -> Result<bool, Fault> {
@@ -435,13 +489,31 @@ impl Parts<'_, '_> {
         Ok(true)
     }
 
-    /// Notes how the fields that were read differ from those of the type.
-    fn compare_with(&mut self, fields: &'static [&'static str]) {
-        let survey = &mut self.reader.survey;
-        survey.is_uneven |= self.count != fields.len();
-        if self.reader.unknown != Unknown::Survey || self.seen.len() < self.count {
-            return;
+    /// Takes the name of the present part, and returns whether it is a field and so has one.
+    #[inline]
+    fn take_name(&mut self) -> Result<bool, Fault> {
+        self.field = match self.expected.get(self.count - 1) {
+            Some(expected) if self.reader.take_field(expected).is_some() => expected,
+            _ if self.reader.peek()? != Tag::Field => return Ok(false),
+            _ => self.reader.tag().and_then(|_| self.reader.name())?,
+        };
+        if self.reader.unknown == Unknown::Survey {
+            self.seen.push(self.field);
         }
+        Ok(true)
+    }
+
+    /// Notes how the fields that were read differ from those of the type.
+    #[inline]
+    fn compare_with(&mut self, fields: &'static [&'static str]) {
+        self.reader.survey.is_uneven |= self.count != fields.len();
+        if self.reader.unknown == Unknown::Survey && self.seen.len() >= self.count {
+            self.compare_names(fields);
+        }
+    }
+
+    fn compare_names(&mut self, fields: &'static [&'static str]) {
+        let survey = self.reader.survey.names.get_or_insert_default();
         let absent = || fields.iter().copied().filter(|field| !self.seen.contains(field));
         survey.absent.extend(absent());
         for unknown in self.seen.iter().filter(|seen| !fields.contains(seen)) {
@@ -470,21 +542,18 @@ impl<'de> SeqAccess<'de> for Parts<'_, 'de> {
 impl<'de> MapAccess<'de> for Parts<'_, 'de> {
     type Error = Fault;
 
+    #[inline]
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Fault> {
         if !self.has_next()? {
             return Ok(None);
         }
-        self.field = match self.expected.get(self.count - 1) {
-            Some(expected) if self.reader.take_field(expected).is_some() => expected,
-            _ if self.reader.peek()? != Tag::Field => return seed.deserialize(&mut *self.reader).map(Some),
-            _ => self.reader.tag().and_then(|_| self.reader.name())?,
-        };
-        if self.reader.unknown == Unknown::Survey {
-            self.seen.push(self.field);
+        match self.take_name()? {
+            true => seed.deserialize(BorrowedStrDeserializer::new(self.field)).map(Some),
+            false => seed.deserialize(&mut *self.reader).map(Some),
         }
-        seed.deserialize(BorrowedStrDeserializer::new(self.field)).map(Some)
     }
 
+    #[inline]
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Fault> {
         seed.deserialize(&mut *self.reader)
             .map_err(|fault| fault.in_field(self.field))

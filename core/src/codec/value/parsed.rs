@@ -2,18 +2,17 @@
 
 use super::super::EncodeError;
 use super::annex::Annexed;
-use super::description::Description;
+
 use super::details::Details;
 use super::fault::Fault;
 use super::named::{NamedReader, Unknown};
 use super::tree::{Edit, Tree};
-use super::write::ValueWriter;
+use super::write::{Lent, ValueWriter};
 use crate::key::Value;
 
 /// A value that is written, and has no annex yet.
 pub(super) struct Draft {
-    pub(super) writer: ValueWriter,
-    pub(super) description: Description,
+    pub(super) writer: Lent,
 }
 
 impl Draft {
@@ -21,34 +20,36 @@ impl Draft {
         details: Option<Details<'_>>,
         write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>,
     ) -> Result<Self, EncodeError> {
-        let (mut writer, mut description) = (ValueWriter::new(), Description::default());
+        let mut lent = ValueWriter::lent(true);
+        let writer = &mut *lent;
         if let Some(details) = details {
-            (writer.is_textual, description.is_compact) = (details.is_textual, details.is_compact);
+            (writer.is_textual, writer.description.is_compact) = (details.is_textual, details.is_compact);
         }
-        writer.description = Some(description);
-        write(&mut writer).map_err(Fault::into_encode_error)?;
-        let description = writer.description.take().unwrap_or_default();
+        write(writer).map_err(Fault::into_encode_error)?;
         writer.check_elements().map_err(Fault::into_encode_error)?;
         if writer.written.len() > 0 {
-            let shape = if description.is_reordered {
+            let shape = if writer.description.is_reordered {
                 Default::default()
             } else {
                 writer.shape
             };
             writer.written.push(&shape.to_bytes());
         }
-        Ok(Self { writer, description })
+        Ok(Self { writer: lent })
     }
 
+    #[inline]
+    fn annexed<'a>(&'a self, key_type: &'a [u8]) -> Annexed<'a> {
+        Annexed::new(self.writer.written.bytes(), key_type, &self.writer.description.bytes)
+    }
+
+    #[inline]
     pub(super) fn reader(&self, details: Option<Details<'_>>) -> NamedReader<'_> {
-        let annexed = Annexed::new(self.writer.written.bytes(), &[], &[], &self.description.bytes);
-        NamedReader::new(annexed, details, Unknown::Refuse)
+        NamedReader::new(self.annexed(&[]), details, Unknown::Refuse)
     }
 
     pub(super) fn to_value(&self, key_type: &[u8], details: Option<Details<'_>>) -> Value {
-        let mut links = Vec::new();
-        details.inspect(|details| details.append_to(&mut links));
-        Annexed::new(self.writer.written.bytes(), key_type, &links, &self.description.bytes).to_value()
+        self.annexed(key_type).assemble([], details)
     }
 }
 

@@ -9,6 +9,7 @@ use serde::de::{
 
 use super::fault::Fault;
 use super::shape::{BARE, Kind, SHAPE_BYTES, Shape};
+use crate::key::text_of;
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
 
 /// Reads one value.
@@ -27,6 +28,7 @@ pub(super) struct ValueReader<'de> {
 }
 
 impl<'de> ValueReader<'de> {
+    #[inline]
     pub(super) fn new(whole: &'de [u8], has_shape: bool) -> Self {
         let (rest, written_shape) = whole.split_at(whole.len().saturating_sub(if has_shape { SHAPE_BYTES } else { 0 }));
         Self {
@@ -42,11 +44,13 @@ impl<'de> ValueReader<'de> {
     }
 
     /// How many bytes are left over.
+    #[inline]
     pub(super) fn left(&self) -> usize {
         self.rest.len()
     }
 
     /// Whether the value was written with the kinds that were read.
+    #[inline]
     pub(super) fn is_of_shape(&self) -> bool {
         match self.written_shape {
             // A value that consists of nothing has no shape, and neither has a bare value.
@@ -71,9 +75,14 @@ impl<'de> ValueReader<'de> {
 
     #[inline]
     fn unsigned(&mut self) -> Result<u64, Fault> {
-        let [first] = self.array()?;
+        match self.array()? {
+            [first @ 0..=250] => Ok(first.into()),
+            [first] => self.unsigned_long(first),
+        }
+    }
+
+    fn unsigned_long(&mut self, first: u8) -> Result<u64, Fault> {
         match first {
-            0..=250 => Ok(first.into()),
             251 => Ok(u16::from_le_bytes(self.array()?).into()),
             252 => Ok(u32::from_le_bytes(self.array()?).into()),
             253 => Ok(u64::from_le_bytes(self.array()?)),
@@ -81,16 +90,23 @@ impl<'de> ValueReader<'de> {
         }
     }
 
+    /// Whether the next number has more than 64 bits.
+    #[inline]
+    pub(super) fn is_wide(&self) -> bool {
+        self.rest.first() == Some(&254)
+    }
+
     fn unsigned_wide(&mut self) -> Result<u128, Fault> {
-        match self.rest.first() {
-            Some(254) => {
+        match self.is_wide() {
+            true => {
                 self.take(1)?;
                 Ok(u128::from_le_bytes(self.array()?))
             }
-            _ => Ok(self.unsigned()?.into()),
+            false => Ok(self.unsigned()?.into()),
         }
     }
 
+    #[inline]
     fn signed(&mut self) -> Result<i64, Fault> {
         self.shape.add(Kind::Signed);
         let number = self.unsigned()?;
@@ -98,11 +114,18 @@ impl<'de> ValueReader<'de> {
     }
 
     /// Reads the bytes of a string whose length stands before it.
+    #[inline]
     fn string(&mut self) -> Result<&'de [u8], Fault> {
         let length = usize::try_from(self.unsigned()?).map_err(|_| ends_too_early())?;
         self.take(length)
     }
 
+    fn text(&mut self) -> Result<&'de str, Fault> {
+        self.shape.add(Kind::Text);
+        text_of(self.string()?).map_err(no_text)
+    }
+
+    #[inline]
     fn within<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
         if self.depth == VALUE_NESTING_MAX {
             return Err(Fault::too_deep());
@@ -114,6 +137,7 @@ impl<'de> ValueReader<'de> {
     }
 
     /// Reads the length of a list or a map.
+    #[inline]
     fn length(&mut self) -> Result<u64, Fault> {
         self.shape.add(Kind::Length);
         let length = self.unsigned()?;
@@ -128,6 +152,11 @@ impl<'de> ValueReader<'de> {
 #[cold]
 fn ends_too_early() -> Fault {
     Fault::new("it ends too early")
+}
+
+#[cold]
+fn no_text(error: std::str::Utf8Error) -> Fault {
+    Fault::new(format!("a text is not in UTF-8: {error}"))
 }
 
 /// The reason why the reader refuses a type that asks the bytes what they are.
@@ -151,6 +180,7 @@ macro_rules! narrow {
 }
 
 impl ValueReader<'_> {
+    #[inline]
     fn counted(&mut self) -> Result<u64, Fault> {
         self.shape.add(Kind::Unsigned);
         self.unsigned()
@@ -203,10 +233,12 @@ impl<'de> Deserializer<'de> for &mut ValueReader<'de> {
         deserialize_u32 visit_u32 counted u32
     );
 
+    #[inline]
     fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         visitor.visit_i64(self.signed()?)
     }
 
+    #[inline]
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         visitor.visit_u64(self.counted()?)
     }
@@ -246,12 +278,12 @@ impl<'de> Deserializer<'de> for &mut ValueReader<'de> {
         visitor.visit_char(character.ok_or_else(|| Fault::new("a character is not in UTF-8"))?)
     }
 
+    #[inline]
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
-        self.shape.add(Kind::Text);
-        let text = std::str::from_utf8(self.string()?);
-        visitor.visit_borrowed_str(text.map_err(|error| Fault::new(format!("a text is not in UTF-8: {error}")))?)
+        visitor.visit_borrowed_str(self.text()?)
     }
 
+    #[inline]
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         self.deserialize_str(visitor)
     }
@@ -345,12 +377,14 @@ struct Elements<'a, 'de> {
 
 impl Elements<'_, '_> {
     /// For how many elements the caller may make room in advance: not more than there are bytes.
+    #[inline]
     fn hint(&self) -> Option<usize> {
         let bytes = self.reader.rest.len();
         Some(usize::try_from(self.left).map_or(bytes, |left| left.min(bytes)))
     }
 
     /// Counts one more element, and returns whether it exists.
+    #[inline]
     fn count(&mut self) -> bool {
         let is_there = self.left > 0;
         self.left -= u64::from(is_there);

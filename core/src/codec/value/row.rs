@@ -34,7 +34,7 @@ pub(crate) fn encode_row<T: Serialize + DeserializeOwned>(
     key_type: &[u8],
     version: u32,
 ) -> Result<Encoded, EncodeError> {
-    let mut details = (version > 1 || is_exact()).then_some(Details::of_version(version));
+    let mut details = first_details(version);
     let mut first_error = None;
     loop {
         let error = match describe(value, key_type, details) {
@@ -57,9 +57,15 @@ pub(crate) fn encode_row<T: Serialize + DeserializeOwned>(
     }
 }
 
+/// The details with which a row is tried first.
+#[inline]
+pub(super) fn first_details(version: u32) -> Option<Details<'static>> {
+    (version > 1 || is_exact()).then_some(Details::of_version(version))
+}
+
 /// What [`encode_row`] makes of `()` without details.
 pub(crate) fn empty_row(key_type: &[u8]) -> Value {
-    Annexed::new(&[], key_type, &[], &[Tag::Unit as u8]).to_value()
+    Annexed::new(&[], key_type, &[Tag::Unit as u8]).assemble([], None)
 }
 
 /// Encodes a value in the manner of a stored row, so that the parts of both can be mixed.
@@ -79,6 +85,21 @@ fn describe<T: Serialize + DeserializeOwned>(
     key_type: &[u8],
     details: Option<Details<'_>>,
 ) -> Result<Encoded, EncodeError> {
+    complete(
+        Draft::write(details, &|writer| value.serialize(writer))?,
+        value,
+        key_type,
+        details,
+    )
+}
+
+/// Reads the draft of `value` back, and gives it an annex.
+pub(super) fn complete<T: Serialize + DeserializeOwned>(
+    mut draft: Draft,
+    value: &T,
+    key_type: &[u8],
+    details: Option<Details<'_>>,
+) -> Result<Encoded, EncodeError> {
     let write = |value: &T| Draft::write(details, &|writer| value.serialize(writer));
     let read = |draft: &Draft| {
         draft
@@ -86,7 +107,7 @@ fn describe<T: Serialize + DeserializeOwned>(
             .read::<T>()
             .map_err(|error| EncodeError::Unreadable(Box::new(error)))
     };
-    let mut draft = write(value)?;
+
     // Merge operators work on the bytes of a bare value.
     if draft.writer.is_bare {
         return encode_value(value).map(|value| Encoded {
@@ -95,15 +116,15 @@ fn describe<T: Serialize + DeserializeOwned>(
         });
     }
     // The length of a description may depend on the order of a map, until that is sorted.
-    let described = if draft.description.unsorted.is_none() {
-        draft.description.bytes.len()
+    let described = if draft.writer.description.unsorted.is_none() {
+        draft.writer.description.bytes.len()
     } else {
         0
     };
     check_size(draft.writer.written.len() + described)?;
     let (_, Survey { widths, is_opaque, .. }) = read(&draft)?;
-    let skipped = &encode_names(std::mem::take(&mut draft.description.skipped));
-    if let Some(entries) = draft.description.unsorted.filter(|_| details.is_some()) {
+    let skipped = &encode_names(&mut draft.writer.description.skipped);
+    if let Some(entries) = draft.writer.description.unsorted.filter(|_| details.is_some()) {
         draft = in_one_order(&draft, details, entries, &|| write(&read(&draft)?.0))?;
     }
     let value = draft.to_value(
@@ -118,6 +139,7 @@ fn describe<T: Serialize + DeserializeOwned>(
     Ok(Encoded { value, is_opaque })
 }
 
+#[inline]
 pub(crate) fn check_size(bytes: usize) -> Result<(), EncodeError> {
     let limit = VALUE_BYTES_MAX;
     if bytes > limit {
@@ -163,6 +185,13 @@ fn by_position<T: Serialize + DeserializeOwned>(value: &T) -> Result<Encoded, En
 
 fn label_of<T: DeserializeOwned>() -> [u8; 4] {
     (sample::<T>().1.hash as u32).to_le_bytes()
+}
+
+/// Decodes a row that has this version and no field that the type lacks, as nearly all do.
+#[inline]
+pub(crate) fn decode_exactly<T: DeserializeOwned>(row: Annexed<'_>, version: u32) -> Option<T> {
+    let details = row.details().filter(|details| details.version == version)?;
+    NamedReader::new(row, Some(details), Unknown::Refuse).whole().ok()
 }
 
 /// Decodes what [`encode_row`] has encoded, or a plain value.

@@ -93,6 +93,7 @@ impl Shape {
     }
 
     /// The bytes that stand behind the value.
+    #[inline]
     pub(super) fn to_bytes(self) -> [u8; SHAPE_BYTES] {
         let mixed = (self.0 ^ (self.0 >> 32)).wrapping_mul(FINISH);
         ((mixed >> 48) as u16).to_le_bytes()

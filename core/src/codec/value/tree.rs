@@ -161,8 +161,7 @@ impl<'a> Tree<'a> {
     }
 
     fn plain(&self) -> Vec<u8> {
-        let mut writer = ValueWriter::new();
-        writer.description = Some(Default::default());
+        let mut writer = ValueWriter::lent(true);
         self.write(&mut writer, None)
             .map_or(Vec::new(), |()| writer.written.bytes().to_vec())
     }

@@ -1,5 +1,8 @@
 //! Writes a value of any type: the half of the format that is serde's `Serializer`.
 
+use std::cell::Cell;
+use std::ops::{Deref, DerefMut};
+
 use serde::ser::{
     Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
     SerializeTupleStruct, SerializeTupleVariant, Serializer,
@@ -12,74 +15,52 @@ use super::dialect::Dialect;
 use super::fault::Fault;
 use super::order;
 use super::shape::{BARE, Kind, Shape};
+use crate::key::KEPT_BYTES_MAX;
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
-
-/// Most values fit into so many bytes. They lie on the stack, so that a short value allocates
-/// nothing.
-const SHORT_BYTES: usize = 64;
 
 /// The one NaN that is stored. The bits of a computed one differ among builds and processors.
 const NAN_32: u32 = 0x7FC0_0000;
 const NAN_64: u64 = 0x7FF8_0000_0000_0000;
 
 /// The bytes that were written, as far as they are within the bound, and their full number.
+#[derive(Default)]
 pub(super) struct Written {
-    short: [u8; SHORT_BYTES],
-    long: Vec<u8>,
+    bytes: Vec<u8>,
     len: usize,
 }
 
 impl Written {
     /// How many bytes were written, also those beyond the bound.
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
     /// The bytes. They must be within the bound.
+    #[inline]
     pub(super) fn bytes(&self) -> &[u8] {
-        match self.len <= SHORT_BYTES {
-            true => &self.short[..self.len],
-            false => &self.long,
-        }
-    }
-
-    fn bytes_mut(&mut self) -> &mut [u8] {
-        match self.len <= SHORT_BYTES {
-            true => &mut self.short[..self.len],
-            false => &mut self.long,
-        }
+        &self.bytes
     }
 
     #[inline]
     pub(super) fn push(&mut self, bytes: &[u8]) {
-        let end = self.len + bytes.len();
-        if end <= SHORT_BYTES {
-            self.short[self.len..end].copy_from_slice(bytes);
-        } else {
-            self.push_long(bytes, end);
-        }
-        self.len = end;
-    }
-
-    fn push_long(&mut self, bytes: &[u8], end: usize) {
-        if self.len <= SHORT_BYTES {
-            self.long.reserve(end.clamp(4 * SHORT_BYTES, VALUE_ENCODING_BYTES_MAX));
-            self.long.extend_from_slice(&self.short[..self.len]);
-        }
-        if end <= VALUE_ENCODING_BYTES_MAX {
-            self.long.extend_from_slice(bytes);
+        self.len += bytes.len();
+        if self.len <= VALUE_ENCODING_BYTES_MAX {
+            self.bytes.extend_from_slice(bytes);
         }
     }
 }
 
 /// Writes one value.
+#[derive(Default)]
 pub(super) struct ValueWriter {
     pub(super) written: Written,
     pub(super) shape: Shape,
     /// Whether no shape stands behind the value, see [`BARE`].
     pub(super) is_bare: bool,
-    /// `None` if only the plain encoding is written.
-    pub(super) description: Option<Description>,
+    /// Whether the description is written too, and not only the plain encoding.
+    is_described: bool,
+    pub(super) description: Description,
     /// Whether types are told that the format is human-readable.
     pub(super) is_textual: bool,
     depth: usize,
@@ -87,26 +68,63 @@ pub(super) struct ValueWriter {
     elements: u64,
 }
 
-impl ValueWriter {
-    pub(super) fn new() -> Self {
-        let written = Written {
-            short: [0; SHORT_BYTES],
-            long: Vec::new(),
-            len: 0,
-        };
-        Self {
-            written,
-            shape: Shape::default(),
-            is_bare: false,
-            description: None,
-            is_textual: false,
-            depth: 0,
-            elements: 0,
+thread_local! {
+/// The writer that this thread has used last. Growing new buffers would cost more than filling them.
+static SPARE: Cell<Option<Box<ValueWriter>>> = const { Cell::new(None) };
+}
+
+/// A writer that becomes its thread's spare one when it is dropped.
+pub(super) struct Lent(Option<Box<ValueWriter>>);
+
+impl Deref for Lent {
+    type Target = ValueWriter;
+
+    #[inline]
+    fn deref(&self) -> &ValueWriter {
+        self.0.as_deref().expect("it is not being dropped")
+    }
+}
+
+impl DerefMut for Lent {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut ValueWriter {
+        self.0.as_deref_mut().expect("it is not being dropped")
+    }
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        if self.written.len.max(self.description.bytes.len()) <= KEPT_BYTES_MAX {
+            // This fails while the thread exits.
+            let _ = SPARE.try_with(|spare| spare.set(self.0.take()));
         }
+    }
+}
+
+impl ValueWriter {
+    /// An empty writer, in which nothing but the capacity of its buffers is left of earlier values.
+    pub(super) fn lent(is_described: bool) -> Lent {
+        let mut writer = SPARE.try_with(Cell::take).ok().flatten().unwrap_or_default();
+        let Self {
+            written,
+            shape,
+            is_bare,
+            is_described: describes,
+            description,
+            is_textual,
+            depth,
+            elements,
+        } = &mut *writer;
+        written.bytes.clear();
+        description.clear();
+        (written.len, *shape, *is_bare, *is_textual, *depth, *elements) = Default::default();
+        *describes = is_described;
+        Lent(Some(writer))
     }
 
     /// Checks that the lists have no more elements than a reader accepts. The caller has written
     /// the whole value before.
+    #[inline]
     pub(super) fn check_elements(&self) -> Result<(), Fault> {
         match self.elements > self.written.len() as u64 + EMPTY_ELEMENTS_MAX {
             true => Err(Fault::too_long(self.elements)),
@@ -116,8 +134,8 @@ impl ValueWriter {
 
     #[inline]
     fn tag(&mut self, tag: Tag) {
-        if let Some(description) = &mut self.description {
-            description.bytes.push(tag as u8);
+        if self.is_described {
+            self.description.bytes.push(tag as u8);
         }
     }
 
@@ -130,25 +148,24 @@ impl ValueWriter {
 
     #[inline]
     pub(super) fn name(&mut self, tag: Tag, name: &str) {
-        if let Some(description) = &mut self.description {
-            description.bytes.push(tag as u8);
-            description.name(name);
+        if self.is_described {
+            self.description.name(tag, name);
         }
     }
 
     /// Begins a value of several parts.
     #[inline]
     pub(super) fn open(&mut self, tag: Tag) -> Result<&mut Self, Fault> {
-        if let Some(description) = &mut self.description {
-            description.open(tag);
+        if self.is_described {
+            self.description.open(tag);
         }
         self.enter()
     }
 
     #[inline]
     pub(super) fn close(&mut self) -> Result<(), Fault> {
-        if let Some(description) = &mut self.description {
-            description.close(self.written.bytes_mut());
+        if self.is_described {
+            self.description.close(&mut self.written.bytes);
         }
         self.depth -= 1;
         Ok(())
@@ -163,23 +180,30 @@ impl ValueWriter {
 
     #[inline]
     pub(super) fn mark_element(&mut self) {
-        if let Some(description) = &mut self.description {
-            description.begin_element(self.written.len());
+        if self.is_described {
+            self.description.begin_element(self.written.len());
         }
     }
 
     #[inline]
     pub(super) fn end_element(&mut self) {
-        if let Some(description) = &mut self.description {
-            description.end_element();
+        if self.is_described {
+            self.description.end_element();
         }
     }
 
+    #[inline]
     fn unsigned(&mut self, number: u64) {
+        match number {
+            0..=250 => self.written.push(&[number as u8]),
+            _ => self.unsigned_long(number),
+        }
+    }
+
+    fn unsigned_long(&mut self, number: u64) {
         let bytes = number.to_le_bytes();
         match number {
-            0..=250 => self.written.push(&bytes[..1]),
-            251..=0xFFFF => self.written.push(&[251, bytes[0], bytes[1]]),
+            ..=0xFFFF => self.written.push(&[251, bytes[0], bytes[1]]),
             0x1_0000..=0xFFFF_FFFF => self.written.push(&[252, bytes[0], bytes[1], bytes[2], bytes[3]]),
             _ => {
                 self.written.push(&[253]);
@@ -199,6 +223,7 @@ impl ValueWriter {
     }
 
     /// Signed numbers alternate, so that those near zero are short: 0, -1, 1, -2.
+    #[inline]
     fn signed(&mut self, number: i64) {
         self.kind(Kind::Signed, Tag::Signed);
         self.unsigned(((number << 1) ^ (number >> 63)) as u64);
@@ -210,6 +235,7 @@ impl ValueWriter {
         self.unsigned(index.into());
     }
 
+    #[inline]
     fn enter(&mut self) -> Result<&mut Self, Fault> {
         if self.depth == VALUE_NESTING_MAX {
             return Err(Fault::too_deep());
@@ -225,7 +251,7 @@ impl ValueWriter {
     }
 
     pub(super) fn list(&mut self, length: Option<usize>, tag: Tag) -> Result<&mut Self, Fault> {
-        if length.is_none() && self.description.is_some() {
+        if length.is_none() && self.is_described {
             return self.open(if tag == Tag::Map { Tag::OpenMap } else { Tag::Tuple });
         }
         let length = length.ok_or_else(|| {
@@ -267,8 +293,8 @@ impl ValueWriter {
 /// The entries, ascending by the encodings of their keys.
 fn sorted<K: Serialize, V>(entries: impl Iterator<Item = (K, V)>) -> Result<Vec<(K, V)>, Fault> {
     let with_bytes = |(key, value): (K, V)| {
-        let mut writer = ValueWriter::new();
-        key.serialize(&mut writer)?;
+        let mut writer = ValueWriter::lent(false);
+        key.serialize(&mut *writer)?;
         Ok((writer.written.bytes().to_vec(), (key, value)))
     };
     let mut entries = entries.map(with_bytes).collect::<Result<Vec<_>, Fault>>()?;
@@ -287,32 +313,38 @@ impl Serializer for &mut ValueWriter {
     type SerializeStruct = Self;
     type SerializeStructVariant = Self;
 
+    #[inline]
     fn is_human_readable(&self) -> bool {
         self.is_textual
     }
 
+    #[inline]
     fn serialize_bool(self, value: bool) -> Result<(), Fault> {
         self.kind(Kind::Bool, Tag::Bool);
         self.written.push(&[value.into()]);
         Ok(())
     }
 
+    #[inline]
     fn serialize_i8(self, value: i8) -> Result<(), Fault> {
         self.kind(Kind::SignedByte, Tag::SignedByte);
         self.written.push(&value.to_le_bytes());
         Ok(())
     }
 
+    #[inline]
     fn serialize_i16(self, value: i16) -> Result<(), Fault> {
         self.signed(value.into());
         Ok(())
     }
 
+    #[inline]
     fn serialize_i32(self, value: i32) -> Result<(), Fault> {
         self.signed(value.into());
         Ok(())
     }
 
+    #[inline]
     fn serialize_i64(self, value: i64) -> Result<(), Fault> {
         self.signed(value);
         Ok(())
@@ -324,20 +356,24 @@ impl Serializer for &mut ValueWriter {
         Ok(())
     }
 
+    #[inline]
     fn serialize_u8(self, value: u8) -> Result<(), Fault> {
         self.kind(Kind::Byte, Tag::Byte);
         self.written.push(&[value]);
         Ok(())
     }
 
+    #[inline]
     fn serialize_u16(self, value: u16) -> Result<(), Fault> {
         self.serialize_u64(value.into())
     }
 
+    #[inline]
     fn serialize_u32(self, value: u32) -> Result<(), Fault> {
         self.serialize_u64(value.into())
     }
 
+    #[inline]
     fn serialize_u64(self, value: u64) -> Result<(), Fault> {
         self.kind(Kind::Unsigned, Tag::Unsigned);
         self.unsigned(value);
@@ -372,6 +408,7 @@ impl Serializer for &mut ValueWriter {
         Ok(())
     }
 
+    #[inline]
     fn serialize_str(self, value: &str) -> Result<(), Fault> {
         self.kind(Kind::Text, Tag::Text);
         self.unsigned(value.len() as u64);
@@ -393,6 +430,7 @@ impl Serializer for &mut ValueWriter {
         Ok(())
     }
 
+    #[inline]
     fn serialize_none(self) -> Result<(), Fault> {
         self.kind(Kind::Option, Tag::None);
         self.written.push(&[0]);
@@ -405,6 +443,7 @@ impl Serializer for &mut ValueWriter {
         self.within(value)
     }
 
+    #[inline]
     fn serialize_unit(self) -> Result<(), Fault> {
         self.tag(Tag::Unit);
         Ok(())
@@ -414,6 +453,7 @@ impl Serializer for &mut ValueWriter {
         self.serialize_unit()
     }
 
+    #[inline]
     fn serialize_unit_variant(self, _: &'static str, index: u32, name: &'static str) -> Result<(), Fault> {
         self.variant(index, name);
         self.serialize_unit()
@@ -435,10 +475,12 @@ impl Serializer for &mut ValueWriter {
         self.within(value)
     }
 
+    #[inline]
     fn serialize_seq(self, length: Option<usize>) -> Result<Self, Fault> {
         self.list(length, Tag::List)
     }
 
+    #[inline]
     fn serialize_tuple(self, _: usize) -> Result<Self, Fault> {
         self.open(Tag::Tuple)
     }
@@ -465,6 +507,7 @@ impl Serializer for &mut ValueWriter {
         self.collection(entries.into_iter(), (order::is_random::<I>(), Tag::Map))
     }
 
+    #[inline]
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, Fault> {
         self.open(Tag::Struct)
     }
@@ -503,6 +546,7 @@ macro_rules! parts {
                 Ok(())
             }
 
+            #[inline]
             fn end(self) -> Result<(), Fault> {
                 self.close()
             }
@@ -530,11 +574,15 @@ macro_rules! named_parts {
             }
 
             fn skip_field(&mut self, field: &'static str) -> Result<(), Fault> {
-                let skipped = &mut self.description.as_mut().ok_or_else(|| left_out(field))?.skipped;
+                if !self.is_described {
+                    return Err(left_out(field));
+                }
+                let skipped = &mut self.description.skipped;
                 skipped.extend((!skipped.contains(&field)).then_some(field));
                 Ok(())
             }
 
+            #[inline]
             fn end(self) -> Result<(), Fault> {
                 self.close()
             }
@@ -551,8 +599,8 @@ impl SerializeMap for &mut ValueWriter {
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Fault> {
         let start = self.written.len();
         self.begin_element(key)?;
-        if let Some(description) = &mut self.description {
-            description.end_key(self.written.bytes(), start);
+        if self.is_described {
+            self.description.end_key(self.written.bytes(), start);
         }
         Ok(())
     }

@@ -5,7 +5,7 @@
 //! arguments follow.
 
 use super::{Keys, Wrapped};
-use crate::key::Value;
+use crate::key::{Value, text_of};
 use crate::transaction::{Content, ThunkId};
 
 /// The kinds. The general encoding begins with 0.
@@ -46,6 +46,7 @@ impl<'a> Plain<'a> {
     }
 
     /// Returns `None` if these bytes are not in the short encoding.
+    #[inline]
     pub(in crate::record) fn parse(encoded: &'a Value) -> Option<Self> {
         let ([kind, version, length], rest) = encoded.as_bytes().split_first_chunk()?;
         let kind @ (DECLARED | OPEN) = kind & !BOTH_STAMPS else {
@@ -64,7 +65,7 @@ impl<'a> Plain<'a> {
     pub(super) fn encode(self) -> Option<Value> {
         let kind = if self.is_open { OPEN } else { DECLARED };
         let head = [kind, self.version.try_into().ok()?, self.name.len().try_into().ok()?];
-        Some(Value::new([&head, self.name, self.arguments].concat()))
+        Some(Value::joined([&head, self.name, self.arguments]))
     }
 
     /// Returns `None` if the name is no text.
@@ -74,8 +75,9 @@ impl<'a> Plain<'a> {
     }
 
     /// Returns `None` if the name is no text.
+    #[inline]
     pub(in crate::record) fn thunk(self) -> Option<ThunkId> {
-        let (name, version) = (str::from_utf8(self.name).ok()?.into(), self.version);
+        let (name, version) = (text_of(self.name).ok()?.into(), self.version);
         Some(ThunkId { name, version })
     }
 

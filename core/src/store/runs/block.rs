@@ -85,7 +85,7 @@ impl Block {
     }
 
     /// Where a row lies.
-    #[inline]
+    #[inline(always)]
     pub(super) fn span(&self, place: usize) -> RowSpan {
         let start = self.start_of(place);
         let name = start + LENGTH_BYTES;
@@ -120,7 +120,7 @@ impl Block {
         place.checked_sub(1).map_or(0, |before| self.end_of(before))
     }
 
-    #[inline]
+    #[inline(always)]
     fn end_of(&self, place: usize) -> usize {
         let ends = self.bytes.len() - (self.rows + 1) * NUMBER_BYTES;
         let at = ends + place * NUMBER_BYTES;

@@ -83,6 +83,30 @@ impl KeyCursor {
         Run::find(std::slice::from_ref(&self.run), (key, at), read)
     }
 
+    /// Reads and passes its key in a forward scan, if that has one version, which is at or below `at`,
+    /// and the block goes on behind it.
+    #[inline]
+    pub(in crate::store) fn take_sole<T>(&mut self, at: Timestamp, read: impl FnOnce(Row<'_>) -> T) -> Option<T> {
+        let Position::Row { block, place, span, .. } = &mut self.position else {
+            return None;
+        };
+        let next = (*place + 1 < block.rows()).then(|| block.span(*place + 1))?;
+        let (row, next_key) = (block.row_in(*span), block.row_in(next).key());
+        if row.at() > at || compare_keys(row.key(), next_key).is_eq() {
+            return None;
+        }
+        let found = read(row);
+        match self
+            .bound
+            .as_ref()
+            .is_none_or(|end| compare_keys(next_key, end.as_bytes()).is_lt())
+        {
+            true => (*place, *span) = (*place + 1, next),
+            false => self.position = Position::End,
+        }
+        Some(found)
+    }
+
     /// Moves past all versions of its `key`.
     #[inline]
     pub(in crate::store) fn pass(&mut self, key: &[u8]) -> Result<(), StoreError> {

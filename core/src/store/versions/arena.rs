@@ -163,8 +163,12 @@ pub(super) fn write_number(mut number: u64, out: &mut Vec<u8>) {
 }
 
 /// Reads what [`write_number`] has written, and moves past it.
-#[inline]
+#[inline(always)]
 pub(super) fn read_number(bytes: &mut &[u8]) -> u64 {
+    if let [digit @ ..0x80, ref rest @ ..] = **bytes {
+        *bytes = rest;
+        return digit.into();
+    }
     let (mut number, mut shift) = (0, 0);
     while let Some(byte) = bytes.split_off_first() {
         number |= u64::from(byte & 0x7f) << shift;

@@ -72,6 +72,7 @@ impl DiskVersions {
             }),
             Default::default(),
         );
+        self.forget_catalog();
         self.store.close(why, Arc::clone(&self.reader));
     }
 

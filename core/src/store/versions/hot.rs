@@ -10,6 +10,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::codec::Annexed;
 use crate::key::{Key, KeyRange, Value};
 use crate::store::touch::touch;
 use crate::time::Timestamp;
@@ -52,6 +53,12 @@ impl Row {
         let long = long.into_iter().filter(|bytes| *bytes > Value::SHORT_BYTES);
         long.map(|bytes| bytes + ALLOCATION_BYTES).sum()
     }
+}
+
+/// Index entries, which have nothing but an annex, outnumber rows and are seldom read by their keys.
+fn is_worth_keeping(value: &Value) -> bool {
+    let bytes = value.as_bytes();
+    bytes.len() <= VALUE_BYTES_MAX && Annexed::of(bytes).is_none_or(|row| !row.plain.is_empty())
 }
 
 impl HotRows {
@@ -97,7 +104,7 @@ impl HotRows {
         let own = rows
             .iter()
             .position(|row| row.as_ref().is_some_and(|row| row.key == *key));
-        let value = value.filter(|value| value.as_bytes().len() <= VALUE_BYTES_MAX);
+        let value = value.filter(is_worth_keeping);
         let written_at = |number: usize| rows[number].as_ref().map(|row| row.at);
         let oldest = usize::from(written_at(1) < written_at(0));
         let Some(number) = own.or(value.as_ref().map(|_| oldest)) else {

@@ -9,6 +9,7 @@
 //! `tests/store/`.
 
 mod arena;
+mod catalog;
 mod erasure;
 mod fault;
 mod flush;
@@ -45,6 +46,7 @@ use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Ended, Versioned};
 
 pub(crate) use self::flush::AfterFlush;
+use catalog::CatalogRows;
 use erasure::Erasure;
 use flush::{Covered, Frozen};
 pub use flush::{Flush, FlushReport, Flushed};
@@ -88,6 +90,7 @@ pub struct DiskVersions {
     /// The ranges that were deleted since the last flush that has ended, ascending by time.
     erasures: Vec<Erasure>,
     hot: HotRows,
+    catalog: CatalogRows,
     /// The covered versions that flushes have left out.
     retained: RetainedLayers,
     gaps: Gaps,
@@ -121,19 +124,22 @@ impl DiskVersions {
     pub fn open(disk: Arc<dyn Disk>, name: &str, cache_bytes: usize) -> Result<Self, StoreError> {
         let store = Store::open(disk, name, cache_bytes)?;
         let reader = store.reader();
-        Ok(Self {
+        let mut versions = Self {
             store,
             frozen: None,
             active: Layer::default(),
             erasures: Vec::new(),
             hot: HotRows::default(),
+            catalog: CatalogRows::default(),
             miss: OnceLock::new(),
             retained: RetainedLayers::default(),
             gaps: Gaps::above(reader.state.highest),
             evaluated: reader.state.evaluated,
             oldest: reader.state.oldest,
             reader,
-        })
+        };
+        versions.forget_catalog();
+        Ok(versions)
     }
 
     /// Frees the space that the versions in the file `name` of `disk` do not need. No process may
@@ -321,6 +327,7 @@ impl DiskVersions {
         self.forgive();
         let frozen = self.frozen.take().expect("a flush ends that was begun");
         let before = std::mem::replace(&mut self.reader, self.store.reader());
+        self.forget_catalog();
         if before.is_outdated_by(&self.reader) {
             self.retained.discard_reader(before);
         }
@@ -345,6 +352,31 @@ impl DiskVersions {
                 Err(error)
             }
         }
+    }
+
+    /// Must follow every change of the runs, since a repair may have changed their rows.
+    fn forget_catalog(&mut self) {
+        let State { highest, evaluated, .. } = self.reader.state;
+        self.catalog.forget(highest.max(Some(Timestamp::last_at(evaluated))));
+    }
+
+    /// Looks for the version of `key` that a snapshot at `at` sees.
+    fn search(&self, key: &Key, at: Timestamp) -> Option<Versioned> {
+        if let Some((timestamp, value)) = self.hot.reached(key, at) {
+            return Some(Versioned { timestamp, value });
+        }
+        let in_memory = self
+            .unflushed()
+            .find_map(|layer| layer.reached(key, at))
+            .or_else(|| self.retained.seen_at(at).find_map(|retained| retained.reached(key, at)));
+        let (timestamp, value) = match in_memory {
+            Some(version) => arena::owned(version),
+            None => self.read(|reader| read::reached_on_disk(reader, key, at))?,
+        };
+        let is_erased = self
+            .erasures()
+            .any(|erasure| erasure.at <= at && erasure.hides(key.as_bytes(), timestamp));
+        value.filter(|_| !is_erased).map(|value| Versioned { timestamp, value })
     }
 
     /// The result of a read of the last flush. After a failure it is empty.
@@ -486,21 +518,16 @@ impl History for DiskVersions {
 
 impl Versions for DiskVersions {
     fn get(&self, key: &Key, at: Timestamp) -> Option<Versioned> {
-        if let Some((timestamp, value)) = self.hot.reached(key, at) {
-            return Some(Versioned { timestamp, value });
+        if !self.catalog.serves(key, at) {
+            return self.search(key, at);
         }
-        let in_memory = self
-            .unflushed()
-            .find_map(|layer| layer.reached(key, at))
-            .or_else(|| self.retained.seen_at(at).find_map(|retained| retained.reached(key, at)));
-        let (timestamp, value) = match in_memory {
-            Some(version) => arena::owned(version),
-            None => self.read(|reader| read::reached_on_disk(reader, key, at))?,
-        };
-        let is_erased = self
-            .erasures()
-            .any(|erasure| erasure.at <= at && erasure.hides(key.as_bytes(), timestamp));
-        value.filter(|_| !is_erased).map(|value| Versioned { timestamp, value })
+        self.catalog.get(key).unwrap_or_else(|| {
+            let found = self.search(key, at);
+            if self.failure().is_none() && !hurry::has_given_up() {
+                self.catalog.keep(key, found.clone());
+            }
+            found
+        })
     }
 
     fn portion(
@@ -546,6 +573,9 @@ impl Versions for DiskVersions {
         }
         self.gaps.written(&key, at, value.is_none());
         self.active.put(key.clone(), at, value.as_ref().map(Value::as_bytes));
+        if catalog::is_listed(&key) {
+            self.catalog.forget(Some(at));
+        }
         self.hot.put(&key, at, value);
     }
 
@@ -555,6 +585,7 @@ impl Versions for DiskVersions {
         }
         self.gaps.written(range.start(), at, true);
         self.hot.erase(range);
+        self.catalog.forget(Some(at));
         self.erasures.push(Erasure::new(range.clone(), at));
     }
 

@@ -34,6 +34,14 @@ pub(super) enum Order {
     },
 }
 
+/// Numbers whose order is that of the keys, unless they are equal.
+fn head_of(key: &Key) -> (u64, u64, u64) {
+    let (mut head, bytes) = ([[0; 8]; 3], key.as_bytes());
+    let length = bytes.len().min(size_of_val(&head));
+    head.as_flattened_mut()[..length].copy_from_slice(&bytes[..length]);
+    head.map(u64::from_be_bytes).into()
+}
+
 impl Default for Order {
     fn default() -> Self {
         Self::Made(OnceLock::new())
@@ -82,10 +90,13 @@ impl Order {
             Self::Made(made) => {
                 let at = |place: usize| chains.get_index(place).expect("it is the place of a chain");
                 let sorted = made.get_or_init(|| {
-                    let mut places: Vec<usize> = (0..chains.len()).collect();
-                    // With copies of the keys, the sort reads memory in sequence.
-                    places.sort_by_cached_key(|place| at(*place).0.clone());
-                    places
+                    // With the first bytes of the keys at hand, the sort reads memory in sequence. It is a
+                    // stable one because that merges the ascending keys of large transactions as they are.
+                    let mut places = Vec::from_iter(chains.keys().map(head_of).zip(0..));
+                    places.sort_by(|(head, place), (other_head, other)| {
+                        head.cmp(other_head).then_with(|| at(*place).0.cmp(at(*other).0))
+                    });
+                    places.iter().map(|(_, place)| *place).collect()
                 });
                 let first = match start {
                     Bound::Unbounded => 0,

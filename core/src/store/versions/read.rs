@@ -1,5 +1,6 @@
 //! Merges rows on disk and versions in memory while it reads them.
 
+use std::cmp::Ordering;
 use std::iter::Peekable;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
@@ -47,6 +48,15 @@ fn version_of(row: Row<'_>) -> Version {
     (row.at(), row.value().map(Value::new))
 }
 
+#[inline]
+fn slot_of(row: Row<'_>) -> Slot {
+    let versioned = |value| Versioned {
+        timestamp: row.at(),
+        value: Value::new(value),
+    };
+    (Key::new(row.key()), row.value().map(versioned))
+}
+
 /// The keys of a range in layers, newest first, and on the disk below them, each with what a
 /// snapshot sees of it.
 pub(super) struct Slots<'a> {
@@ -77,6 +87,24 @@ impl<'a> Slots<'a> {
         })
     }
 
+    /// The sorted run that alone has the lowest key, which is the usual case.
+    #[inline]
+    fn leader(&mut self) -> Option<&mut KeyCursor> {
+        let (mut lowest, mut is_alone) = (None::<(usize, &[u8])>, false);
+        for (number, cursor) in self.on_disk.iter().enumerate() {
+            let Some(key) = cursor.key() else { continue };
+            match lowest.map_or(Ordering::Less, |(_, lowest)| compare_keys(key, lowest)) {
+                Ordering::Less => (lowest, is_alone) = (Some((number, key)), true),
+                Ordering::Equal => is_alone = false,
+                Ordering::Greater => {}
+            }
+        }
+        let (number, key) = lowest.filter(|_| is_alone)?;
+        let is_behind =
+            |layer: &mut Peekable<InMemory<'a>>| layer.peek().is_none_or(|(head, _)| compare_keys(key, head).is_lt());
+        self.layers.iter_mut().all(is_behind).then(|| &mut self.on_disk[number])
+    }
+
     /// Moves past `key`, which comes next.
     fn pass(&mut self, key: Key) -> Result<Slot, StoreError> {
         hurry::spend(1)?;
@@ -103,7 +131,14 @@ impl<'a> Slots<'a> {
 impl Iterator for Slots<'_> {
     type Item = Result<Slot, StoreError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
+        let at = self.at;
+        if self.direction == Direction::Forward
+            && let Some(slot) = self.leader().and_then(|leader| leader.take_sole(at, slot_of))
+        {
+            return Some(hurry::spend(1).map(|()| slot));
+        }
         let heads = self.layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0));
         let keys = heads.chain(self.on_disk.iter().filter_map(KeyCursor::key));
         let key = Key::new(match self.direction {

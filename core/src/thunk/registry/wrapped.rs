@@ -27,7 +27,7 @@ impl Stages {
 
 impl Wrapped {
     /// The footprint of the record. It fails like [`Registry::footprint`].
-    pub(super) fn footprint(&self, registry: &Registry) -> Result<Footprint, FootprintError> {
+    pub(crate) fn footprint(&self, registry: &Registry) -> Result<Footprint, FootprintError> {
         let footprint = self.with_guards(self.own_footprint(registry)?);
         Ok(match (&self.keys, self.holder) {
             // Nothing is scheduled by the footprint of an open transaction.

@@ -14,7 +14,7 @@ use crate::handoff::Batch;
 use crate::id::GroupId;
 use crate::key::Key;
 use crate::query::Query;
-use crate::record::Header;
+use crate::record::Wrapped;
 use crate::thunk::build::Active;
 use crate::thunk::job::OWN_PREFIX;
 use crate::thunk::{Order, Registry};
@@ -187,7 +187,7 @@ impl Lane {
         let is_order = || transaction.footprint.writes.iter().any(is_own) || Order::is_given_by(&transaction.thunk);
         match &self.partners {
             Some(partners) => partners.role_of(transaction),
-            None if Header::of(transaction).call.is_open() => Role::Open,
+            None if Wrapped::is_open(transaction) => Role::Open,
             None if is_order() => Role::Order,
             None => Role::Declared,
         }

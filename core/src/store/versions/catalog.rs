@@ -1,0 +1,62 @@
+//! The catalog's lists of indexes, as the last reads have found them.
+//!
+//! Every transaction that writes a row reads one. They hardly ever change, so they are not among the
+//! hot rows, and a table without indexes has none: each read would ask all layers and sorted runs.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::key::{INDEXES_PREFIX, Key};
+use crate::record::marks::original_bytes;
+use crate::time::Timestamp;
+use crate::transaction::Versioned;
+
+/// A client may read any number of absent keys.
+const ROWS_MAX: usize = 1_024;
+
+#[derive(Debug, Default)]
+pub(super) struct CatalogRows {
+    rows: Mutex<BTreeMap<Key, Option<Versioned>>>,
+    /// All snapshots from this one on see the same rows.
+    since: Option<Timestamp>,
+}
+
+/// Whether this is the key of such a list, or of a group's copy of one.
+#[inline]
+pub(super) fn is_listed(key: &Key) -> bool {
+    original_bytes(key)
+        .unwrap_or(key.as_bytes())
+        .starts_with(INDEXES_PREFIX)
+}
+
+impl CatalogRows {
+    /// Whether a read of `key` at `at` may use and fill this.
+    #[inline]
+    pub(super) fn serves(&self, key: &Key, at: Timestamp) -> bool {
+        is_listed(key) && Some(at) >= self.since
+    }
+
+    pub(super) fn get(&self, key: &Key) -> Option<Option<Versioned>> {
+        self.rows().get(key).cloned()
+    }
+
+    /// Keeps the result of a read that has not failed.
+    pub(super) fn keep(&self, key: &Key, found: Option<Versioned>) {
+        let mut rows = self.rows();
+        if rows.len() == ROWS_MAX {
+            rows.clear();
+        }
+        rows.insert(key.clone(), found);
+    }
+
+    /// Forgets all rows, because any of them may have changed up to `at`.
+    pub(super) fn forget(&mut self, at: Option<Timestamp>) {
+        self.since = self.since.max(at);
+        self.rows().clear();
+    }
+
+    fn rows(&self) -> MutexGuard<'_, BTreeMap<Key, Option<Versioned>>> {
+        // Every row is true by itself, so a change that a panic interrupted does no harm.
+        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

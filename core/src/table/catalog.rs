@@ -115,21 +115,16 @@ pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Op
     if evaluation.unindexed.get() == table {
         return None;
     }
-    let indexed = evaluation
-        .indexed
-        .take()
-        .filter(|(known, _)| *known == table)
-        .or_else(|| {
-            // The name of a table has no zero byte, so its encoding only gains an end.
-            let Some(stored) = evaluation.catalog(&Key::joined([INDEXES_PREFIX, table.as_bytes(), &[0, 0]])) else {
-                evaluation.unindexed.set(table);
-                return None;
-            };
-            Some((table, decode_indexes(&stored)?))
-        })?;
-    let indexes = Rc::clone(&indexed.1);
-    evaluation.indexed.set(Some(indexed));
-    Some(indexes)
+    let known = &mut evaluation.recent.borrow_mut().indexes;
+    if known.as_ref().is_none_or(|(known, _)| *known != table) {
+        // The name of a table has no zero byte, so its encoding only gains an end.
+        let Some(stored) = evaluation.catalog(&Key::joined([INDEXES_PREFIX, table.as_bytes(), &[0, 0]])) else {
+            evaluation.unindexed.set(table);
+            return None;
+        };
+        *known = Some((table, decode_indexes(&stored)?));
+    }
+    known.as_ref().map(|(_, indexes)| Rc::clone(indexes))
 }
 
 /// Every write and lookup needs this row, so a thread remembers the last ones that it has decoded.

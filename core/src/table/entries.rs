@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{KeyType, RowError, Table, TableKey, with_buffer};
+use super::{KeyType, Table, TableKey, with_buffer};
 use crate::codec::{Annexed, Dialect, EncodeError, empty_row, inexactly, without_annex};
 use crate::key::{Key, Value};
 use crate::thunk::Evaluation;
@@ -46,11 +46,6 @@ impl Index {
             ..self
         }
     }
-}
-
-/// Gives the entries of a stored row.
-pub(super) trait Rule {
-    fn entries_of(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError>;
 }
 
 /// The entries of one row.

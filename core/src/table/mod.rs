@@ -80,6 +80,7 @@ mod maintenance;
 mod named;
 pub mod number;
 mod partition;
+pub(crate) mod recent;
 mod remembered;
 mod row_type;
 pub mod rows;

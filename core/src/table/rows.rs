@@ -3,13 +3,13 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::entries::Rule;
+use super::recent::{Rule, Source};
 use super::remembered::Remembered;
 use super::writing::{self, Writer};
 use super::{IndexEntries, Indexing, RowError, Table, TableKey};
 use crate::codec::EncodeError;
 use crate::key::{Key, KeyRange, Value};
-use crate::thunk::{Delete, Direction, Evaluation, Put};
+use crate::thunk::{Delete, Direction, Evaluation, Put, catch};
 use crate::time::Hlc;
 use crate::transaction::Abort;
 
@@ -137,9 +137,35 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
 
     /// The row at `key`, even if the rule says that it has ended.
     fn stored(&self, evaluation: &mut Evaluation<'_>, key: K::Borrowed<'_>) -> Result<Option<V>, Abort> {
-        let key = self.key(key);
-        let found = evaluation.get(&key)?;
-        Ok(found.map(|value| self.decode_value(&key, &value)).transpose()?)
+        let row = self.key(key);
+        let Some(stored) = evaluation.get(&row)? else {
+            return Ok(None);
+        };
+        let value = self.decode_value(&row, &stored)?;
+        if self.has_rule()
+            && evaluation.may_write(&row)
+            && let Some(source) = self.source(&row, &stored)
+        {
+            // The thunk may never write the row, so a key whose encoding panics must not end it here.
+            let entries = catch(|| Some(self.entries(self.decode_key(&row).ok()?.borrowed(), &value)));
+            evaluation.recent.get_mut().entries = entries.ok().flatten().map(|entries| (source, entries));
+        }
+        Ok(Some(value))
+    }
+
+    fn source(&self, row: &Key, stored: &Value) -> Option<Source> {
+        let decode: fn(&Self, &Key, &Value) -> _ = Self::entries_of_stored;
+        self.older[0].is_none().then(|| Source {
+            code: [
+                decode as usize,
+                self.key_type as usize,
+                self.own_rule.map_or(0, |rule| rule as usize),
+                self.indexes.rule().map_or(0, |rule| rule as usize),
+            ],
+            version: self.version,
+            row: row.clone(),
+            stored: stored.clone(),
+        })
     }
 
     /// The value that a write replaces. Only a table with a rule pays for reading it.
@@ -188,6 +214,10 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
 impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Rule for Table<K, V, I> {
     fn entries_of(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError> {
         self.entries_of_stored(row, stored)
+    }
+
+    fn source_of(&self, row: &Key, stored: &Value) -> Option<Source> {
+        self.source(row, stored)
     }
 }
 

@@ -5,7 +5,8 @@
 //! the rule says which entries they may have. See `docs/internals/storage.md#rows`.
 
 use super::catalog::{self, IndexState};
-use super::entries::{Entry, Index, IndexEntries, Kind, Rule};
+use super::entries::{Entry, Index, IndexEntries, Kind};
+use super::recent::Rule;
 use super::remembered::Remembered;
 use super::schema;
 
@@ -136,7 +137,7 @@ impl Writer<'_> {
         is_repair: bool,
     ) -> Result<(), Abort> {
         let (value, entries) = after.unzip();
-        let (mut entries, before) = (entries.unwrap_or_default(), self.before(row, stored));
+        let (mut entries, before) = (entries.unwrap_or_default(), self.before(evaluation, row, stored));
         if let Some(fault) = entries.fault.take() {
             return Err(fault);
         }
@@ -187,12 +188,12 @@ impl Writer<'_> {
     }
 
     /// A row of another type has no entries by the rule. It must still be possible to replace it.
-    fn before<'s>(&self, row: &Key, stored: Option<&'s Value>) -> Before<'s> {
+    fn before<'s>(&self, evaluation: &mut Evaluation<'_>, row: &Key, stored: Option<&'s Value>) -> Before<'s> {
         let Some(stored) = stored else { return Before::default() };
         Before {
             by_rule: self
                 .rule()
-                .and_then(|rule| rule.entries_of(row, stored).ok())
+                .map(|rule| evaluation.recent.get_mut().entries_of(rule, row, stored))
                 .unwrap_or_default(),
             annex: Annexed::of(stored.as_bytes()),
         }

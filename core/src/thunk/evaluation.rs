@@ -4,9 +4,8 @@
 //! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
 
 use std::any::Any;
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use rand::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -28,15 +27,12 @@ use crate::key::{Direction, INDEXES_PREFIX, Key, KeyRange, Value};
 use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::record::Rules;
 use crate::record::marks::Mark;
-use crate::table::catalog::IndexState;
+use crate::table::recent::Recent;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
 
 /// Pairs of an index and a table.
 pub(crate) type SharedIndexes = std::sync::Arc<[(&'static str, &'static str)]>;
-
-/// A table with its indexes.
-type KnownIndexes = (&'static str, Rc<[IndexState]>);
 
 /// The context of one evaluation: what the thunk may touch, what it has written so far, and the
 /// time at which it runs.
@@ -74,8 +70,7 @@ pub struct Evaluation<'a> {
     pub(crate) shared_indexes: Option<SharedIndexes>,
     /// The last table that was found to have no indexes in the catalog.
     pub(crate) unindexed: Cell<&'static str>,
-    /// The last table that was found to have some, until the transaction changes the catalog.
-    pub(crate) indexed: Cell<Option<KnownIndexes>>,
+    pub(crate) recent: RefCell<Recent>,
     /// The last stored values that were read. A write looks at the row that it replaces, which is
     /// mostly one of these.
     last_read: [Option<(Key, Option<Value>)>; 2],
@@ -127,7 +122,7 @@ impl<'a> Evaluation<'a> {
             tables: None,
             shared_indexes: None,
             unindexed: Cell::new(""),
-            indexed: Cell::new(None),
+            recent: RefCell::default(),
             last_read: [None, None],
             fault: None,
         }
@@ -406,7 +401,7 @@ impl<'a> Evaluation<'a> {
 
     /// Restores everything that nested thunks have overwritten since `savepoint`.
     fn roll_back(&mut self, savepoint: usize) {
-        self.indexed.take();
+        self.recent.get_mut().forget_indexes();
         for (key, before) in self.undo.drain(savepoint..).rev() {
             self.writes.undo(key, before);
         }
@@ -644,7 +639,7 @@ impl<'a> Evaluation<'a> {
         let bytes = value.as_ref().map_or(0, |value| value.as_bytes().len());
         self.charge(ACCESS_COST + key.as_bytes().len() + bytes)?;
         if key.as_bytes().starts_with(INDEXES_PREFIX) {
-            self.indexed.take();
+            self.recent.get_mut().forget_indexes();
         }
         let before = self.writes.insert(key.clone(), value);
         if self.calls > 0 {

@@ -6,6 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
+use ahash::RandomState;
+use indexmap::IndexMap;
+
 use super::cost::Metered;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::ENTRY_COST;
@@ -15,10 +18,16 @@ use crate::transaction::Abort;
 /// How many gaps are remembered. Every write looks at all of them.
 const GAPS_MAX: usize = 64;
 
+/// From so many writes on, finding keys by their hash and sorting them once costs less than a tree.
+const HASHED_FROM: usize = 32;
+
 /// What a transaction has written so far; `None` deletes the key.
 #[derive(Default)]
 pub(super) struct Writes {
     entries: BTreeMap<Key, Option<Value>>,
+    /// Has all writes in place of `entries`, while they are many and no scan has needed their order.
+    hashed: Option<IndexMap<Key, Option<Value>, RandomState>>,
+    needs_order: bool,
     /// Ranges in which scans have found nothing but the transaction's own deletions. Later scans
     /// skip them, so that taking n entries from the head of a queue costs n and not n².
     gaps: VecDeque<KeyRange>,
@@ -26,7 +35,10 @@ pub(super) struct Writes {
 
 impl Writes {
     pub(super) fn get(&self, key: &Key) -> Option<&Option<Value>> {
-        self.entries.get(key)
+        match &self.hashed {
+            Some(hashed) => hashed.get(key),
+            None => self.entries.get(key),
+        }
     }
 
     /// Notes a write, and returns the one that it replaces.
@@ -38,20 +50,35 @@ impl Writes {
             self.add_gap(gap.beyond(&key, Direction::Backward));
             self.add_gap(gap.beyond(&key, Direction::Forward));
         }
-        self.entries.insert(key, value)
+        if self.entries.len() >= HASHED_FROM && !self.needs_order {
+            self.hashed = Some(std::mem::take(&mut self.entries).into_iter().collect());
+        }
+        match &mut self.hashed {
+            Some(hashed) => hashed.insert(key, value),
+            None => self.entries.insert(key, value),
+        }
     }
 
     /// Undoes a write. `before` is what [`insert`](Writes::insert) returned for it.
     pub(super) fn undo(&mut self, key: Key, before: Option<Option<Value>>) {
         self.gaps.retain(|gap| !gap.contains(&key));
+        self.keep_in_order();
         match before {
             Some(write) => self.entries.insert(key, write),
             None => self.entries.remove(&key),
         };
     }
 
-    pub(super) fn into_entries(self) -> BTreeMap<Key, Option<Value>> {
+    pub(super) fn into_entries(mut self) -> BTreeMap<Key, Option<Value>> {
+        self.keep_in_order();
         self.entries
+    }
+
+    #[inline]
+    fn keep_in_order(&mut self) {
+        if let Some(hashed) = self.hashed.take() {
+            (self.entries, self.needs_order) = (hashed.into_iter().collect(), true);
+        }
     }
 
     /// The first `limit` entries of `range` in this direction. It fails if that costs too much.
@@ -61,6 +88,7 @@ impl Writes {
         rules: Rules,
         (range, limit, direction): (&KeyRange, usize, Direction),
     ) -> Result<Vec<(Key, Value)>, Abort> {
+        self.keep_in_order();
         if range.is_empty() {
             Ok(Vec::new())
         } else if self.within(range).next().is_none() {

@@ -56,8 +56,13 @@ struct Line {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind")]
 enum Extra {
-    Origin { address: Ipv4Addr },
-    Labels { #[serde(flatten)] all: BTreeMap<String, i64> },
+    Origin {
+        address: Ipv4Addr,
+    },
+    Labels {
+        #[serde(flatten)]
+        all: BTreeMap<String, i64>,
+    },
 }
 
 fn order() -> impl Strategy<Value = Order> {
@@ -68,23 +73,46 @@ fn order() -> impl Strategy<Value = Order> {
         any::<(i8, char)>().prop_map(|(part, mark)| Status::Split(part, mark)),
         Just(Status::Reopened(Box::new(Status::Open))),
     ];
-    let line = (-2..300, any::<bool>(), of(0_u8..=255), "[a-z]{0,3}").prop_map(|(id, is_gift, floor, note)| Line { id, is_gift, floor, note: note.into() });
+    let line = (-2..300, any::<bool>(), of(0_u8..=255), "[a-z]{0,3}").prop_map(|(id, is_gift, floor, note)| Line {
+        id,
+        is_gift,
+        floor,
+        note: note.into(),
+    });
     let extra = prop_oneof![
         any::<u32>().prop_map(|bits| Extra::Origin { address: bits.into() }),
         btree_map("[a-c]{1,2}", -1_i64..2, 0..4).prop_map(|all| Extra::Labels { all }),
     ];
     let numbers = (any::<u64>(), any::<i128>(), 0_u32..64);
-    (numbers, status, vec(line, 0..6), of("[A-Z]{0,40}"), of(of(0_u16..3)), of(extra)).prop_map(|((id, total, shift), status, lines, coupon, size, extra)| Order {
-        id: id >> shift,
-        total_cents: total >> (2 * shift),
-        placed: SystemTime::UNIX_EPOCH + Duration::from_nanos(id),
-        status, lines, coupon, size, extra,
-    })
+    (
+        numbers,
+        status,
+        vec(line, 0..6),
+        of("[A-Z]{0,40}"),
+        of(of(0_u16..3)),
+        of(extra),
+    )
+        .prop_map(|((id, total, shift), status, lines, coupon, size, extra)| Order {
+            id: id >> shift,
+            total_cents: total >> (2 * shift),
+            placed: SystemTime::UNIX_EPOCH + Duration::from_nanos(id),
+            status,
+            lines,
+            coupon,
+            size,
+            extra,
+        })
 }
 
 /// The definition of the stored hash.
 fn hash(tree: &Tree<'_>) -> u64 {
-    let bytes = |bytes: &[u8]| if bytes.is_empty() { 0 } else { xxh3_64_with_seed(bytes, 0) };
+    let bytes = |bytes: &[u8]| {
+        if bytes.is_empty() {
+            0
+        } else {
+            xxh3_64_with_seed(bytes, 0)
+        }
+    };
     let number = |number: u128| if number == 0 { 0 } else { bytes(&number.to_le_bytes()) };
     let pair = |first: u64, second: u64| xxh3_64_with_seed(&second.to_le_bytes(), first);
     match tree {

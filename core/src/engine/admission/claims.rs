@@ -95,7 +95,16 @@ impl Claiming {
         Claim::strip(&mut transaction.footprint);
         let submitted = Header::of(&transaction).call;
         if is_open_everywhere(&submitted) {
-            let call = self.first_claims(cx, transaction);
+            let ((claims, tries_from), thunk) = (self.first_claims(cx, &transaction, &submitted), submitted.thunk);
+            let call = ClaimedCall {
+                transaction,
+                thunk,
+                claims,
+                tries_from,
+                was_tried: false,
+                misses: 0,
+                missed: None,
+            };
             assert!(self.calls.insert(request, call).is_none(), "{request:?} is new");
             self.due.push_back(request);
             return None;
@@ -110,8 +119,13 @@ impl Claiming {
         Some(transaction)
     }
 
-    fn first_claims(&self, cx: &Context, transaction: Transaction) -> ClaimedCall {
-        let submitted = Header::of(&transaction).call;
+    /// Also returns the oldest snapshot for a dry run, if the call needs one.
+    fn first_claims(
+        &self,
+        cx: &Context,
+        transaction: &Transaction,
+        submitted: &Submitted<'_>,
+    ) -> (Claims, Option<Hlc>) {
         let (map, registry, thunk) = (cx.host.layout().map(), &cx.registry, submitted.thunk.clone());
         let (mut claims, history) = (Claims::default(), self.history.get(&thunk));
         let tries_from = match submitted.wrapped() {
@@ -140,15 +154,7 @@ impl Claiming {
                 Some(cx.root.watermark())
             }
         };
-        ClaimedCall {
-            transaction,
-            thunk,
-            claims,
-            tries_from,
-            was_tried: false,
-            misses: 0,
-            missed: None,
-        }
+        (claims, tries_from)
     }
 
     /// The next step of the call that has been ready for longest.

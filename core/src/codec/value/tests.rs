@@ -1,8 +1,7 @@
 //! The codec's shortcuts give the bytes and values of its general paths.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use proptest::collection::{btree_map, vec};
 use proptest::option::of;
@@ -26,7 +25,8 @@ use crate::time::Hlc;
 struct Order {
     id: u64,
     total_cents: i128,
-    placed: SystemTime,
+    /// It has the fields of a `std` date, which the core may not name.
+    placed: Duration,
     status: Status,
     lines: Vec<Line>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,7 +57,7 @@ struct Line {
 #[serde(tag = "kind")]
 enum Extra {
     Origin {
-        address: Ipv4Addr,
+        address: [u8; 4],
     },
     Labels {
         #[serde(flatten)]
@@ -80,7 +80,9 @@ fn order() -> impl Strategy<Value = Order> {
         note: note.into(),
     });
     let extra = prop_oneof![
-        any::<u32>().prop_map(|bits| Extra::Origin { address: bits.into() }),
+        any::<u32>().prop_map(|bits| Extra::Origin {
+            address: bits.to_le_bytes()
+        }),
         btree_map("[a-c]{1,2}", -1_i64..2, 0..4).prop_map(|all| Extra::Labels { all }),
     ];
     let numbers = (any::<u64>(), any::<i128>(), 0_u32..64);
@@ -95,7 +97,7 @@ fn order() -> impl Strategy<Value = Order> {
         .prop_map(|((id, total, shift), status, lines, coupon, size, extra)| Order {
             id: id >> shift,
             total_cents: total >> (2 * shift),
-            placed: SystemTime::UNIX_EPOCH + Duration::from_nanos(id),
+            placed: Duration::from_nanos(id),
             status,
             lines,
             coupon,

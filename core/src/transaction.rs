@@ -116,13 +116,13 @@ impl Record {
         const FIXED_BYTES: usize = 64;
         const PER_KEY_BYTES: usize = 8;
         let footprint = &self.transaction.footprint;
-        let keys = footprint.reads.iter().chain(&footprint.writes);
-        let ranges = footprint
-            .ranges
-            .iter()
-            .flat_map(|range| [Some(range.start()), range.end()])
-            .flatten();
-        let keys: usize = keys.chain(ranges).map(|key| key.as_bytes().len() + PER_KEY_BYTES).sum();
+        let (weight, mut keys) = (|key: &Key| key.as_bytes().len() + PER_KEY_BYTES, 0);
+        for list in [&footprint.reads, &footprint.writes] {
+            keys += list.iter().map(weight).sum::<usize>();
+        }
+        for range in &footprint.ranges {
+            keys += weight(range.start()) + range.end().map_or(0, weight);
+        }
         FIXED_BYTES + self.transaction.thunk.name.len() + self.transaction.arguments.as_bytes().len() + keys
     }
 }

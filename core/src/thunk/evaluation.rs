@@ -4,7 +4,7 @@
 //! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
 
 use std::any::Any;
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 
 use rand::{Rng, SeedableRng};
@@ -23,10 +23,11 @@ use super::writes::Writes;
 use super::{Operator, OperatorError, Thunk, View};
 use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::{GroupId, TransactionId};
-use crate::key::{Direction, Key, KeyRange, Value};
+use crate::key::{Direction, INDEXES_PREFIX, Key, KeyRange, Value};
 use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::record::Rules;
 use crate::record::marks::Mark;
+use crate::table::recent::Recent;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
 
@@ -69,6 +70,7 @@ pub struct Evaluation<'a> {
     pub(crate) shared_indexes: Option<SharedIndexes>,
     /// The last table that was found to have no indexes in the catalog.
     pub(crate) unindexed: Cell<&'static str>,
+    pub(crate) recent: RefCell<Recent>,
     /// The last stored values that were read. A write looks at the row that it replaces, which is
     /// mostly one of these.
     last_read: [Option<(Key, Option<Value>)>; 2],
@@ -120,6 +122,7 @@ impl<'a> Evaluation<'a> {
             tables: None,
             shared_indexes: None,
             unindexed: Cell::new(""),
+            recent: RefCell::default(),
             last_read: [None, None],
             fault: None,
         }
@@ -132,6 +135,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Whether a row that expires at `end` is seen.
+    #[inline]
     pub(crate) fn sees(&self, end: Option<Hlc>) -> bool {
         let Some(end) = end else { return true };
         if self.now.hlc < end {
@@ -348,6 +352,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// The encoding of the value for `key`, or the abort for the lack of one.
+    #[inline]
     pub(crate) fn encoded(&mut self, key: &Key, encoded: Result<Value, EncodeError>) -> Result<Value, Abort> {
         match encoded {
             Ok(value) => Ok(value),
@@ -396,12 +401,14 @@ impl<'a> Evaluation<'a> {
 
     /// Restores everything that nested thunks have overwritten since `savepoint`.
     fn roll_back(&mut self, savepoint: usize) {
+        self.recent.get_mut().forget_indexes();
         for (key, before) in self.undo.drain(savepoint..).rev() {
             self.writes.undo(key, before);
         }
     }
 
     /// Whether this record is evaluated as the release before did.
+    #[inline]
     pub(crate) fn is_bare(&self) -> bool {
         self.rules == Rules::Bare
     }
@@ -631,6 +638,9 @@ impl<'a> Evaluation<'a> {
     pub(super) fn write_unchecked(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         let bytes = value.as_ref().map_or(0, |value| value.as_bytes().len());
         self.charge(ACCESS_COST + key.as_bytes().len() + bytes)?;
+        if key.as_bytes().starts_with(INDEXES_PREFIX) {
+            self.recent.get_mut().forget_indexes();
+        }
         let before = self.writes.insert(key.clone(), value);
         if self.calls > 0 {
             self.undo.push((key.clone(), before));

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use plimsoll_core::internal::client::Probing;
 use plimsoll_core::internal::engine::Call;
+use smallvec::SmallVec;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep_until;
 
@@ -22,13 +23,15 @@ use crate::runtime::mail::calls::{Calls, NotTaken};
 /// sooner, and no silence is noticed sooner.
 const LISTENS_AFTER: Duration = Duration::from_millis(10);
 
+/// The answers that replicas owe, each with the place of its replica.
+type Open = SmallVec<[(usize, oneshot::Receiver<Answer>); 1]>;
+
 /// A race, and the answers that it waits for. Dropping it ends the race.
 pub(super) struct Running<'a> {
     shared: &'a Shared,
     /// `None` only while this is dropped.
     race: Option<Race>,
-    /// Each with the place of its replica.
-    open: Vec<(usize, oneshot::Receiver<Answer>)>,
+    open: Open,
 }
 
 impl Drop for Running<'_> {
@@ -44,7 +47,7 @@ impl<'a> Running<'a> {
         Self {
             shared,
             race: Some(Race::new(question, shared.now()).probing()),
-            open: Vec::new(),
+            open: Open::new(),
         }
     }
 
@@ -123,7 +126,7 @@ impl<'a> Running<'a> {
 
 /// Waits for the next answer, and returns it with its place. There is no answer if the replica has
 /// stopped, or the connection to it has broken.
-async fn first_answer(open: &mut Vec<(usize, oneshot::Receiver<Answer>)>) -> (usize, Option<Answer>) {
+async fn first_answer(open: &mut Open) -> (usize, Option<Answer>) {
     poll_fn(|context| {
         for number in 0..open.len() {
             if let Poll::Ready(answer) = Pin::new(&mut open[number].1).poll(context) {
@@ -177,7 +180,7 @@ mod tests {
     use super::*;
     use crate::client;
     use crate::client::failover::Kind;
-    use crate::driver::HeldBytes;
+    use crate::driver::{HeldBytes, Page};
     use crate::id::{NodeId, TransactionId};
     use crate::key::Value;
     use crate::protocol::ReadMode;
@@ -199,8 +202,11 @@ mod tests {
             tokio::spawn(async move {
                 let mut unanswered = Vec::new();
                 while let Some((caller, call)) = inbox.calls.recv().await {
+                    // Anything else is a probe.
                     let Call::Submit { transaction, .. } = call else {
-                        panic!("{call:?}")
+                        let (at, found, end) = (Hlc::ZERO, Default::default(), None);
+                        caller.send(Answer::Rows(Ok(Page { at, found, end }), HeldBytes::default()));
+                        continue;
                     };
                     ids.lock().unwrap().push(transaction.id);
                     let record = Timestamp {
@@ -249,7 +255,7 @@ mod tests {
         let (database, [silent, other]) = database();
         let shared = &database.shared;
         let (first, second) = (NodeId::new(1), NodeId::new(2));
-        // No delay sends a dry run to another replica.
+        // The first replica is only slow, unless it is said to be silent.
         let ask = async || {
             let transaction = || client::resolve(Plimsoll::new_id(), Plimsoll::new_id());
             let hand_over = |replica: &Calls| replica.submit(transaction);

@@ -24,9 +24,9 @@ use super::policy::Policy;
 use super::quota::gate::Gate;
 use super::reader::dry_run_answer;
 use super::reader::inquiry::Inquiry;
-use super::reads::Reads;
 use super::reads::publication::Publication;
 use super::reads::trials::{Asker, Ended, touched};
+use super::reads::{Reads, dry_run_request};
 use super::repair::Repair;
 use super::rollout::builds::Rollout;
 use super::rollout::code::CodeWatch;
@@ -34,14 +34,12 @@ use super::rollout::following::own_exposure;
 use super::rollout::levels::Levels;
 use super::rollout::{Deploys, release_journal};
 use super::shape::Shape;
-use super::state::dry_run::DryRunRequest;
 use super::worker::Worker;
 use crate::id::{GroupId, NodeId, RequestId};
 use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{self, Host, HostEffects, HostInput, News, Restart};
 use crate::protocol::node::{Node, Standing};
 use crate::protocol::{self, Query, ReadMode, Reply};
-use crate::record::stamp;
 use crate::replica::ReplicaState;
 use crate::thunk::build::Build;
 use crate::thunk::{Level, Registry};
@@ -394,16 +392,10 @@ impl<C: Caller> Engine<C> {
             }
             Call::DryRun {
                 mode,
-                mut transaction,
+                transaction,
                 client,
             } => {
-                stamp(&mut transaction, cx.level());
-                let last_switch = cx.active.as_ref().map(|active| active.switches);
-                let run = DryRunRequest {
-                    transaction,
-                    client,
-                    reads_before_switch: last_switch.filter(|_| matches!(mode, ReadMode::At(_))),
-                };
+                let run = dry_run_request(cx, mode, transaction, client);
                 // The host only chooses the snapshot.
                 let (request, query) = (callers.wait(cx, Waiting::DryRun(caller, run)), Query::default());
                 return Some(protocol::Input::Read { request, mode, query });

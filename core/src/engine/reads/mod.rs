@@ -13,13 +13,17 @@ use super::callers::Waiting;
 use super::context::Context;
 use super::messages::{Effect, Question};
 use super::quota::ledger::{AnswerLedger, HeldBytes};
+use super::state::dry_run::DryRunRequest;
 use super::state::pages::{merged, refused};
 use super::state::published::Published;
 use crate::executor::{self, SnapshotError};
 use crate::groups::Unread;
 use crate::protocol::host::Gathered;
-use crate::query::{PageEnd, Query};
+use crate::query::{PageEnd, Query, ReadMode};
+use crate::record::stamp;
+use crate::role::Client;
 use crate::time::{Hlc, Monotonic, Now};
+use crate::transaction::Transaction;
 use inquiries::GroupInquiries;
 use listeners::Listeners;
 use publication::Publication;
@@ -31,6 +35,22 @@ pub(crate) struct Reads<C> {
     pub(crate) trials: Trials<C>,
     pub(crate) inquiries: GroupInquiries<C>,
     pub(crate) listeners: Listeners<C>,
+}
+
+/// What to run for an admitted dry run or query, once it has a snapshot.
+pub(crate) fn dry_run_request(
+    cx: &Context,
+    mode: ReadMode,
+    mut transaction: Transaction,
+    client: Option<Arc<Client>>,
+) -> DryRunRequest {
+    stamp(&mut transaction, cx.level());
+    let last_switch = cx.active.as_ref().map(|active| active.switches);
+    DryRunRequest {
+        transaction,
+        client,
+        reads_before_switch: last_switch.filter(|_| matches!(mode, ReadMode::At(_))),
+    }
 }
 
 impl<C: Caller> Reads<C> {

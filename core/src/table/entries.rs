@@ -48,6 +48,9 @@ impl Index {
     }
 }
 
+/// Adds the entries of a row, from its key and its value.
+pub(super) type EntriesOf<K, V> = fn(<K as TableKey>::Borrowed<'_>, &V, &mut IndexEntries);
+
 /// The entries of one row.
 #[derive(Debug, Default)]
 pub struct IndexEntries {

@@ -14,6 +14,7 @@ use std::marker::PhantomData;
 
 use serde::de::DeserializeOwned;
 
+use super::entries::EntriesOf;
 pub use super::entries::{Index, IndexEntries, Taken};
 use super::{Table, TableKey, writing};
 use crate::codec::has_expired;
@@ -24,9 +25,6 @@ use crate::transaction::Abort;
 
 /// A table whose rows have entries in other tables. [`Table::indexed`] makes it.
 pub type IndexedTable<K, V> = Table<K, V, Indexes<K, V>>;
-
-/// Adds the entries of a row, from its key and its value.
-pub(super) type EntriesOf<K, V> = fn(<K as TableKey>::Borrowed<'_>, &V, &mut IndexEntries);
 
 /// The rule of an [`IndexedTable`].
 pub struct Indexes<K: TableKey, V>(EntriesOf<K, V>);

@@ -1,7 +1,6 @@
 //! The rules of the indexed tables through which a transaction has written, without their types.
 
-use super::entries::IndexEntries;
-use super::index::{EntriesOf, Index};
+use super::entries::{EntriesOf, Index, IndexEntries};
 use super::recent::Rule;
 use super::{RowError, Table, TableKey};
 use crate::key::{Key, Value};

@@ -9,10 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::problem::Problem;
-use crate::quota::Usage;
+use crate::quota::{Quota, Usage};
 
 /// Smaller bodies are not counted. The number of connections bounds them.
 pub(crate) const COUNTED_FROM: usize = 4 << 10;
@@ -27,6 +28,8 @@ pub(crate) struct Flight {
     stalled_after: Duration,
     table: Mutex<Table>,
     refusals: AtomicU64,
+    /// The bytes of results and changes that streams have got, and have not made into events yet.
+    unconverted: Arc<Quota>,
 }
 
 #[derive(Debug, Default)]
@@ -74,6 +77,7 @@ impl Flight {
             stalled_after,
             table: Mutex::default(),
             refusals: AtomicU64::new(0),
+            unconverted: Quota::new(2 * bytes_max),
         })
     }
 
@@ -100,6 +104,19 @@ impl Flight {
     pub(crate) fn hold(self: &Arc<Self>, bytes: usize, need: Need) -> Result<Option<Held>, Problem> {
         let held = (bytes >= COUNTED_FROM).then(|| self.begin());
         held.map(|held| held.charge(bytes, need).map(|()| held)).transpose()
+    }
+
+    /// Counts what a stream has yet to convert. Queries may produce results faster than any number
+    /// of clients can be sent them.
+    pub(crate) fn hold_unconverted(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
+        let limit = self.unconverted.limit;
+        let counted = if bytes >= COUNTED_FROM { bytes.min(limit) } else { 0 };
+        self.unconverted.take(counted as u32).ok_or_else(|| {
+            Problem::busy(&format!(
+                "results that wait to be sent have reached this node's limit of {limit} bytes; retry later or at \
+                 another node, or raise --memory"
+            ))
+        })
     }
 
     /// How long a client may keep the server waiting before it counts as slow.

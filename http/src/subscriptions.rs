@@ -34,9 +34,11 @@ const STARTING_MAX: usize = 32;
 pub(crate) struct Requested {
     called: Called<'static>,
     counted: OwnedSemaphorePermit,
+    flight: Arc<Flight>,
 }
 
 pub(crate) struct Subscription {
+    flight: Arc<Flight>,
     query: Arc<str>,
     live: Live<Value>,
     _counted: OwnedSemaphorePermit,
@@ -47,15 +49,18 @@ pub(crate) struct Update {
     pub(crate) query: Arc<str>,
     pub(crate) at: Hlc,
     pub(crate) result: Result<Answered<Value>, Abort>,
+    _counted: OwnedSemaphorePermit,
 }
 
 impl Update {
-    /// Aborts are bounded to a few kilobytes, and are not counted.
     pub(crate) fn bytes(&self) -> usize {
-        self.result
-            .as_ref()
-            .map_or(0, |answered| answered.output.as_bytes().len())
+        bytes_of(&self.result)
     }
+}
+
+/// Aborts are bounded to a few kilobytes, and are not counted.
+fn bytes_of(result: &Result<Answered<Value>, Abort>) -> usize {
+    result.as_ref().map_or(0, |answered| answered.output.as_bytes().len())
 }
 
 impl Requested {
@@ -69,15 +74,25 @@ impl Requested {
                 door.subscriptions.limit
             ))
         })?;
-        Ok(Self { called, counted })
+        let flight = Arc::clone(&door.flight);
+        Ok(Self {
+            called,
+            counted,
+            flight,
+        })
     }
 
     pub(crate) async fn start(self, handling: Handling) -> Result<Subscription, Problem> {
-        let Self { called, counted } = self;
+        let Self {
+            called,
+            counted,
+            flight,
+        } = self;
         called.check(handling).await?;
         let query = Arc::<str>::from(&*called.thunk.name);
         let live = called.database.live_encoded(&query, called.arguments).await?;
         Ok(Subscription {
+            flight,
             query,
             live,
             _counted: counted,
@@ -95,7 +110,13 @@ impl Subscription {
             Err(error) => return Err(error.into()),
         };
         let query = Arc::clone(&self.query);
-        Ok(Update { query, at, result })
+        let _counted = self.flight.hold_unconverted(bytes_of(&result))?;
+        Ok(Update {
+            query,
+            at,
+            result,
+            _counted,
+        })
     }
 }
 
@@ -228,8 +249,8 @@ impl Turns {
         self.offered.acquire().await.expect("it is never closed").forget();
     }
 
-    /// Takes a turn for a result. The handle counts the current result of each query, but one that
-    /// waits for a slow client may be outdated and held only here. So it is charged as a body.
+    /// Takes a turn for a result. Results that wait for slow clients have a smaller limit, so that
+    /// they leave room for those of others.
     async fn take_for(&self, bytes: usize) -> Result<(), Problem> {
         let mut turn = pin!(self.take());
         let (began, slow_after) = (self.client_time().total(), self.flight.stalled_after());

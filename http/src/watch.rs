@@ -108,6 +108,7 @@ async fn next(
     };
     let Batch { changes, resume } = batch?;
     let bytes = changes.iter().map(size_in_json).sum();
+    let _counted = flight.hold_unconverted(bytes)?;
     let (mut lent, flight) = (typed.take(), Arc::clone(flight));
     let (event, returned) = offload::convert(bytes, move || {
         let changes: Json = changes.iter().map(|change| show(change, form, lent.as_mut())).collect();

@@ -8,6 +8,10 @@ for n in 1 2 3; do
   serve $n LD_PRELOAD="$W/clock.so" CLOCK_OFFSET_FILE="$W/offset" PLIMSOLL_HTTP=127.0.0.1:$((PORT+10+n))
 done
 call put before 1 --deadline 25 || exit 1
+# A node that is still starting would take the later time from its own clock.
+for n in 1 2 3; do
+  curl -sSf -o /dev/null --retry 30 --retry-delay 1 --retry-all-errors "http://127.0.0.1:$((PORT+10+n))/readyz" || exit 1
+done
 kill -STOP "${PID[@]}"; echo 3600000 > offset; sleep 1; kill -CONT "${PID[@]}"
 # The cluster's time follows the clocks after five seconds.
 for i in $(seq 16); do

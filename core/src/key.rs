@@ -95,7 +95,8 @@ pub const SYSTEM_PREFIX: [u8; 2] = [0xFF, 0xFF];
 /// once, hardly read and soon deleted, so the store does not count them as live data.
 pub(crate) const TRANSIENT_PREFIX: &[u8] = b"\xff\xffg";
 
-/// The prefix of the catalog's rows that list the indexes of a table. Every write of a row reads one.
+/// The prefix of the catalog's rows that list the indexes of a table. Every write of a row reads
+/// one.
 pub(crate) const INDEXES_PREFIX: &[u8] = b"~plimsoll.indexes\0";
 
 impl Key {

@@ -194,7 +194,8 @@ impl Tended {
                 Ok(caller) => caller,
                 Err(distrust) => return distrust,
             };
-            // Links between nodes outlast their certificates, or all would break at the same moment.
+            // Links between nodes outlast their certificates, or all would break at the same
+            // moment.
             let changed = match caller.is_node() {
                 true => Ok(changes.changed().await),
                 false => timeout(self.until_next_check(certificate), changes.changed()).await,

@@ -40,8 +40,8 @@ pub(crate) struct Declarations {
     blocked: Option<ThunkId>,
     /// The last declaration of each node, this one included.
     known: BTreeMap<NodeId, Declaration>,
-    /// Thunks that all of these have, [shortest first](by_length). A transaction of one needs no look
-    /// at each node.
+    /// Thunks that all of these have, [shortest first](by_length). A transaction of one needs no
+    /// look at each node.
     common: Vec<ThunkId>,
     /// The build of each node that has declared one, and how many switches it has applied.
     builds: BTreeMap<NodeId, (Build, u32)>,

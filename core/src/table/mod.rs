@@ -427,7 +427,8 @@ impl<K, V: DeserializeOwned, I> Table<K, V, I> {
         }
     }
 
-    /// What [`reading`](Self::reading) gives for a row that this very definition could have written.
+    /// What [`reading`](Self::reading) gives for a row that this very definition could have
+    /// written.
     #[inline]
     fn read_own(&self, value: &Value) -> Option<V> {
         let row = Annexed::of(value.as_bytes()).filter(|_| self.older[0].is_none())?;

@@ -146,7 +146,8 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
             && evaluation.may_write(&row)
             && let Some(source) = self.source(&row, &stored)
         {
-            // The thunk may never write the row, so a key whose encoding panics must not end it here.
+            // The thunk may never write the row, so a key whose encoding panics must not end it
+            // here.
             let entries = catch(|| Some(self.entries(self.decode_key(&row).ok()?.borrowed(), &value)));
             evaluation.recent.get_mut().entries = entries.ok().flatten().map(|entries| (source, entries));
         }

@@ -25,7 +25,8 @@ const HASHED_FROM: usize = 32;
 #[derive(Default)]
 pub(super) struct Writes {
     entries: BTreeMap<Key, Option<Value>>,
-    /// Has all writes in place of `entries`, while they are many and no scan has needed their order.
+    /// Has all writes in place of `entries`, while they are many and no scan has needed their
+    /// order.
     hashed: Option<IndexMap<Key, Option<Value>, RandomState>>,
     needs_order: bool,
     /// Ranges in which scans have found nothing but the transaction's own deletions. Later scans

@@ -61,7 +61,8 @@ impl Plimsoll {
     /// # Errors
     ///
     /// The query cannot run, or the handle has [`LIVE_QUERIES_MAX`] others, or these fill their
-    /// part of the memory budget. That the function aborts is a result, which [`Live::next`] returns.
+    /// part of the memory budget. That the function aborts is a result, which [`Live::next`]
+    /// returns.
     pub async fn live<Q: QueryFn>(&self, query: &Q) -> Result<Live<Q::Output>, QueryError> {
         let Live { subscriber, .. } = self.live_encoded(Q::NAME, reads::arguments(query)?).await?;
         Ok(Live {

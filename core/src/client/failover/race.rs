@@ -117,8 +117,8 @@ pub struct Race {
     home: Vec<NodeId>,
     /// `None` unless this is a dry run whose shell sends probes.
     probe: Option<Probe>,
-    /// From when an impatient question counts its time. A dry run may be refused after it has waited
-    /// for its snapshot, if that has another build, so it counts from the first refusal.
+    /// From when an impatient question counts its time. A dry run may be refused after it has
+    /// waited for its snapshot, if that has another build, so it counts from the first refusal.
     impatient_from: Option<Monotonic>,
 }
 

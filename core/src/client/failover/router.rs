@@ -188,8 +188,8 @@ impl Router {
         order
     }
 
-    /// The order for a transaction whose home group has these members. One of them comes first if it
-    /// is about as near, which saves a copy of the record and the message with the outcome.
+    /// The order for a transaction whose home group has these members. One of them comes first if
+    /// it is about as near, which saves a copy of the record and the message with the outcome.
     pub(super) fn order_for(&mut self, members: &[NodeId], now: Monotonic) -> Order {
         let mut order = self.relieved(now);
         if members.is_empty() {

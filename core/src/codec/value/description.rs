@@ -114,8 +114,8 @@ impl Description {
         (*open_maps, *is_reordered, *is_compact, *unsorted) = (0, false, false, None);
     }
 
-    /// Adds a tag and a name, which is twice its length and its bytes, or twice the place of that and
-    /// one.
+    /// Adds a tag and a name, which is twice its length and its bytes, or twice the place of that
+    /// and one.
     pub(super) fn name(&mut self, tag: Tag, name: &str) {
         self.bytes.push(tag as u8);
         let name = name.as_bytes();

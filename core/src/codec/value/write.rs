@@ -69,7 +69,8 @@ pub(super) struct ValueWriter {
 }
 
 thread_local! {
-    /// The writer that this thread has used last. Growing new buffers would cost more than filling them.
+    /// The writer that this thread has used last. Growing new buffers would cost more than filling
+    /// them.
     static SPARE: Cell<Option<Box<ValueWriter>>> = const { Cell::new(None) };
 }
 

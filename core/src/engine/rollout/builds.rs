@@ -327,7 +327,8 @@ fn should_take_over(cx: &Context, own: Build, now: Monotonic) -> bool {
 }
 
 /// Whether the count for `own` may rest on declarations that members have replaced. A node that was
-/// cut off can learn of a switch before it learns who has changed builds, and would undo the switch.
+/// cut off can learn of a switch before it learns who has changed builds, and would undo the
+/// switch.
 fn may_be_outdated(cx: &Context, own: Build) -> bool {
     let Some(active) = &cx.active else { return false };
     let declared = |member: NodeId| cx.root.build_of(member).zip(cx.root.switches_of(member));

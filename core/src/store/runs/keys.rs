@@ -83,8 +83,8 @@ impl KeyCursor {
         Run::find(std::slice::from_ref(&self.run), (key, at), read)
     }
 
-    /// Reads and passes its key in a forward scan, if that has one version, which is at or below `at`,
-    /// and the block goes on behind it.
+    /// Reads and passes its key in a forward scan, if that has one version, which is at or below
+    /// `at`, and the block goes on behind it.
     #[inline]
     pub(in crate::store) fn take_sole<T>(&mut self, at: Timestamp, read: impl FnOnce(Row<'_>) -> T) -> Option<T> {
         let Position::Row { block, place, span, .. } = &mut self.position else {

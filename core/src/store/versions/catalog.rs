@@ -1,7 +1,8 @@
 //! The catalog's lists of indexes, as the last reads have found them.
 //!
-//! Every transaction that writes a row reads one. They hardly ever change, so they are not among the
-//! hot rows, and a table without indexes has none: each read would ask all layers and sorted runs.
+//! Every transaction that writes a row reads one. They hardly ever change, so they are not among
+//! the hot rows, and a table without indexes has none: each read would ask all layers and sorted
+//! runs.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

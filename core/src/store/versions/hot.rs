@@ -55,7 +55,8 @@ impl Row {
     }
 }
 
-/// Index entries, which have nothing but an annex, outnumber rows and are seldom read by their keys.
+/// Index entries, which have nothing but an annex, outnumber rows and are seldom read by their
+/// keys.
 fn is_worth_keeping(value: &Value) -> bool {
     let bytes = value.as_bytes();
     bytes.len() <= VALUE_BYTES_MAX && Annexed::of(bytes).is_none_or(|row| !row.plain.is_empty())

@@ -90,8 +90,9 @@ impl Order {
             Self::Made(made) => {
                 let at = |place: usize| chains.get_index(place).expect("it is the place of a chain");
                 let sorted = made.get_or_init(|| {
-                    // With the first bytes of the keys at hand, the sort reads memory in sequence. It is a
-                    // stable one because that merges the ascending keys of large transactions as they are.
+                    // With the first bytes of the keys at hand, the sort reads memory in sequence.
+                    // It is a stable one because that merges the ascending keys of large
+                    // transactions as they are.
                     let mut places = Vec::from_iter(chains.keys().map(head_of).zip(0..));
                     places.sort_by(|(head, place), (other_head, other)| {
                         head.cmp(other_head).then_with(|| at(*place).0.cmp(at(*other).0))

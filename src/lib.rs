@@ -1,52 +1,86 @@
-//! Plimsoll: a replicated, strictly serializable transaction database that a Rust program links as
-//! a library.
+//! Plimsoll is a replicated, strictly serializable transaction database that you embed in a Rust
+//! program or run as a cluster.
 //!
 //! A transaction is a Rust function, called a [thunk](thunk::Thunk). The node that receives it
-//! stamps it with a hybrid-clock timestamp and writes it to a majority. A gossiped watermark tells
-//! when no transaction can come before it any more. Then every replica evaluates it, in timestamp
-//! order. So transactions on the same rows do not lock, abort or retry because of each other.
+//! gives it a timestamp and logs it on a majority. Once a gossiped watermark shows that no earlier
+//! transaction can still arrive, every replica evaluates it, in timestamp order. So transactions
+//! take no locks and do not retry on conflict, even when they all update one row.
 //!
 //! # Getting started
 //!
 //! ```toml
 //! [dependencies]
-//! plimsoll = { path = "../plimsoll" } # where you have it
+//! plimsoll = { path = "../plimsoll" } # the path to your checkout
+//! serde = { version = "1", features = ["derive"] }
 //! tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 //! ```
 //!
-//! Write a transaction, open a database with it, submit, read:
+//! A struct defines a table, and functions define a transaction and a query. Register all three
+//! when you open the database:
 //!
 //! ```
 //! use plimsoll::prelude::*;
+//! use serde::{Deserialize, Serialize};
 //!
-//! const ACCOUNTS: Table<String, i64> = Table::new("accounts");
+//! /// A row of the table `accounts`.
+//! #[derive(Serialize, Deserialize, Row)]
+//! #[row(table = "accounts", key = owner)]
+//! struct Account {
+//!     owner: String,
+//!     cents: i64,
+//! }
 //!
-//! /// Moves money, unless there is too little.
+//! /// Reads an account. A new one starts with 100 cents.
+//! fn account(tx: &mut Evaluation<'_>, owner: &str) -> Result<Account, Abort> {
+//!     Ok(Account::load(tx, owner)?.unwrap_or(Account { owner: owner.to_owned(), cents: 100 }))
+//! }
+//!
+//! /// Moves money, and returns what the payer has left. An error undoes all writes.
 //! #[thunk(name = "bank.transfer", version = 1)]
 //! fn transfer(tx: &mut Evaluation<'_>, from: &str, to: &str, amount: i64) -> Result<i64, Abort> {
 //!     if amount <= 0 {
 //!         return Err(Abort::Refused("the amount must be positive".into()));
 //!     }
-//!     let left = ACCOUNTS.get(tx, from)?.unwrap_or(100) - amount;
-//!     if left < 0 {
-//!         return Err(Abort::Refused(format!("{from} lacks {}", -left)));
+//!     let mut payer = account(tx, from)?;
+//!     if payer.cents < amount {
+//!         return Err(Abort::Refused(format!("{from} has only {}", payer.cents)));
 //!     }
-//!     ACCOUNTS.put(tx, from, &left)?;
-//!     let more = ACCOUNTS.get(tx, to)?.unwrap_or(100) + amount;
-//!     ACCOUNTS.put(tx, to, &more)?;
-//!     Ok(left)
+//!     payer.cents -= amount;
+//!     payer.save(tx)?;
+//!     let mut payee = account(tx, to)?;
+//!     payee.cents += amount;
+//!     payee.save(tx)?;
+//!     Ok(payer.cents)
+//! }
+//!
+//! /// A query reads one snapshot, and is not logged.
+//! #[query(name = "bank.balance")]
+//! fn balance(db: &mut Evaluation<'_>, owner: &str) -> Result<i64, Abort> {
+//!     Ok(account(db, owner)?.cents)
 //! }
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     // Three replicas in this process, in memory; `.folder("bank")` keeps them on disk.
-//!     let bank = Plimsoll::builder().replicas(3).thunk::<Transfer>().table(ACCOUNTS).open().await?;
+//!     let bank = Plimsoll::builder()
+//!         .replicas(3)
+//!         .table(Account::TABLE)
+//!         .thunk::<Transfer>()
+//!         .query::<Balance>()
+//!         .open()
+//!         .await?;
 //!
 //!     assert_eq!(bank.submit(&transfer("ann", "bob", 30)).await?.output, 70);
-//!     assert_eq!(bank.row(ReadMode::Strict, ACCOUNTS, "bob").await?, Some(130));
+//!     assert_eq!(bank.query(&balance("bob")).await?, 130);
 //!
-//!     let error = bank.submit(&transfer("ann", "bob", 71)).await.expect_err("too little");
-//!     assert_eq!(error.to_string(), "aborted: ann lacks 1");
+//!     let error = bank.submit(&transfer("ann", "bob", -30)).await.expect_err("it would rob Bob");
+//!     assert_eq!(error.to_string(), "aborted: the amount must be positive");
+//!
+//!     // A live query gives its result, and then a new one whenever that changes.
+//!     let mut live = bank.live(&balance("bob")).await?;
+//!     assert_eq!(live.next().await?.output, 130);
+//!     bank.submit(&transfer("ann", "bob", 5)).await?;
+//!     assert_eq!(live.next().await?.output, 135);
 //!
 //!     bank.shutdown().await;
 //!     Ok(())
@@ -55,33 +89,37 @@
 //!
 //! # Where to go next
 //!
-//! - `docs/tutorial.md` takes a ticket shop from its first transaction to a cluster.
-//! - [`guide::transactions`] teaches transactions from the start, with each mistake and its error
-//!   message: [`#[thunk]`](prelude::thunk), [`Thunk`](thunk::Thunk),
-//!   [`Footprint`](transaction::Footprint), [`Evaluation`](thunk::Evaluation),
-//!   [`Abort`](transaction::Abort).
-//! - **Databases**: a [`Plimsoll`] is a handle on a database. The database runs [in this
-//!   process](Plimsoll::builder), has [a node of its cluster](Plimsoll::node) in this process, or
-//!   runs [elsewhere](Plimsoll::remote). The errors of its calls are [`runtime::SubmitError`] and
-//!   [`runtime::ReadError`].
-//! - **Submitting**: [`submit`](Plimsoll::submit); [`submit_as`](Plimsoll::submit_as) under an id
-//!   that the caller chooses ([`new_id`](Plimsoll::new_id)); [`status`](Plimsoll::status) and
-//!   [`resolve`](Plimsoll::resolve), which end doubt; [`staged`](Plimsoll::staged);
-//!   [`dry_run`](Plimsoll::dry_run).
-//! - **Reading**: [`get`](Plimsoll::get), [`scan`](Plimsoll::scan), [`row`](Plimsoll::row),
-//!   [`rows`](Plimsoll::rows), [`read`](Plimsoll::read) with a [`ReadMode`](protocol::ReadMode);
-//!   [`snapshot`](Plimsoll::snapshot) for many reads of one moment; [`watch`](Plimsoll::watch) for
-//!   changes.
-//! - **Built-in thunks**, for programs that write none: [`thunk::Put`], [`thunk::Write`] with its
-//!   conflict [intents](thunk::Intent), [`thunk::Operations`], merge [operators](thunk::Operator).
-//! - **Typed rows** with secondary and unique indexes: `#[derive(Row)]`, [`table::Table`], and
-//!   [`guide::tables`].
-//! - **Query functions** that run beside the data: [`query`](Plimsoll::query), their
-//!   [`live`](Plimsoll::live) form, which follows every change, and [`guide::reads`].
-//! - **Later and recurring transactions**: [`schedule`], and [`guide::scheduling`].
-//! - **Limits** of everything, and what happens beyond each: [`limits`].
-//! - **Testing** under simulated faults: `plimsoll-sim` and `docs/guide/testing.md`. **Upgrades**
-//!   of code: `docs/operate/upgrading.md`, [`register`](Plimsoll::register).
+//! `docs/tutorial.md` takes a ticket shop from its first transaction to a cluster, and the
+//! [`guide`] has a page for each topic.
+//!
+//! - **Transactions**: [`#[thunk]`](prelude::thunk), what a thunk can do through its
+//!   [`Evaluation`](thunk::Evaluation), how it rolls back with an [`Abort`](transaction::Abort),
+//!   and [`guide::transactions`].
+//! - **Tables** with secondary and unique indexes, expiring rows and migrations: `#[derive(Row)]`,
+//!   [`table::Table`], and [`guide::tables`].
+//! - **Opening a database**: a [`Plimsoll`] is a handle on a database, which is
+//!   [embedded](Plimsoll::builder) in this process, has [one node](Plimsoll::node) in this process,
+//!   or is [remote](Plimsoll::remote).
+//! - **Submitting**: [`submit`](Plimsoll::submit), or [`submit_as`](Plimsoll::submit_as) under
+//!   [an id](Plimsoll::new_id) that makes a retry take effect once. After a timeout,
+//!   [`status`](Plimsoll::status) and [`resolve`](Plimsoll::resolve) find the outcome. A
+//!   [`staged`](Plimsoll::staged) transaction reads and decides in the client, and a
+//!   [`dry_run`](Plimsoll::dry_run) has no effect.
+//! - **Reading**: [`row`](Plimsoll::row) and [`rows`](Plimsoll::rows) in a
+//!   [`ReadMode`](protocol::ReadMode), [`query`](Plimsoll::query) functions that run beside the
+//!   data, and their [`live`](Plimsoll::live) form. A [`snapshot`](Plimsoll::snapshot) serves
+//!   several reads, and a [`watch`](Plimsoll::watch) delivers every change. See [`guide::reads`].
+//! - **Raw keys and values**: [`get`](Plimsoll::get), [`scan`](Plimsoll::scan),
+//!   [`read`](Plimsoll::read), and built-in thunks such as [`thunk::Put`], [`thunk::Write`] and
+//!   [`thunk::Operations`].
+//! - **Jobs**, which are transactions that run later or repeatedly: [`schedule`], and
+//!   [`guide::scheduling`].
+//! - **Errors** say whether anything took effect: [`runtime::SubmitError`],
+//!   [`runtime::ReadError`], and [`guide::errors`]. [`limits`] lists every bound.
+//! - **Sharding**: [`guide::groups`].
+//! - **Testing** under simulated faults: the crate `plimsoll-sim`, and `docs/guide/testing.md`.
+//! - **Deploying** new code by a rolling restart: [`deploy_plan`](Plimsoll::deploy_plan), and
+//!   `docs/operate/upgrading.md`.
 //!
 //! [`machinery`] has the parts of which the library is made, such as the protocol core, which does
 //! no I/O. `docs/internals/architecture.md` describes how they fit together, and

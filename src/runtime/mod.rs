@@ -1,18 +1,19 @@
-//! Real nodes: the machines of [`driver`](crate::driver) with threads, clocks, files and entropy
-//! around them.
+//! The runtime: threads, clocks, files and entropy around the state machines of the core.
 //!
-//! Each replica has six threads. One steps the engine and wakes it in
-//! time, one writes the log, one evaluates, one flushes, one reads and serves snapshots, and one
-//! makes dry runs. Further threads run query functions, and help to evaluate what takes long.
-//! The threads talk through
-//! channels and decide nothing: they carry out what the machines want. A thread that panics stops
-//! its replica: the other replicas get no more frames from it, and its callers get an error.
+//! A [`Plimsoll`] is a handle on a database, and has the same methods wherever the replicas are:
 //!
-//! A [`Plimsoll`] is a handle on a database. It is the same wherever the replicas are:
+//! - all in this process, in memory or in a data directory: [`Plimsoll::builder`];
+//! - one in this process, as a node of a cluster: [`Plimsoll::node`];
+//! - all in other processes, which it calls over the network: [`Plimsoll::remote`].
 //!
-//! - all in this process, in memory or in a folder: [`Plimsoll::builder`];
-//! - one in this process and the others elsewhere: [`Plimsoll::node`];
-//! - all elsewhere: [`Plimsoll::remote`]. Each replica is then called over the network.
+//! Each replica has an event loop that steps its engine, and a thread each to write the log, to
+//! evaluate, to flush, and to serve reads and snapshots. A pool runs queries and dry runs, and
+//! helper threads evaluate slow transactions. These threads talk through channels, and carry out
+//! what the core's state machines decide. The runtime itself decides whether a changed program may
+//! start and when a failed index build is repeated, so the simulator does not cover those.
+//!
+//! A panic in a thunk only aborts its transaction. Any other panic in one of these threads stops
+//! the replica: its peers get no more frames from it, and its callers get an error.
 //!
 //! A [`Watch`] follows what is committed. A [`Snapshot`] stays as it was. Tests:
 //! `tests/embedded.rs`, `tests/reads.rs`, `tests/watch.rs`, `tests/nodes.rs`, `tests/table/`,

@@ -9,7 +9,8 @@
 //! on what [`Evaluation`] offers ([`now`](Evaluation::now), [`rng`](Evaluation::rng)). It may
 //! depend on nothing else: no clock, no other randomness, no order of a hash map. It must not
 //! depend on the wording of an [`Abort`] either: nodes of different builds may word a panic or a
-//! decoding error differently.
+//! decoding error differently. Floating-point functions such as `exp`, `sin` and `powf` differ
+//! between processors, so take them from the `libm` crate instead of the standard library.
 //!
 //! Replicas compare digests of what they evaluated, and a replica whose digest differs stops
 //! serving. [`Registry::evaluate_twice`] finds such thunks earlier. Embedded databases use it in
@@ -92,7 +93,11 @@ use serde::de::DeserializeOwned;
 
 use crate::transaction::{Abort, Footprint};
 
-/// A deterministic function over declared keys. A value of the type holds the arguments.
+/// A transaction's deterministic code. A value of the type holds the arguments.
+///
+/// `#[thunk]` implements this trait for a function, and that thunk may touch any key unless it
+/// declares some. An implementation by hand must either declare its keys in a
+/// [footprint](Thunk::footprint), as this one does, or set [`FINDS_KEYS`](Thunk::FINDS_KEYS):
 ///
 /// ```
 /// # use plimsoll_core as plimsoll;

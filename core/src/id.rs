@@ -6,15 +6,24 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::encoding::{Decode, Encode};
+use crate::encoding::{Decode, Encode, encode_small, encode_wide};
+use bincode::enc::Encoder;
+use bincode::error::EncodeError;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// One node of a cluster. An id is never reused: a node that lost its disk comes back under another
 /// id.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(u32);
+
+impl Encode for NodeId {
+    #[inline(always)]
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        encode_small(self.0, encoder)
+    }
+}
 
 impl NodeId {
     /// A binary search for this node in a list that ascends by node. It first tries the places
@@ -184,9 +193,16 @@ impl fmt::Display for GenesisId {
 
 /// A client's name for one transaction, a UUIDv7. If the client submits the same id again, it gets
 /// the first outcome.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct TransactionId(u128);
+
+impl Encode for TransactionId {
+    #[inline(always)]
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        encode_wide(self.0, encoder)
+    }
+}
 
 impl TransactionId {
     /// Makes a UUIDv7 of a time and ten random bytes.

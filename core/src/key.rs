@@ -11,12 +11,13 @@ mod string;
 use std::fmt;
 
 use bincode::de::{BorrowDecoder, Decoder, read::Reader};
-use bincode::enc::{Encoder, write::Writer};
+use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{BorrowDecode, Decode, Encode};
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::encoding::encode_bytes;
 pub(crate) use bytes::{KEPT_BYTES_MAX, with_buffer};
 use string::ByteString;
 
@@ -28,11 +29,16 @@ use string::ByteString;
 pub struct Value(ByteString);
 
 /// The name of one datum: a byte string, ordered as bytes.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Key(Value);
 
 impl Value {
+    #[inline(always)]
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     /// Up to so many bytes lie in place and need no allocation.
     pub(crate) const SHORT_BYTES: usize = string::SHORT_BYTES;
 
@@ -63,7 +69,13 @@ impl Value {
 }
 
 impl Key {
+    #[inline(always)]
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     /// The key with these bytes, which are copied.
+    #[inline]
     pub fn new(bytes: impl AsRef<[u8]>) -> Self {
         Self(Value::new(bytes))
     }
@@ -98,6 +110,9 @@ pub(crate) const TRANSIENT_PREFIX: &[u8] = b"\xff\xffg";
 /// The prefix of the catalog's rows that list the indexes of a table. Every write of a row reads
 /// one.
 pub(crate) const INDEXES_PREFIX: &[u8] = b"~plimsoll.indexes\0";
+
+/// The key of the list of reservations, which every open transaction reads before it commits.
+pub(crate) const RESERVATIONS: &[u8] = b"\xff\xffreservations";
 
 impl Key {
     /// Whether the key belongs to Plimsoll.
@@ -169,18 +184,16 @@ impl fmt::Display for Key {
 }
 
 impl Encode for Value {
-    #[inline]
+    #[inline(always)]
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        use bincode::config::{Config, IntEncoding};
-        let bytes = self.as_bytes();
-        match bytes.len() {
-            // This is what bincode writes, without its call.
-            length @ ..=250 if encoder.config().int_encoding() == IntEncoding::Variable => {
-                encoder.writer().write(&[length as u8])?
-            }
-            length => (length as u64).encode(encoder)?,
-        }
-        encoder.writer().write(bytes)
+        encode_bytes(self.as_bytes(), encoder)
+    }
+}
+
+impl Encode for Key {
+    #[inline(always)]
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.0.encode(encoder)
     }
 }
 

@@ -10,7 +10,9 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::encoding::{Decode, Encode};
+use crate::encoding::{Decode, Encode, encode_large};
+use bincode::enc::Encoder;
+use bincode::error::EncodeError;
 use hlc_gen::{HlcGenerator, HlcTimestamp};
 use serde::{Deserialize, Serialize};
 
@@ -25,9 +27,16 @@ const HLC_EPOCH_UNIX_MILLIS: u64 = 1_704_067_200_000;
 ///
 /// Bounds (positions, promises, watermarks) are values of this type. A bound covers every timestamp
 /// at or below it, of any node.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Hlc(u64);
+
+impl Encode for Hlc {
+    #[inline(always)]
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        encode_large(self.0, encoder)
+    }
+}
 
 impl Hlc {
     /// Below every timestamp.

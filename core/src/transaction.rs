@@ -11,7 +11,7 @@ use bincode::error::{DecodeError, EncodeError};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::encoding::{Decode, Encode};
+use crate::encoding::{Decode, Encode, encode_bytes, encode_list, encode_small};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,9 @@ use crate::time::{Hlc, Timestamp};
 #[doc(hidden)]
 pub const LOG_TARGET: &str = "plimsoll::transaction";
 
+/// The name of the thunk in nearly every record.
+pub(crate) const WRAPPER_NAME: &str = "plimsoll.wrapped";
+
 /// The name and version of a registered thunk.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ThunkId {
@@ -36,8 +39,10 @@ pub struct ThunkId {
 }
 
 impl Encode for ThunkId {
+    #[inline]
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        (self.name.as_str(), self.version).encode(encoder)
+        encode_bytes(self.name.as_bytes(), encoder)?;
+        encode_small(self.version, encoder)
     }
 }
 
@@ -45,8 +50,10 @@ impl<Context> Decode<Context> for ThunkId {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
         // A value has the encoding of a string, and a short one needs no allocation.
         let (name, version) = <(Value, u32)>::decode(decoder)?;
-        let name = str::from_utf8(name.as_bytes()).map_err(|inner| DecodeError::Utf8 { inner })?;
-        let name = name.into();
+        let name = match name.as_bytes() == WRAPPER_NAME.as_bytes() {
+            true => SmolStr::new_static(WRAPPER_NAME),
+            false => SmolStr::new(str::from_utf8(name.as_bytes()).map_err(|inner| DecodeError::Utf8 { inner })?),
+        };
         Ok(Self { name, version })
     }
 }
@@ -67,7 +74,7 @@ impl fmt::Debug for ThunkId {
 
 /// Everything that a thunk may touch, known before it runs. Every list is sorted and has no
 /// duplicates.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Decode, Serialize, Deserialize)]
 pub struct Footprint {
     /// The keys it may read.
     pub reads: Vec<Key>,
@@ -75,6 +82,15 @@ pub struct Footprint {
     pub ranges: Vec<KeyRange>,
     /// The keys it may write. It may also read them.
     pub writes: Vec<Key>,
+}
+
+impl Encode for Footprint {
+    #[inline]
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        encode_list(&self.reads, encoder)?;
+        encode_list(&self.ranges, encoder)?;
+        encode_list(&self.writes, encoder)
+    }
 }
 
 /// A client's transaction: a thunk and its arguments.
@@ -116,14 +132,15 @@ impl Record {
         const FIXED_BYTES: usize = 64;
         const PER_KEY_BYTES: usize = 8;
         let footprint = &self.transaction.footprint;
-        let (weight, mut keys) = (|key: &Key| key.as_bytes().len() + PER_KEY_BYTES, 0);
-        for list in [&footprint.reads, &footprint.writes] {
-            keys += list.iter().map(weight).sum::<usize>();
-        }
+        let mut weight = FIXED_BYTES + self.transaction.thunk.name.len() + self.transaction.arguments.len();
+        let mut add = |key: &Key| weight += key.len() + PER_KEY_BYTES;
+        footprint.reads.iter().for_each(&mut add);
+        footprint.writes.iter().for_each(&mut add);
         for range in &footprint.ranges {
-            keys += weight(range.start()) + range.end().map_or(0, weight);
+            add(range.start());
+            range.end().map(&mut add);
         }
-        FIXED_BYTES + self.transaction.thunk.name.len() + self.transaction.arguments.as_bytes().len() + keys
+        weight
     }
 }
 

@@ -35,9 +35,12 @@ pub use value::{decode_value, encode_value};
 
 pub use crate::encoding::{Decode, Encode};
 
+use std::collections::BTreeMap;
+
+use bincode::enc::Encoder;
 use bincode::enc::write::{SizeWriter, Writer};
 
-use crate::key::Value;
+use crate::key::{Key, Value};
 use crate::limits;
 
 /// The version of the first format of envelopes.
@@ -107,9 +110,27 @@ pub fn encoded_len<T: Encode + ?Sized>(value: &T) -> usize {
 ///
 /// Panics where [`encoded_len`] panics.
 pub fn encode_plain<T: Encode + ?Sized>(value: &T, out: &mut Vec<u8>) {
-    let len_max = usize::MAX;
-    bincode::encode_into_writer(value, BoundedWriter { out, len_max }, bincode::config::standard())
+    bincode::encode_into_writer(value, Appending(out), bincode::config::standard())
         .expect("a vector takes every byte, and Plimsoll's types hold nothing that cannot be encoded");
+}
+
+/// Appends the [plain encoding](encode_plain) of each write, without their number.
+pub(crate) fn encode_writes(writes: &BTreeMap<Key, Option<Value>>, out: &mut Vec<u8>) {
+    struct Writes<'a>(&'a BTreeMap<Key, Option<Value>>);
+
+    impl Encode for Writes<'_> {
+        #[inline]
+        fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), bincode::error::EncodeError> {
+            for (key, value) in self.0 {
+                key.encode(encoder)?;
+                encoder.writer().write(&[u8::from(value.is_some())])?;
+                value.iter().try_for_each(|value| value.encode(encoder))?;
+            }
+            Ok(())
+        }
+    }
+
+    encode_plain(&Writes(writes), out);
 }
 
 /// The [plain encoding](encode_plain) of one of Plimsoll's own types, as a value.
@@ -157,15 +178,25 @@ struct BoundedWriter<'a> {
 }
 
 impl Writer for BoundedWriter<'_> {
-    #[inline]
+    #[inline(always)]
     fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
         if bytes.len() > self.len_max - self.out.len() {
             return Err(bincode::error::EncodeError::UnexpectedEnd);
         }
+        Appending(self.out).write(bytes)
+    }
+}
+
+/// Appends to a buffer.
+struct Appending<'a>(&'a mut Vec<u8>);
+
+impl Writer for Appending<'_> {
+    #[inline(always)]
+    fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
         match bytes {
             // Most numbers take one byte, which is not worth a call to copy it.
-            [byte] => self.out.push(*byte),
-            _ => self.out.extend_from_slice(bytes),
+            [byte] => self.0.push(*byte),
+            _ => self.0.extend_from_slice(bytes),
         }
         Ok(())
     }

@@ -67,16 +67,15 @@ impl DigestFold {
             effective,
             outcome,
         } = settlement;
-        codec::encode_plain(&(record, id, effective), &mut self.buffer);
+        let buffer = &mut self.buffer;
         match outcome {
-            Outcome::Committed(output) => codec::encode_plain(&(true, output), &mut self.buffer),
+            Outcome::Committed(output) => codec::encode_plain(&(*record, *id, *effective, true, output), buffer),
             Outcome::Aborted(abort) => {
-                codec::encode_plain(&(false, abort.without_wording().as_ref()), &mut self.buffer)
+                let abort = abort.without_wording();
+                codec::encode_plain(&(record, id, effective, false, abort.as_ref()), buffer)
             }
         }
-        for write in writes {
-            codec::encode_plain(&write, &mut self.buffer);
-        }
+        codec::encode_writes(writes, buffer);
         self.fold = xxhash_rust::xxh3::xxh3_64_with_seed(&self.buffer, self.fold);
     }
 

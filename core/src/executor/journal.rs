@@ -286,7 +286,9 @@ impl WeakJournal {
 }
 
 fn encode(effects: &Effects, bytes: &mut Vec<u8>) {
-    codec::encode_plain(&(&effects.outcome, &effects.writes, effects.cost), bytes);
+    codec::encode_plain(&(&effects.outcome, effects.writes.len()), bytes);
+    codec::encode_writes(&effects.writes, bytes);
+    codec::encode_plain(&effects.cost, bytes);
 }
 
 fn runs_users_code(Transaction { thunk, .. }: &Transaction) -> bool {

@@ -55,7 +55,15 @@ impl ByteString {
         Ok(Self::Long(shared))
     }
 
-    #[inline]
+    #[inline(always)]
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Short { length, .. } => usize::from(*length),
+            Self::Long(shared) => shared.len(),
+        }
+    }
+
+    #[inline(always)]
     pub(super) fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Short { length, bytes } => &bytes[..usize::from(*length)],
@@ -94,7 +102,9 @@ impl PartialEq for ByteString {
                     bytes: other_bytes,
                 },
             ) => length == other_length && bytes == other_bytes,
-            _ => self.as_bytes() == other.as_bytes(),
+            (Self::Long(one), Self::Long(other)) => one[..] == other[..],
+            // The length alone decides where the bytes lie.
+            _ => false,
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::key::{Key, KeyRange, Value};
 use crate::thunk::job::Run;
 use crate::thunk::{Evaluation, Guards, Level, Thunk};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Footprint, ThunkId, Transaction};
+use crate::transaction::{Abort, Footprint, ThunkId, Transaction, WRAPPER_NAME};
 
 /// A thunk with its arguments, and the terms on which it is evaluated.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -114,7 +114,7 @@ pub(crate) struct Retry {
 
 impl Wrapped {
     /// The name under which nodes declare the wrapper.
-    pub const NAME: &'static str = "plimsoll.wrapped";
+    pub const NAME: &'static str = WRAPPER_NAME;
 
     /// The first attempt at a thunk without stages.
     pub(crate) fn new(thunk: ThunkId, arguments: Value, keys: Keys) -> Self {

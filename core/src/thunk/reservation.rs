@@ -22,7 +22,7 @@ use super::cost::Metered;
 use super::{Evaluation, Thunk};
 use crate::codec;
 use crate::id::{GroupId, TransactionId};
-use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
+use crate::key::{Key, KeyRange, RESERVATIONS, Value};
 use crate::limits::{RESERVATION_BYTES_MAX, RESERVATION_MAX, RESERVATIONS_MAX};
 use crate::record::marks::Mark;
 use crate::time::{Hlc, Timestamp};
@@ -151,7 +151,7 @@ impl Reserve {
 impl Reservations {
     /// The key under which all reservations are stored.
     pub fn key() -> Key {
-        Key::new([&SYSTEM_PREFIX[..], b"reservations"].concat())
+        Key::new(RESERVATIONS)
     }
 
     /// The key of a group's reservations.
@@ -164,7 +164,7 @@ impl Reservations {
 
     /// Whether reservations are stored under `key`.
     pub(crate) fn is_under(key: &Key) -> bool {
-        key.as_bytes().strip_prefix(&SYSTEM_PREFIX) == Some(b"reservations") || group_named(key).is_some()
+        key.as_bytes() == RESERVATIONS || group_named(key).is_some()
     }
 
     /// Whether any client may name this key of the system, since it holds no rows.

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use super::name::{add_content, count_while, is_row};
+use super::name::{add_content, count_while, cut, is_row};
 use super::row::Row;
 use crate::store::touch::front_of;
 
@@ -115,22 +115,40 @@ impl Block {
         front_of(&self.bytes[self.start_of(place)..])
     }
 
-    #[inline]
+    #[inline(always)]
     fn start_of(&self, place: usize) -> usize {
         place.checked_sub(1).map_or(0, |before| self.end_of(before))
     }
 
     #[inline(always)]
     fn end_of(&self, place: usize) -> usize {
-        let ends = self.bytes.len() - (self.rows + 1) * NUMBER_BYTES;
-        let at = ends + place * NUMBER_BYTES;
-        let end = self.bytes[at..at + NUMBER_BYTES].try_into().expect("four bytes");
-        u32::from_le_bytes(end) as usize
+        // The numbers lie at the end of the block, and the last one is that of the rows.
+        let (_, numbers) = self.bytes.as_rchunks::<NUMBER_BYTES>();
+        let from_end = self.rows.wrapping_sub(place).wrapping_add(1);
+        u32::from_le_bytes(numbers[numbers.len().wrapping_sub(from_end)]) as usize
     }
 
     /// How many rows from the first one on satisfy `is_before`. No row behind them may satisfy it.
     pub(super) fn count_while(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
-        count_while(self.rows, |place| is_before(self.row(place).name))
+        let (ends, _) = self.bytes[self.bytes.len() - (self.rows + 1) * NUMBER_BYTES..].as_chunks();
+        count_while(self.rows, |place| {
+            let start = place
+                .checked_sub(1)
+                .map_or(0, |before| u32::from_le_bytes(ends[before]));
+            is_before(self.name_at(start as usize))
+        })
+    }
+
+    /// The key of a row. A search needs nothing else of it.
+    #[inline(always)]
+    pub(super) fn key(&self, place: usize) -> &[u8] {
+        cut(self.name_at(self.start_of(place))).0
+    }
+
+    #[inline(always)]
+    fn name_at(&self, start: usize) -> &[u8] {
+        let (length, rest) = self.bytes[start..].split_first_chunk().expect("a row begins here");
+        &rest[..usize::from(u16::from_le_bytes(*length))]
     }
 }
 

@@ -84,7 +84,7 @@ fn find_rows(mut searches: Vec<InBlock<'_>>) {
         } in &mut searches
         {
             let middle = *first + *rows / 2;
-            *first = select_unpredictable(compare_keys(block.row(middle).key(), key).is_le(), middle, *first);
+            *first = select_unpredictable(compare_keys(block.key(middle), key).is_le(), middle, *first);
             *rows -= *rows / 2;
         }
     }

@@ -46,9 +46,8 @@ impl Filter {
 
     pub(super) fn insert(&mut self, hash: u64) {
         let line = self.line_of(hash);
-        for (byte, bit) in probes(hash) {
-            self.0[line + byte] |= bit;
-        }
+        let line = &mut self.0[line..][..LINE_BYTES];
+        probes(hash).for_each(|(byte, bit)| line[byte] |= bit);
     }
 
     /// Loads the bits of a key, see [`touch`](crate::store::touch::touch).
@@ -87,6 +86,7 @@ impl Filter {
 }
 
 /// The bits of a key in its line: the number of a byte, and the bit in it.
+#[inline(always)]
 fn probes(hash: u64) -> impl Iterator<Item = (usize, u8)> {
     let places = (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (0..PROBES).map(move |probe| {

@@ -72,10 +72,19 @@ impl KeyCursor {
         (key, at): (&[u8], Timestamp),
         read: impl FnOnce(Row<'_>) -> T,
     ) -> Result<Option<T>, StoreError> {
-        if let Position::Row { block, place, span, .. } = &self.position {
+        if let Position::Row {
+            number,
+            block,
+            place,
+            span,
+        } = &self.position
+        {
             let row = block.row_in(*span);
-            let is_newest =
-                !self.is_forward || place + 1 < block.rows() && !is_upto(block.row(place + 1).name, key, at);
+            let next = || match place + 1 < block.rows() {
+                true => Some(block.row(place + 1).name),
+                false => (number + 1 < self.run.blocks()).then(|| self.run.index().name(number + 1)),
+            };
+            let is_newest = !self.is_forward || next().is_none_or(|next| !is_upto(next, key, at));
             if is_newest && row.at() <= at {
                 return Ok(Some(read(row)));
             }

@@ -85,14 +85,14 @@ pub(in crate::store) fn compare_keys(left: &[u8], right: &[u8]) -> Ordering {
     let Some(last) = left.len().min(right.len()).checked_sub(WORD) else {
         return left.cmp(right);
     };
-    let word = |bytes: &[u8], at: usize| u64::from_be_bytes(bytes[at..at + WORD].try_into().expect("eight bytes"));
-    let mut at = 0;
-    while at < last && word(left, at) == word(right, at) {
-        at += WORD;
+    for (one, other) in std::iter::zip(left.as_chunks::<WORD>().0, right.as_chunks().0) {
+        if one != other {
+            return u64::from_be_bytes(*one).cmp(&u64::from_be_bytes(*other));
+        }
     }
-    // The last word overlaps bytes that are equal.
-    let at = at.min(last);
-    (word(left, at), left.len()).cmp(&(word(right, at), right.len()))
+    // The last word overlaps the one before, whose bytes are equal.
+    let word = |bytes: &[u8]| u64::from_be_bytes(*bytes[last..].first_chunk().expect("eight bytes follow"));
+    (word(left), left.len()).cmp(&(word(right), right.len()))
 }
 
 /// How many of `places` ordered places satisfy `is_before`, from the first one on. No place behind

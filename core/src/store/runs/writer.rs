@@ -9,7 +9,7 @@ use super::block::{BLOCK_BYTES, Block, BlockBuilder};
 use super::cache::BlockCache;
 use super::compression;
 use super::filter::{Filter, hash_of};
-use super::name::{compare, compare_keys, cut, timestamp_of};
+use super::name::{compare_keys, cut, timestamp_of};
 use super::row::Row;
 use super::run::{Index, Run, RunEntry, file_name};
 use crate::codec;
@@ -110,11 +110,15 @@ impl RunWriter {
     pub(in crate::store) fn add(&mut self, name: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
         let (key, at) = cut(name);
         let is_first = self.entry.rows == 0;
-        assert!(
-            is_first || compare(&self.last, name).is_lt(),
-            "a run is written in order"
-        );
-        let covers = !is_first && compare_keys(cut(&self.last).0, key).is_eq();
+        let covers = !is_first && {
+            let (last_key, last_at) = cut(&self.last);
+            let by_key = compare_keys(last_key, key);
+            assert!(
+                by_key.then_with(|| last_at.cmp(at)).is_lt(),
+                "a run is written in order"
+            );
+            by_key.is_eq()
+        };
         if !covers {
             self.end_chain()?;
             self.keys += 1;

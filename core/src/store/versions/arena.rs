@@ -86,15 +86,12 @@ impl Arena {
             Some(before) if before / STRETCH_BYTES < place / STRETCH_BYTES => (before, before),
             Some(before) => (before, self.get(before).leap),
         };
-        for number in [
-            at.hlc.bits().wrapping_sub(self.base),
-            at.node.number().into(),
-            (place - before) as u64,
-            (before - leap) as u64,
-            value.map_or(0, |value| value.len() as u64 + 1),
-        ] {
-            write_number(number, &mut self.bytes);
-        }
+        let bytes = &mut self.bytes;
+        write_number(at.hlc.bits().wrapping_sub(self.base), bytes);
+        write_number(at.node.number().into(), bytes);
+        write_number((place - before) as u64, bytes);
+        write_number((before - leap) as u64, bytes);
+        write_number(value.map_or(0, |value| value.len() as u64 + 1), bytes);
         self.bytes.extend_from_slice(value.unwrap_or_default());
         place
     }
@@ -169,13 +166,13 @@ pub(super) fn read_number(bytes: &mut &[u8]) -> u64 {
         *bytes = rest;
         return digit.into();
     }
-    let (mut number, mut shift) = (0, 0);
+    let (mut number, mut shift) = (0, 0_u32);
     while let Some(byte) = bytes.split_off_first() {
-        number |= u64::from(byte & 0x7f) << shift;
+        number |= u64::from(byte & 0x7f).wrapping_shl(shift);
         if *byte < 0x80 {
             break;
         }
-        shift += 7;
+        shift = shift.wrapping_add(7);
     }
     number
 }

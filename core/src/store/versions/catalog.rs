@@ -1,13 +1,12 @@
-//! The catalog's lists of indexes, as the last reads have found them.
+//! The catalog's lists of indexes and the list of reservations, as the last reads have found them.
 //!
-//! Every transaction that writes a row reads one. They hardly ever change, so they are not among
-//! the hot rows, and a table without indexes has none: each read would ask all layers and sorted
-//! runs.
+//! Every transaction that writes a row reads one or both. They seldom change, so they are not among
+//! the hot rows, and often they do not exist: each read would ask all layers and sorted runs.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::key::{INDEXES_PREFIX, Key};
+use crate::key::{INDEXES_PREFIX, Key, RESERVATIONS};
 use crate::record::marks::original_bytes;
 use crate::time::Timestamp;
 use crate::transaction::Versioned;
@@ -15,9 +14,11 @@ use crate::transaction::Versioned;
 /// A client may read any number of absent keys.
 const ROWS_MAX: usize = 1_024;
 
+type Rows = BTreeMap<Key, Option<Versioned>>;
+
 #[derive(Debug, Default)]
 pub(super) struct CatalogRows {
-    rows: Mutex<BTreeMap<Key, Option<Versioned>>>,
+    rows: Mutex<Rows>,
     /// All snapshots from this one on see the same rows.
     since: Option<Timestamp>,
 }
@@ -25,9 +26,8 @@ pub(super) struct CatalogRows {
 /// Whether this is the key of such a list, or of a group's copy of one.
 #[inline]
 pub(super) fn is_listed(key: &Key) -> bool {
-    original_bytes(key)
-        .unwrap_or(key.as_bytes())
-        .starts_with(INDEXES_PREFIX)
+    let bytes = original_bytes(key).unwrap_or(key.as_bytes());
+    bytes.starts_with(INDEXES_PREFIX) || bytes == RESERVATIONS
 }
 
 impl CatalogRows {
@@ -50,13 +50,19 @@ impl CatalogRows {
         rows.insert(key.clone(), found);
     }
 
+    /// Forgets a row that is written at `at`.
+    pub(super) fn forget_row(&mut self, key: &Key, at: Timestamp) {
+        self.since = self.since.max(Some(at));
+        self.rows().remove(key);
+    }
+
     /// Forgets all rows, because any of them may have changed up to `at`.
     pub(super) fn forget(&mut self, at: Option<Timestamp>) {
         self.since = self.since.max(at);
         self.rows().clear();
     }
 
-    fn rows(&self) -> MutexGuard<'_, BTreeMap<Key, Option<Versioned>>> {
+    fn rows(&self) -> MutexGuard<'_, Rows> {
         // Every row is true by itself, so a change that a panic interrupted does no harm.
         self.rows.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -48,10 +48,18 @@ pub(super) struct HotRows {
 }
 
 impl Row {
+    #[inline]
     fn apart_bytes(&self) -> usize {
-        let long = [self.key.as_bytes().len(), self.value.as_bytes().len()];
-        let long = long.into_iter().filter(|bytes| *bytes > Value::SHORT_BYTES);
-        long.map(|bytes| bytes + ALLOCATION_BYTES).sum()
+        apart_bytes(self.key.len()) + apart_bytes(self.value.len())
+    }
+}
+
+/// The memory that a key or value of this length takes outside of its bucket.
+#[inline]
+fn apart_bytes(length: usize) -> usize {
+    match length > Value::SHORT_BYTES {
+        true => length + ALLOCATION_BYTES,
+        false => 0,
     }
 }
 
@@ -96,34 +104,37 @@ impl HotRows {
     }
 
     /// Notes the newest version of a key. `None` is a deletion.
-    pub(super) fn put(&mut self, key: &Key, at: Timestamp, value: Option<Value>) {
+    pub(super) fn put(&mut self, key: Key, at: Timestamp, value: Option<Value>) {
         if self.rows >= self.buckets.len() {
             self.grow();
         }
-        let Some(place) = self.place_of(key) else { return };
-        let rows = &self.buckets[place].0;
+        let Some(place) = self.place_of(&key) else { return };
+        let (value, bytes_left) = (value.filter(is_worth_keeping), self.bytes_max - self.bytes());
+        let rows = &mut self.buckets[place].0;
         let own = rows
             .iter()
-            .position(|row| row.as_ref().is_some_and(|row| row.key == *key));
-        let value = value.filter(is_worth_keeping);
-        let written_at = |number: usize| rows[number].as_ref().map(|row| row.at);
-        let oldest = usize::from(written_at(1) < written_at(0));
-        let Some(number) = own.or(value.as_ref().map(|_| oldest)) else {
+            .position(|row| row.as_ref().is_some_and(|row| row.key == key));
+        let Some(value) = value else {
+            return own.into_iter().for_each(|own| self.remove(place, own));
+        };
+        if let Some(row) = own.and_then(|own| rows[own].as_mut())
+            && apart_bytes(value.len()) <= bytes_left
+        {
+            self.apart_bytes = self.apart_bytes + apart_bytes(value.len()) - apart_bytes(row.value.len());
+            (row.at, row.value) = (at, value);
             return;
-        };
+        }
+        let written_at = |number: usize| rows[number].as_ref().map(|row| row.at);
+        let number = own.unwrap_or_else(|| usize::from(written_at(1) < written_at(0)));
         self.remove(place, number);
-        let Some(value) = value else { return };
-        let row = Row {
-            key: key.clone(),
-            at,
-            value,
-        };
-        if self.bytes() + row.apart_bytes() > self.bytes_max {
+        let row = Row { key, at, value };
+        let bytes = row.apart_bytes();
+        if self.bytes() + bytes > self.bytes_max {
             // So the room of rows that are no longer written goes to others in time.
             self.remove(place, 1 - number);
         }
-        if self.bytes() + row.apart_bytes() <= self.bytes_max {
-            (self.rows, self.apart_bytes) = (self.rows + 1, self.apart_bytes + row.apart_bytes());
+        if self.bytes() + bytes <= self.bytes_max {
+            (self.rows, self.apart_bytes) = (self.rows + 1, self.apart_bytes + bytes);
             self.buckets[place].0[number] = Some(row);
         }
     }
@@ -140,6 +151,7 @@ impl HotRows {
         }
     }
 
+    #[inline]
     fn remove(&mut self, place: usize, number: usize) {
         if let Some(row) = self.buckets[place].0[number].take() {
             (self.rows, self.apart_bytes) = (self.rows - 1, self.apart_bytes - row.apart_bytes());
@@ -182,7 +194,7 @@ mod tests {
     fn nearly_all_rows_are_kept_while_there_is_room_and_the_last_ones_when_there_is_not() {
         let kept = |bytes_max, numbers: std::ops::Range<u16>| {
             let mut hot = HotRows::within(bytes_max);
-            (0..10_000).for_each(|number| hot.put(&key(number), at(number.into()), Some(Value::new([7; 100]))));
+            (0..10_000).for_each(|number| hot.put(key(number), at(number.into()), Some(Value::new([7; 100]))));
             numbers
                 .filter(|number| hot.reached(&key(*number), at(10_000)).is_some())
                 .count()
@@ -206,7 +218,7 @@ mod tests {
                     hot.erase(&range);
                     newest.retain(|key, _| !range.contains(key));
                 } else {
-                    hot.put(&key(number), at(time), value.clone());
+                    hot.put(key(number), at(time), value.clone());
                     newest.insert(key(number), value.map(|value| (at(time), value)));
                     prop_assert_eq!(hot.reached(&key(number), at(time - 1)), None);
                 }

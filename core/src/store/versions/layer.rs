@@ -135,7 +135,7 @@ impl Layer {
 
     /// Adds a version. It must be above all versions of its key that lie below this layer. Panics
     /// if this layer has a version of the key that is not below the new one.
-    pub(super) fn put(&mut self, key: Key, at: Timestamp, value: Option<&[u8]>) {
+    pub(super) fn put(&mut self, key: &Key, at: Timestamp, value: Option<&[u8]>) {
         self.versions += 1;
         let key_bytes = key.as_bytes().len();
         let bytes = (key_bytes + value.map_or(0, <[u8]>::len)) as u64;
@@ -145,7 +145,7 @@ impl Layer {
         }
         self.lowest = Some(self.lowest.map_or(at, |lowest| lowest.min(at)));
         self.highest = self.highest.max(Some(at));
-        match self.chains.entry(key) {
+        match self.chains.entry(key.clone()) {
             Entry::Vacant(place) => {
                 self.keys_bytes += KEY_BYTES + apart(key_bytes);
                 place.insert(self.arena.push(at, value, None));
@@ -169,7 +169,7 @@ impl Layer {
         for (key, head) in &newer.chains {
             versions.extend(newer.arena.kept(*head, Hlc::ZERO));
             for version in versions.drain(..).rev() {
-                self.put(key.clone(), version.at, version.value);
+                self.put(key, version.at, version.value);
             }
         }
     }
@@ -237,13 +237,13 @@ mod tests {
     fn only_a_scan_that_sees_the_layer_makes_it_keep_an_order() {
         let (mut layer, all) = (Layer::default(), KeyRange::from(Key::default()));
         // The versions of a checkpoint come in the order of their keys, and not of their times.
-        layer.put("a".into(), at(7), Some(b"x"));
-        layer.put("b".into(), at(5), Some(b"x"));
+        layer.put(&"a".into(), at(7), Some(b"x"));
+        layer.put(&"b".into(), at(5), Some(b"x"));
         assert_eq!(layer.scan(&all, at(4)).count(), 0);
-        layer.put("c".into(), at(8), None);
+        layer.put(&"c".into(), at(8), None);
         assert!(matches!(layer.order, Order::Made(_)));
         assert_eq!(layer.scan(&all, at(5)).count(), 1);
-        layer.put("d".into(), at(9), None);
+        layer.put(&"d".into(), at(9), None);
         assert!(matches!(layer.order, Order::Kept { .. }));
     }
 }

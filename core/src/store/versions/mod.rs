@@ -572,11 +572,11 @@ impl Versions for DiskVersions {
             panic!("{key} has a version at {last}, so none can be written at {at}");
         }
         self.gaps.written(&key, at, value.is_none());
-        self.active.put(key.clone(), at, value.as_ref().map(Value::as_bytes));
         if catalog::is_listed(&key) {
-            self.catalog.forget(Some(at));
+            self.catalog.forget_row(&key, at);
         }
-        self.hot.put(&key, at, value);
+        self.active.put(&key, at, value.as_ref().map(Value::as_bytes));
+        self.hot.put(key, at, value);
     }
 
     fn delete_range(&mut self, range: &KeyRange, at: Timestamp) {
@@ -599,7 +599,9 @@ impl Versions for DiskVersions {
     }
 
     fn outcome(&self, id: TransactionId) -> Option<Ended> {
-        self.read(|reader| read::outcome(reader, id))
+        // Ids begin with their time, so a new one lies beyond all runs.
+        let runs = self.reader.outcomes_from(&state::outcome_key(id));
+        (!runs.is_empty()).then(|| self.read(|reader| read::outcome((reader, runs), id)))?
     }
 
     fn flushed(&self) -> Hlc {

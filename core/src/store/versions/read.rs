@@ -268,11 +268,11 @@ pub(super) fn settled(
     Ok(())
 }
 
-/// The outcome of `id` on disk.
-pub(super) fn outcome(reader: &Reader, id: TransactionId) -> Result<Option<Ended>, StoreError> {
+/// The outcome of `id` in these runs of outcomes.
+pub(super) fn outcome((reader, runs): (&Reader, &[Arc<Run>]), id: TransactionId) -> Result<Option<Ended>, StoreError> {
     let key = outcome_key(id);
     let read = |row: Row<'_>| row.value().map(|_| Ok(Settled::of_row(row, &reader.file)?.ended));
-    Run::find(reader.outcomes_from(&key), (&key, Timestamp::last_at(Hlc::MAX)), read)?
+    Run::find(runs, (&key, Timestamp::last_at(Hlc::MAX)), read)?
         .flatten()
         .transpose()
 }

@@ -40,7 +40,7 @@ pub(crate) enum Waiting<C> {
     Change(C),
     /// The time is that of the call, for strict reads.
     Read(C, Option<Monotonic>),
-    DryRun(C, DryRunRequest),
+    DryRun(C, Box<DryRunRequest>),
     /// The record that raises the cluster to this level.
     Raise(Level),
     /// The switch to this node's build.

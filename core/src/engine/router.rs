@@ -397,7 +397,7 @@ impl<C: Caller> Engine<C> {
             } => {
                 let run = dry_run_request(cx, mode, transaction, client);
                 // The host only chooses the snapshot.
-                let (request, query) = (callers.wait(cx, Waiting::DryRun(caller, run)), Query::default());
+                let (request, query) = (callers.wait(cx, Waiting::DryRun(caller, run.into())), Query::default());
                 return Some(protocol::Input::Read { request, mode, query });
             }
             Call::Changes(query) => {

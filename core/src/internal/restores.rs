@@ -2,9 +2,9 @@
 
 use super::{Administer, Erase};
 use crate::codec::decode_value;
+use crate::engine::Intent;
 use crate::key::{Key, KeyRange, Value};
 use crate::query::{Query, Scan};
-use crate::record::Submitted;
 use crate::thunk::{Restoring, Thunk, protected, unwrapped};
 use crate::transaction::ThunkId;
 
@@ -17,9 +17,8 @@ pub fn is_of_restore(marker: &Value) -> bool {
 }
 
 /// Whether a call, in or out of a wrapper, is of a thunk that restores use. This decodes little.
-pub fn may_restore(thunk: &ThunkId, arguments: &Value) -> bool {
-    let inner = Submitted::parse(thunk, arguments).thunk;
-    matches!(&*inner.name, Administer::NAME | Restoring::NAME | Erase::NAME)
+pub fn may_restore(intent: &Intent) -> bool {
+    matches!(&*intent.thunk.name, Administer::NAME | Restoring::NAME | Erase::NAME)
 }
 
 /// What a call does to the marks of a restore.

@@ -42,7 +42,7 @@ pub(crate) struct Declarations {
     known: BTreeMap<NodeId, Declaration>,
     /// Thunks that all of these have, [shortest first](by_length). A transaction of one needs no
     /// look at each node.
-    common: Vec<ThunkId>,
+    common: Vec<(u64, ThunkId)>,
     /// The build of each node that has declared one, and how many switches it has applied.
     builds: BTreeMap<NodeId, (Build, u32)>,
     peers: BTreeMap<NodeId, Told>,
@@ -164,12 +164,14 @@ impl Declarations {
     /// Keeps a newer declaration of a node, and returns the one before.
     fn keep(&mut self, declaration: Declaration) -> Option<Declaration> {
         self.note_build(declaration.node, &declaration.thunks);
-        self.common.clone_from(&declaration.thunks);
+        let thunks = declaration.thunks.iter();
+        self.common = thunks.map(|thunk| (hash_of(thunk), thunk.clone())).collect();
         let before = self.known.insert(declaration.node, declaration);
         for known in self.known.values() {
-            self.common.retain(|thunk| known.thunks.binary_search(thunk).is_ok());
+            self.common
+                .retain(|(_, thunk)| known.thunks.binary_search(thunk).is_ok());
         }
-        self.common.sort_by(by_length);
+        self.common.sort_unstable();
         self.peers.values_mut().for_each(|told| told.knows_all = false);
         before
     }
@@ -273,7 +275,10 @@ impl Declarations {
 
     /// Whether every node that has declared its code has `thunk`.
     pub(crate) fn is_common(&self, thunk: &ThunkId) -> bool {
-        self.common.binary_search_by(|common| by_length(common, thunk)).is_ok()
+        let hash = hash_of(thunk);
+        let from = &self.common[self.common.partition_point(|(other, _)| *other < hash)..];
+        let mut alike = from.iter().take_while(|(other, _)| *other == hash);
+        alike.any(|(_, common)| common == thunk)
     }
 
     /// The members that have declared their code without this thunk. `present` are the members that
@@ -365,10 +370,10 @@ impl Told {
     }
 }
 
-/// An order in which a search seldom compares the bytes of two names.
+/// Every call looks for its thunk among the common ones, and numbers compare faster than names.
 #[inline]
-fn by_length(one: &ThunkId, other: &ThunkId) -> std::cmp::Ordering {
-    one.name.len().cmp(&other.name.len()).then_with(|| one.cmp(other))
+fn hash_of(thunk: &ThunkId) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(thunk.name.as_bytes())
 }
 
 fn bytes_of(declaration: &Declaration) -> usize {

@@ -2,8 +2,8 @@
 //!
 //! The coordinator answers a client once its own replica has evaluated the transaction.
 
-use std::collections::BTreeMap;
-use std::ops::RangeBounds;
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::{Refusal, Reply};
@@ -16,7 +16,8 @@ use crate::transaction::{Record, Settlement};
 /// The requests that wait, by the timestamps of their transactions.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Submissions {
-    waiting: BTreeMap<Hlc, Submission>,
+    /// Ascending. Nearly all join at the back and leave at the front.
+    waiting: VecDeque<(Hlc, Submission)>,
 }
 
 /// A caller that waits.
@@ -75,8 +76,18 @@ impl Submissions {
 
     /// Makes `request` wait for the transaction at `hlc`.
     pub(crate) fn wait(&mut self, hlc: Hlc, request: RequestId, routed: Option<Box<Routed>>) {
-        let before = self.waiting.insert(hlc, Submission { request, routed });
-        assert!(before.is_none(), "two transactions at {hlc}");
+        let submission = (hlc, Submission { request, routed });
+        if self.waiting.back().is_none_or(|(last, _)| *last < hlc) {
+            return self.waiting.push_back(submission);
+        }
+        match self.position(hlc) {
+            Ok(_) => panic!("two transactions at {hlc}"),
+            Err(position) => self.waiting.insert(position, submission),
+        }
+    }
+
+    fn position(&self, hlc: Hlc) -> Result<usize, usize> {
+        self.waiting.binary_search_by_key(&hlc, |(at, _)| *at)
     }
 
     /// Returns the answers to requests whose transactions were evaluated.
@@ -89,7 +100,7 @@ impl Submissions {
             .into_iter()
             .filter(move |settlement| settlement.record.node == own);
         of_own.filter_map(|settlement| {
-            let request = self.waiting.remove(&settlement.record.hlc)?.request;
+            let request = self.take(settlement.record.hlc)?.request;
             Some((request, Reply::Settled(settlement)))
         })
     }
@@ -97,23 +108,34 @@ impl Submissions {
     /// Removes and returns the requests that wait for transactions at or below `bound`. This node
     /// will not see their outcomes.
     pub(crate) fn cover(&mut self, bound: Hlc) -> impl Iterator<Item = RequestId> {
-        let covered = self.waiting.extract_if(..=bound, |_, one| one.routed.is_none());
-        covered.map(|(_, one)| one.request)
+        let mut next = 0;
+        std::iter::from_fn(move || {
+            let mut within = self.waiting.range(next..).take_while(|(at, _)| *at <= bound);
+            next += within.position(|(_, one)| one.routed.is_none())?;
+            Some(self.waiting.remove(next)?.1.request)
+        })
     }
 
     /// The transactions in other groups whose timestamps lie in `range`.
-    pub(crate) fn routed(&mut self, range: impl RangeBounds<Hlc>) -> impl Iterator<Item = &mut Routed> {
-        let within = self.waiting.range_mut(range);
+    pub(crate) fn routed(&mut self, range: RangeInclusive<Hlc>) -> impl Iterator<Item = &mut Routed> {
+        let first = self.waiting.partition_point(|(at, _)| at < range.start());
+        let within = self
+            .waiting
+            .range_mut(first..)
+            .take_while(move |(at, _)| at <= range.end());
         within.filter_map(|(_, one)| one.routed.as_deref_mut())
     }
 
     /// Removes and returns the request that waits for the transaction at `hlc`.
     pub(crate) fn take(&mut self, hlc: Hlc) -> Option<Submission> {
-        self.waiting.remove(&hlc)
+        let first = self.waiting.pop_front_if(|(first, _)| *first == hlc);
+        Some(first.or_else(|| self.waiting.remove(self.position(hlc).ok()?))?.1)
     }
 
     /// Removes and returns every request that waits. This node will not see the outcomes.
     pub(crate) fn abandon(&mut self) -> impl Iterator<Item = RequestId> {
-        std::mem::take(&mut self.waiting).into_values().map(|one| one.request)
+        std::mem::take(&mut self.waiting)
+            .into_iter()
+            .map(|(_, one)| one.request)
     }
 }

@@ -96,8 +96,13 @@ impl Traces {
     /// Notes that these transactions were evaluated.
     pub(crate) fn end(&mut self, own: NodeId, settlements: &[Settlement], now: Monotonic) {
         for settlement in settlements.iter().filter(|settlement| settlement.record.node == own) {
-            let place = self.open.binary_search_by_key(&settlement.record.hlc, |open| open.at);
-            let Some(open) = place.ok().and_then(|place| self.open.remove(place)) else {
+            let at = settlement.record.hlc;
+            let first = self.open.pop_front_if(|first| first.at == at);
+            let later = || {
+                self.open
+                    .remove(self.open.binary_search_by_key(&at, |open| open.at).ok()?)
+            };
+            let Some(open) = first.or_else(later) else {
                 continue;
             };
             let evaluated_us = now.since(open.began).as_micros() as u64;

@@ -30,6 +30,7 @@ impl Kind {
     pub(crate) fn of(thunk: &ThunkId) -> Self {
         match thunk {
             _ if Wrapped::is(thunk) => Self::Wrapped,
+            _ if !thunk.name.starts_with(RESERVED_PREFIX) => Self::Bare,
             _ if Guarded::is(thunk) => Self::Guarded,
             _ if is_switch(thunk) => Self::Switch,
             _ if Skipped::is(thunk) => Self::Skipped,

@@ -72,8 +72,8 @@ impl Footprint {
 
     /// Whether `key` may be read. A range gives no key that belongs to Plimsoll.
     pub fn may_read(&self, key: &Key) -> bool {
-        self.writes.binary_search(key).is_ok()
-            || self.reads.binary_search(key).is_ok()
+        has(&self.writes, key)
+            || has(&self.reads, key)
             || !key.is_system() && self.ranges.iter().any(|range| range.contains(key))
     }
 
@@ -84,7 +84,7 @@ impl Footprint {
 
     /// Whether `key` may be written.
     pub fn may_write(&self, key: &Key) -> bool {
-        self.writes.binary_search(key).is_ok()
+        has(&self.writes, key)
     }
 
     /// Whether one footprint may write what the other may touch. If not, their transactions may be
@@ -122,6 +122,15 @@ impl Footprint {
             .flat_map(|range| [Some(range.start()), range.end()])
             .flatten();
         self.reads.iter().chain(&self.writes).chain(ends)
+    }
+}
+
+/// Whether a sorted list has this key. To test for equality costs a fraction of a comparison.
+#[inline]
+fn has(list: &[Key], key: &Key) -> bool {
+    match list.len() {
+        ..=8 => list.contains(key),
+        _ => list.binary_search(key).is_ok(),
     }
 }
 

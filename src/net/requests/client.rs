@@ -258,12 +258,13 @@ impl ClientConnection {
 
     /// Sends requests together. The function of each is called with its answer, on the task that
     /// reads the connection, or at once if the request cannot be sent.
-    pub(crate) fn request_all<F>(&self, requests: impl IntoIterator<Item = (Vec<u8>, F)>)
+    pub(crate) fn request_all<F>(&self, requests: impl IntoIterator<Item = (impl AsRef<[u8]>, F)>)
     where
         F: FnOnce(Result<Bytes, RequestError>) + Send + 'static,
     {
         let (mut state, mut unsent) = (self.owner.calls.state(), Vec::new());
         for (bytes, on_answer) in requests {
+            let bytes = bytes.as_ref();
             if let Err(error) = self.owner.check(&state, bytes.len()) {
                 unsent.push((on_answer, error));
                 continue;
@@ -279,7 +280,7 @@ impl ClientConnection {
                 state.unwritten.push_back(Vec::new());
             }
             let out = state.unwritten.back_mut().expect("there is a piece");
-            write_parcel((number, Kind::Request), &bytes, out);
+            write_parcel((number, Kind::Request), bytes, out);
         }
         drop(state);
         self.owner.calls.changed.notify_one();

@@ -194,34 +194,37 @@ impl Duty {
         }
     }
 
-    fn hand_over(&mut self, kind: Kind, AnswerBytes { bytes, held }: AnswerBytes) {
+    fn hand_over(&mut self, kind: Kind, AnswerBytes { bytes, mut held }: AnswerBytes) {
         let Some(number) = self.number.take() else { return };
-        let of_endpoint = self.of_endpoint.take().map(|permit| Box::new(permit) as Box<dyn Send>);
-        let add_to = |piece: &mut Piece| {
+        let mut of_endpoint = self.of_endpoint.take().map(|permit| Box::new(permit) as Box<dyn Send>);
+        let mut add_to = |piece: &mut Piece| {
             write_parcel((number, kind), &bytes, &mut piece.bytes);
             piece.answers += 1;
-            piece.held.extend(held.into_iter().chain(of_endpoint));
-        };
-        let mut piece = Piece::default();
-        let mut state = match bytes.len() > WRITE_BYTES {
-            // The event loop must not wait for the lock during a large copy.
-            true => {
-                add_to(&mut piece);
-                self.outbox.state()
-            }
-            false => {
-                let mut state = self.outbox.state();
-                let has_room = |last: &mut Piece| last.bytes.len() + bytes.len() <= WRITE_BYTES;
-                piece = state.unwritten.pop_back_if(has_room).unwrap_or_default();
-                add_to(&mut piece);
-                state
+            if held.is_some() || of_endpoint.is_some() {
+                piece.held.extend(held.take().into_iter().chain(of_endpoint.take()));
             }
         };
+        // The event loop must not wait for the lock during a large copy.
+        let large = (bytes.len() > WRITE_BYTES).then(|| {
+            let mut piece = Piece::default();
+            add_to(&mut piece);
+            piece
+        });
+        let mut state = self.outbox.state();
         if self.is_void() {
             return;
         }
+        let has_room = |last: &&mut Piece| last.bytes.len() + bytes.len() <= WRITE_BYTES;
+        match (large, state.unwritten.back_mut().filter(has_room)) {
+            (None, Some(last)) => add_to(last),
+            (Some(piece), _) => state.unwritten.push_back(piece),
+            (None, None) => {
+                let mut piece = Piece::default();
+                add_to(&mut piece);
+                state.unwritten.push_back(piece);
+            }
+        }
         state.bytes = state.bytes - self.request_bytes + super::HEADER_BYTES + bytes.len();
-        state.unwritten.push_back(piece);
         let is_first = state.unwritten.len() == 1 && state.unwritten[0].answers == 1;
         drop(state);
         if is_first {
@@ -232,6 +235,8 @@ impl Duty {
 
 impl Drop for Duty {
     fn drop(&mut self) {
-        self.hand_over(Kind::NoAnswer, Vec::new().into());
+        if self.number.is_some() {
+            self.hand_over(Kind::NoAnswer, Vec::new().into());
+        }
     }
 }

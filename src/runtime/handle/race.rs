@@ -29,15 +29,14 @@ type Open = SmallVec<[(usize, oneshot::Receiver<Answer>); 1]>;
 /// A race, and the answers that it waits for. Dropping it ends the race.
 pub(super) struct Running<'a> {
     shared: &'a Shared,
-    /// `None` only while this is dropped.
-    race: Option<Race>,
+    race: Race,
     open: Open,
 }
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        if let Some(race) = self.race.take() {
-            race.end(&mut self.shared.router());
+        if self.race.holds_router() {
+            self.race.release(&mut self.shared.router());
         }
     }
 }
@@ -46,18 +45,18 @@ impl<'a> Running<'a> {
     pub(super) fn new(shared: &'a Shared, question: Question) -> Self {
         Self {
             shared,
-            race: Some(Race::new(question, shared.now()).probing()),
+            race: Race::new(question, shared.now()).probing(),
             open: Open::new(),
         }
     }
 
     /// See [`Race::prefer`].
     pub(super) fn prefer(&mut self, home: &[NodeId]) {
-        self.race.as_mut().expect("it is not being dropped").prefer(home);
+        self.race.prefer(home);
     }
 
     pub(super) fn race(&self) -> &Race {
-        self.race.as_ref().expect("it is not being dropped")
+        &self.race
     }
 
     /// Returns the first result. `hand_over` gives the call to a replica, and `take` takes the
@@ -68,7 +67,6 @@ impl<'a> Running<'a> {
         take: impl Fn(&Calls, Answer) -> Result<A, Miss>,
     ) -> Result<A, Failure> {
         let Self { shared, race, open } = self;
-        let race = race.as_mut().expect("it is not being dropped");
         let (mut now, mut words, mut probe) = (shared.now(), None, None);
         loop {
             let next = race.next(&mut shared.router(), now);

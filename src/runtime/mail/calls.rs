@@ -50,23 +50,43 @@ enum Waiter {
     Connection(Duty, Respond),
 }
 
-/// Where the answer to a call goes.
-pub(crate) struct Caller {
-    waiter: Waiter,
-    pub(crate) origin: Origin,
-    pub(crate) ignored: Option<Arc<Ignored>>,
+/// What all calls through one [`Calls`] have in common. A caller is moved a dozen times on its way,
+/// so it holds only a pointer to this.
+#[derive(Clone)]
+struct Terms {
+    origin: Origin,
+    ignored: Option<Arc<Ignored>>,
     sieve: Option<Sieve>,
-    /// The share of the client elsewhere for which the call is made.
+    /// The share of the client elsewhere for which calls are made, see [`Calls::of_client`].
     share: Option<Arc<ClientShare>>,
     /// The gate of the replica, which counts refusals.
     gate: Arc<Gate>,
 }
 
+/// Where the answer to a call goes.
+pub(crate) struct Caller {
+    waiter: Waiter,
+    terms: Arc<Terms>,
+}
+
 impl Caller {
+    pub(crate) fn origin(&self) -> &Origin {
+        &self.terms.origin
+    }
+
+    pub(crate) fn set_origin(&mut self, origin: Origin) {
+        Arc::make_mut(&mut self.terms).origin = origin;
+    }
+
+    /// The fields that the call's arguments have lost.
+    pub(crate) fn ignored(&self) -> Option<&Ignored> {
+        self.terms.ignored.as_deref()
+    }
+
     /// Answers the caller, which may no longer wait.
     pub(crate) fn send(self, answer: Answer) {
         if let Answer::Reply(Reply::Refused(refusal)) = &answer {
-            self.gate.count_refusal(refusal);
+            self.terms.gate.count_refusal(refusal);
         }
         match self.waiter {
             Waiter::Task(task) => drop(task.send(answer)),
@@ -90,15 +110,16 @@ impl driver::Caller for Caller {
     }
 
     fn may_be_relayed(&self) -> bool {
-        !matches!(self.origin, Origin::Peer)
+        !matches!(self.terms.origin, Origin::Peer)
     }
 
     fn share(&self) -> Option<&Arc<ClientShare>> {
-        self.share.as_ref()
+        self.terms.share.as_ref()
     }
 
     fn sift(&self, found: &mut Changes) -> bool {
-        self.sieve
+        self.terms
+            .sieve
             .as_ref()
             .map_or(!found.changes.is_empty(), |sieve| sieve.sift(found))
     }
@@ -129,13 +150,8 @@ pub(crate) struct Calls {
     /// The replica that the calls reach.
     pub(crate) node: NodeId,
     sender: Sender<(Caller, Call)>,
-    gate: Arc<Gate>,
-    /// The share of the client for which calls are made, see [`Calls::of_client`].
-    share: Option<Arc<ClientShare>>,
     reader: ReaderHere,
-    ignored: Option<Arc<Ignored>>,
-    origin: Origin,
-    sieve: Option<Sieve>,
+    terms: Arc<Terms>,
 }
 
 /// Where a starting replica of this process puts a reader, which reads the replica without a call.
@@ -146,41 +162,46 @@ impl Calls {
     /// Returns a new channel for calls, behind this gate, and its receiving end.
     pub(crate) fn new(node: NodeId, gate: Arc<Gate>) -> (Self, Receiver<(Caller, Call)>) {
         let (sender, calls) = channel(CALLS_MAX);
-        let way = Self {
-            node,
-            sender,
-            gate,
-            share: None,
-            reader: Arc::default(),
+        let terms = Arc::new(Terms {
             origin: Origin::default(),
             ignored: None,
             sieve: None,
+            share: None,
+            gate,
+        });
+        let reader = Arc::default();
+        let way = Self {
+            node,
+            sender,
+            reader,
+            terms,
         };
         (way, calls)
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut Terms)) -> Self {
+        change(Arc::make_mut(&mut self.terms));
+        self
     }
 
     /// Returns the same channel for the calls of one client elsewhere. The answers of these calls
     /// are counted together.
     pub(crate) fn of_client(&self, share: Arc<ClientShare>) -> Self {
-        let share = Some(share);
-        Self { share, ..self.clone() }
+        self.clone().with(|terms| terms.share = Some(share))
     }
 
     pub(crate) fn of_origin(&self, origin: Origin) -> Self {
-        Self { origin, ..self.clone() }
+        self.clone().with(|terms| terms.origin = origin)
     }
 
     /// The same channel for a call whose arguments have lost these fields.
     pub(crate) fn ignoring(self, ignored: Option<Arc<Ignored>>) -> Self {
-        Self { ignored, ..self }
+        self.with(|terms| terms.ignored = ignored)
     }
 
     /// The same channel for the feed of live queries.
     pub(crate) fn sifting(&self, sieve: Sieve) -> Self {
-        Self {
-            sieve: Some(sieve),
-            ..self.clone()
-        }
+        self.clone().with(|terms| terms.sieve = Some(sieve))
     }
 
     /// Where the replica puts the reader that reads it without a call.
@@ -206,17 +227,17 @@ impl Calls {
 
     /// Whether another transaction would be taken now. A stopped replica rejects the call itself.
     pub(crate) fn has_room(&self) -> bool {
-        self.gate.has_room() && self.sender.capacity() > 0 || self.has_stopped()
+        self.terms.gate.has_room() && self.sender.capacity() > 0 || self.has_stopped()
     }
 
     /// What a replica of this process knows of damage.
     pub(crate) fn healing(&self) -> HealingStatus {
-        healing::status(&self.gate)
+        healing::status(&self.terms.gate)
     }
 
     /// Has it check all its files now.
     pub(crate) fn scrub(&self) -> HealingStatus {
-        healing::scrub(&self.gate);
+        healing::scrub(&self.terms.gate);
         // An idle replica takes no step by itself.
         drop(self.send(Call::Health));
         self.healing()
@@ -235,13 +256,13 @@ impl Calls {
         } else if self.sender.capacity() == 0 {
             Err(self.refuse(calls_wait()))
         } else {
-            Err(self.refuse(self.gate.refusal()))
+            Err(self.refuse(self.terms.gate.refusal()))
         }
     }
 
     /// Counts a refusal that a caller gets without a call to the replica, and returns it.
     pub(crate) fn refuse(&self, refusal: Refusal) -> Refusal {
-        self.gate.count_refusal(&refusal);
+        self.terms.gate.count_refusal(&refusal);
         refusal
     }
 
@@ -254,7 +275,7 @@ impl Calls {
         if self.has_stopped() {
             return Err(NotTaken::Stopped);
         }
-        let enter = self.gate.enter();
+        let enter = self.terms.gate.enter();
         let ticket = enter.map_err(|refusal| NotTaken::Refused(self.refuse(refusal)))?;
         let transaction = transaction();
         self.send(Call::Submit { transaction, ticket })
@@ -263,9 +284,9 @@ impl Calls {
     /// Admits a transaction of the client for which calls are made, by [the client's
     /// share](Gate::enter_as).
     pub(crate) fn enter(&self, intent: &Intent, now: Now) -> Result<Ticket, NotLetIn> {
-        match &self.share {
-            Some(share) => self.gate.enter_as(share, intent, now),
-            None => self.gate.enter().map_err(NotLetIn::Refused),
+        match &self.terms.share {
+            Some(share) => self.terms.gate.enter_as(share, intent, now),
+            None => self.terms.gate.enter().map_err(NotLetIn::Refused),
         }
     }
 
@@ -277,15 +298,8 @@ impl Calls {
     }
 
     fn caller_for(&self, waiter: Waiter) -> Caller {
-        let (share, gate) = (self.share.clone(), Arc::clone(&self.gate));
-        Caller {
-            waiter,
-            origin: self.origin.clone(),
-            ignored: self.ignored.clone(),
-            sieve: self.sieve.clone(),
-            share,
-            gate,
-        }
+        let terms = Arc::clone(&self.terms);
+        Caller { waiter, terms }
     }
 
     /// Hands over a call. Returns the receiver of its answer; that closes without an answer if the

@@ -17,7 +17,7 @@ pub(super) fn of(served: &Served) -> Relay {
             client: Some(client), ..
         } = &call
         {
-            caller.origin = Origin::Limited(Arc::new(net::Caller::Writer((**client).clone())));
+            caller.set_origin(Origin::Limited(Arc::new(net::Caller::Writer((**client).clone()))));
         }
         let remote = neighbours.upgrade().and_then(|neighbours| neighbours.remote(to));
         let Some((remote, (request, ticket))) = remote.zip(Request::of(call)) else {

@@ -18,6 +18,7 @@ use super::common::Common;
 use super::directory::Directory;
 use super::typing::{Sent, Typing};
 use super::wire::{Request, Response, decode, encode};
+use crate::codec::encode_plain;
 use crate::driver::{Answer, HeldBytes, ReplicaStatus, Ticket};
 use crate::id::NodeId;
 use crate::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
@@ -382,7 +383,8 @@ impl Remote {
     }
 
     /// Sends calls in one write. While there is no connection, each waits for one in a task.
-    fn send_all(self: &Arc<Self>, calls: impl Iterator<Item = (Caller, Call)>) {
+    fn send_all(self: &Arc<Self>, calls: impl ExactSizeIterator<Item = (Caller, Call)>) {
+        let count = calls.len();
         let (connection, registry) = (self.checked(), self.common.code.as_ref().map(|code| code.current()));
         if connection.is_none() {
             self.typing.reset();
@@ -391,23 +393,23 @@ impl Remote {
             let (mut request, ticket) = Request::of(call)?;
             let mut call = UnderWay::begin(self, &request, (caller, ticket));
             if let Some(registry) = &registry {
-                request = self
-                    .typing
-                    .typed(request, registry, None, call.caller.ignored.as_deref());
+                request = self.typing.typed(request, registry, None, call.caller.ignored());
             }
             call.sent = Sent::of(&request);
             Some((request, call))
         });
         if let Some(connection) = connection {
-            let encoded = |(request, call): (Request, UnderWay)| {
-                let is_read = request.is_read();
+            let (mut bytes, mut encoded) = (Vec::new(), Vec::with_capacity(count));
+            requests.for_each(|(request, call)| {
+                let (start, is_read) = (bytes.len(), request.is_read());
+                encode_plain(&request, &mut bytes);
                 let on_answer = move |reply| {
                     let response = call.counted.0.response_of(reply, is_read);
                     call.end(response);
                 };
-                (encode(&request), on_answer)
-            };
-            return connection.request_all(requests.map(encoded).collect::<Vec<_>>());
+                encoded.push((start..bytes.len(), on_answer));
+            });
+            return connection.request_all(encoded.into_iter().map(|(range, on_answer)| (&bytes[range], on_answer)));
         }
         let mut calls = requests.map(|(request, call)| async move {
             let response = call.counted.0.request(&request).await;
@@ -435,7 +437,7 @@ impl Remote {
         }
         let request = self
             .typing
-            .typed(request, registry, Some(&caller.origin), caller.ignored.as_deref());
+            .typed(request, registry, Some(caller.origin()), caller.ignored());
         let _counted = Counted::begin(self);
         tokio::select! {
             response = self.request(&request) => self.answer_of_typed(response, request.is_read(), Sent::of(&request)),

@@ -361,8 +361,9 @@ impl Session {
     /// Asks for the admission of a transaction, and submits it.
     fn enter(self: &Arc<Self>, arrival: &Arrival, sent: Sent, duty: Duty) -> Option<Later> {
         let (_, thunk, arguments) = &sent;
-        let is_quick = arguments.as_bytes().len() <= LOOP_BYTES_MAX && !may_restore(thunk, arguments);
-        match is_quick.then(|| self.calls.enter(&Intent::of(thunk, arguments), arrival.now)) {
+        let intent = (arguments.as_bytes().len() <= LOOP_BYTES_MAX).then(|| Intent::of(thunk, arguments));
+        let quick = intent.as_ref().filter(|intent| !may_restore(intent));
+        match quick.map(|intent| self.calls.enter(intent, arrival.now)) {
             Some(Ok(ticket)) => self.submit(&arrival.registry, (sent, ticket), duty),
             Some(Err(NotLetIn::Refused(refusal))) => self.respond(duty, self.refused(refusal)),
             Some(Err(NotLetIn::Until(_))) | None => return Some(Box::pin(Arc::clone(self).enter_later(sent, duty))),
@@ -372,7 +373,7 @@ impl Session {
 
     /// Checks whether the caller may set the marks of a restore that this transaction would.
     async fn check_marks(&self, (_, thunk, arguments): Sent) -> Result<(), Refusal> {
-        if !matches!(self.caller, Caller::Writer(_)) || !may_restore(&thunk, &arguments) {
+        if !matches!(self.caller, Caller::Writer(_)) || !may_restore(&Intent::of(&thunk, &arguments)) {
             return Ok(());
         }
         match by_size(arguments.as_bytes().len(), move || marking(&thunk, &arguments)).await {

@@ -132,8 +132,8 @@ enum Probe {
     Answered,
 }
 
-/// How a shell lets dry runs fail over like reads. The type is released, so inherent methods would
-/// be promised.
+/// How a shell lets dry runs fail over like reads, and ends a race in place. The type is released,
+/// so inherent methods would be promised.
 pub trait Probing {
     /// Promises to send the probes that this race asks for.
     #[must_use]
@@ -144,12 +144,29 @@ pub trait Probing {
 
     /// Notes that the last probe has got its snapshot.
     fn on_probe_answered(&mut self, router: &mut Router, now: Monotonic);
+
+    /// Whether [`release`](Probing::release) has anything to do. After one answer it has not.
+    fn holds_router(&self) -> bool;
+
+    /// Does what [`Race::end`] does, without moving the race.
+    fn release(&mut self, router: &mut Router);
 }
 
 impl Probing for Race {
-    fn probing(self) -> Self {
-        let probe = matches!(self.question.kind, Kind::DryRun(_)).then_some(Probe::NotDue);
-        Self { probe, ..self }
+    #[inline]
+    fn probing(mut self) -> Self {
+        self.probe = matches!(self.question.kind, Kind::DryRun(_)).then_some(Probe::NotDue);
+        self
+    }
+
+    #[inline]
+    fn holds_router(&self) -> bool {
+        self.hedges > 0 || !self.open.is_empty()
+    }
+
+    fn release(&mut self, router: &mut Router) {
+        router.hedges -= std::mem::take(&mut self.hedges);
+        self.open.drain(..).for_each(|(place, _)| router.on_left(place));
     }
 
     fn take_probe(&mut self, now: Monotonic) -> Option<(usize, ReadMode)> {
@@ -206,6 +223,7 @@ enum Stage {
 
 impl Race {
     /// A race that has asked no replica yet.
+    #[inline]
     pub fn new(question: Question, now: Monotonic) -> Self {
         Self {
             question,
@@ -225,7 +243,7 @@ impl Race {
 
     /// Prefers the nodes that hold the data of the call.
     pub fn prefer(&mut self, home: &[NodeId]) {
-        self.home = home.to_vec();
+        home.clone_into(&mut self.home);
     }
 
     /// Returns what to do now.
@@ -362,9 +380,8 @@ impl Race {
     }
 
     /// Gives back what the race holds of the router.
-    pub fn end(self, router: &mut Router) {
-        router.hedges -= self.hedges;
-        self.open.iter().for_each(|(place, _)| router.on_left(*place));
+    pub fn end(mut self, router: &mut Router) {
+        self.release(router);
     }
 
     fn is_transaction(&self) -> bool {

@@ -254,10 +254,12 @@ impl Router {
     /// Notes a result, which makes all suspicions of its replica out of date.
     pub(super) fn on_result(&mut self, place: usize, pace: Option<Pace>, took: Duration) {
         let node = self.routes[place].node;
-        self.words.retain(|_, silent| {
-            silent.retain(|other| *other != node);
-            !silent.is_empty()
-        });
+        if !self.words.is_empty() {
+            self.words.retain(|_, silent| {
+                silent.retain(|other| *other != node);
+                !silent.is_empty()
+            });
+        }
         if place == 0 && self.reach == Reach::Network {
             self.first = 0;
         }

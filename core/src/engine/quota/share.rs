@@ -60,7 +60,7 @@ pub struct ClientShare {
 /// What is known of a transaction when it asks to be let in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Intent {
-    thunk: ThunkId,
+    pub(crate) thunk: ThunkId,
     /// The bytes of its arguments.
     bytes: usize,
     /// The staged transaction for which it reserves keys, and for how long.

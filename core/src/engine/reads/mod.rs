@@ -77,7 +77,11 @@ impl<C: Caller> Reads<C> {
                     _ => Effect::Ask(Question::Read { at, query, caller }),
                 }
             }
-            Waiting::DryRun(caller, request) => Effect::Try(Question::DryRun { at, request, caller }),
+            Waiting::DryRun(caller, run) => Effect::Try(Question::DryRun {
+                at,
+                request: *run,
+                caller,
+            }),
             Waiting::Abandoned => return None,
             _ => unreachable!("only reads get a snapshot"),
         })
@@ -109,7 +113,9 @@ impl<C: Caller> Reads<C> {
                 };
                 effects.push(Effect::Answer(caller, answer));
             }
-            Some(Waiting::DryRun(caller, run)) => self.trials.begin(cx, Asker::Caller(caller), (at, run), now, effects),
+            Some(Waiting::DryRun(caller, run)) => {
+                self.trials.begin(cx, Asker::Caller(caller), (at, *run), now, effects)
+            }
             Some(Waiting::Abandoned) => {}
             Some(_) => unreachable!("only reads are gathered"),
             None => {

@@ -8,6 +8,8 @@ use crate::encoding::{Decode, Encode};
 /// before.
 const BOUNDS: usize = 18;
 
+const FIRST_BOUND_US: u64 = 125;
+
 /// How many durations were within each of some bounds since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Latencies {
@@ -20,13 +22,15 @@ pub struct Latencies {
 impl Latencies {
     /// The bounds go from an eighth of a millisecond to 16 seconds.
     fn bound(place: usize) -> Duration {
-        Duration::from_micros(125 << place)
+        Duration::from_micros(FIRST_BOUND_US << place)
     }
 
+    #[inline]
     pub(crate) fn note(&mut self, lasted: Duration) {
-        let place = (0..BOUNDS).find(|place| lasted <= Self::bound(*place));
-        self.counts[place.unwrap_or(BOUNDS)] += 1;
-        self.sum_us += lasted.as_micros() as u64;
+        let lasted_ns = u64::try_from(lasted.as_nanos()).unwrap_or(u64::MAX);
+        let first_bounds = lasted_ns.saturating_sub(1) / (FIRST_BOUND_US * 1_000);
+        self.counts[BOUNDS.min((u64::BITS - first_bounds.leading_zeros()) as usize)] += 1;
+        self.sum_us += lasted_ns / 1_000;
     }
 
     /// The number of durations.

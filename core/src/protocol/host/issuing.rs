@@ -180,7 +180,7 @@ impl Step<'_> {
     /// Takes back the records that the root group's last decrees have made void.
     pub(super) fn on_root_epoch(&mut self) {
         let (node, start) = (self.root.id(), self.root.epoch_start());
-        let ended = self.root.state.front.submissions.routed(..=start);
+        let ended = self.root.state.front.submissions.routed(Hlc::ZERO..=start);
         for hlc in Vec::from_iter(ended.map(|routed| routed.record.hlc)) {
             if !self.root.is_in_tenure(Timestamp { hlc, node }) {
                 self.root.state.front.take_back(hlc);
@@ -208,7 +208,7 @@ impl Step<'_> {
     pub(super) fn look_at_issued(&mut self) {
         let (evaluated, front) = (&mut self.host.issuing.evaluated, &mut self.root.state.front);
         let (highest, mut passed) = (evaluated.values().copied().max().unwrap_or_default(), Vec::new());
-        for routed in front.submissions.routed(..=highest) {
+        for routed in front.submissions.routed(Hlc::ZERO..=highest) {
             if evaluated.get(&routed.route.home) >= Some(&routed.record.hlc) {
                 routed.is_doubtful = true;
                 passed.push(routed.record.hlc);

@@ -122,12 +122,17 @@ impl GroupState {
         // Handles can do without the wrapper, so members that are away count for it too: one that
         // returns with the same release could evaluate nothing.
         let (code, thunk) = (&process.declarations, &transaction.thunk);
-        let may_lack = Wrapped::is(thunk) && !code.is_common(thunk);
+        let is_common = code.is_common(thunk);
+        let may_lack = Wrapped::is(thunk) && !is_common;
         let lacking = may_lack.then(|| code.lacking(thunk, members.iter().copied()));
         let build = Build::of(transaction);
         let present = self.present(process, members, now);
         if build.is_some() && present.clone().all(|member| code.follows(member, build)) {
             return Err(Refusal::Behind { node: self.config.id });
+        }
+        // As a rule all members have declared the code, so it does not matter which of them count.
+        if is_common && !code.awaits(members.iter().copied()) && code.is_common(&transaction.submitted_thunk()) {
+            return Ok(false);
         }
         // Until the first switch every member needs the code, even if the call names a build.
         let build = build.filter(|_| is_switch(thunk) || code.builds().any(|(_, switches)| switches > 0));

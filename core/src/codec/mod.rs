@@ -20,6 +20,7 @@ pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};
 pub(crate) use value::annex::{annex_at, has_same_parts, holds_annex, is_expired_row, is_same_row, table_in};
 pub(crate) use value::call;
 pub(crate) use value::carry::{Difference, carry};
+pub(crate) use value::counted::is_same_name;
 #[doc(hidden)]
 pub use value::datum::Datum;
 #[doc(hidden)]
@@ -27,9 +28,12 @@ pub use value::dialect::{Dialect, Spoken, marked_as_first_format};
 pub(crate) use value::dialect::{inexactly, is_exact, is_revised, of_first_format, unrevised};
 pub(crate) use value::fit::{Fit, reads_variant_as_text};
 pub(crate) use value::label::{has_other_label, labelled, split_names, unlabelled, with_names};
+pub(crate) use value::lent::{Lent, Reusable, Spares};
 pub(crate) use value::named::{Survey, Unknown};
-pub(crate) use value::row::{Encoded, check_size, decode_exactly, decode_row, empty_row, encode_like, encode_row};
+pub(crate) use value::new_row::NewRow;
+pub(crate) use value::row::{check_size, decode_exactly, decode_row, draft_row, empty_row, encode_like, encode_row};
 pub(crate) use value::sample::{Outline, sample};
+pub(crate) use value::shortcuts::{takes_shortcuts, without_shortcuts};
 pub(crate) use value::{decode_strictly, encode_trusted, encode_value_within};
 pub use value::{decode_value, encode_value};
 

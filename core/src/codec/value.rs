@@ -11,7 +11,7 @@
 pub(crate) mod annex;
 pub(crate) mod call;
 pub(super) mod carry;
-mod counted;
+pub(super) mod counted;
 pub(super) mod datum;
 mod description;
 mod details;
@@ -19,7 +19,9 @@ pub(super) mod dialect;
 mod fault;
 pub(super) mod fit;
 pub(super) mod label;
+pub(super) mod lent;
 pub(super) mod named;
+pub(super) mod new_row;
 mod order;
 mod parsed;
 pub(crate) mod probe;
@@ -27,6 +29,8 @@ mod read;
 pub(super) mod row;
 pub(super) mod sample;
 mod shape;
+pub(super) mod shortcuts;
+mod spelled;
 #[cfg(test)]
 mod tests;
 mod tree;

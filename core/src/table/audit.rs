@@ -94,9 +94,10 @@ where
         self.has_rule()
     }
 
-    fn add_entries(&self, (row, value): (&Key, &Value), entries: IndexEntries) -> Option<IndexEntries> {
+    fn add_entries(&self, (row, value): (&Key, &Value), mut entries: IndexEntries) -> Option<IndexEntries> {
         let (key, value) = catch(|| self.decode_row(row, value)).ok()?.ok()?;
-        Some(self.added_to(entries, key.borrowed(), &value))
+        self.add_to(&mut entries, key.borrowed(), &value);
+        Some(entries)
     }
 
     fn ask_for_version(&self) -> String {
@@ -113,7 +114,7 @@ where
         }
         Ok(self
             .encode_row(&self.read(value)?.value)
-            .is_ok_and(|present| present.value == *value))
+            .is_ok_and(|present| present == *value))
     }
 
     fn check_key(&self, row: &Key, value: &Value) -> Result<(), RowError> {
@@ -160,7 +161,7 @@ where
             let own = unconverted(self, value)?;
             let is_own = has_present_type && has_same_parts(value, &own)
                 || row_type.reads_variant_as_text(value) && !RowType::of::<V>().reads_variant_as_text(value);
-            let converted = || Some(self.encode_unchecked(&self.read(value).ok()?.value).ok()?.value);
+            let converted = || self.encode_unchecked(&self.read(value).ok()?.value).ok();
             Some(is_own && catch(converted) != Ok(Some(own)))
         };
         match codec::is_revised() && catch(is_converted_again) == Ok(Some(true)) {
@@ -176,7 +177,7 @@ where
         new: Option<Value>,
     ) -> Result<(), Abort> {
         let (key, value) = self.decode_row(row, value)?;
-        let new = evaluation.encoded(row, new.map_or_else(|| Ok(self.encode_row(&value)?.value), Ok))?;
+        let new = evaluation.encoded(row, new.map_or_else(|| self.encode_row(&value), Ok))?;
         self.writer(evaluation)
             .repair(evaluation, row, new, self.entries(key.borrowed(), &value))
     }
@@ -185,7 +186,7 @@ where
 /// A row as the table's own type reads and writes it.
 fn unconverted<K, V: Serialize + DeserializeOwned, I>(table: &Table<K, V, I>, row: &Value) -> Option<Value> {
     let (own, _) = codec::decode_row(row, Unknown::Refuse).ok()?;
-    Some(table.encode_unchecked(&own).ok()?.value)
+    table.encode_unchecked(&own).ok()
 }
 
 fn may_have_written<K, V: Serialize + DeserializeOwned, I>(table: &Table<K, V, I>, row: &Value) -> bool {
@@ -226,7 +227,7 @@ fn audit<K, V: Serialize + DeserializeOwned, I>(
     let unwritable = |error| Problem::caused("cannot be written as the table's type", &error);
     let read = || {
         let reading = table.read(stored).map_err(|error| Problem::unreadable(&error))?;
-        Ok::<_, Problem>((table.encode_row(&reading.value).map_err(unwritable)?.value, reading))
+        Ok::<_, Problem>((table.encode_row(&reading.value).map_err(unwritable)?, reading))
     };
     let (rewritten, reading) = read()?;
     if is_same_row(stored, &rewritten) {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entries::Index;
 use super::{Table, range_of};
-use crate::codec::{self, decode_value};
+use crate::codec::{self, decode_value, is_same_name};
 use crate::key::{INDEXES_PREFIX, Key, KeyRange, Value};
 use crate::thunk::Evaluation;
 use crate::thunk::job::JobId;
@@ -79,7 +79,7 @@ pub struct MigrationState {
 
 impl IndexState {
     pub(super) fn is(&self, index: &Index) -> bool {
-        self.name == index.name && self.version == index.version
+        is_same_name(self.name.as_bytes(), index.name.as_bytes()) && self.version == index.version
     }
 }
 
@@ -112,7 +112,7 @@ pub fn keys_of(table: &str) -> [Key; 4] {
 
 /// The indexes that writes must maintain; `None` unless the table is registered with some.
 pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Option<Rc<[IndexState]>> {
-    if evaluation.unindexed.get() == table {
+    if is_same_name(evaluation.unindexed.get().as_bytes(), table.as_bytes()) {
         return None;
     }
     let known = &mut evaluation.recent.borrow_mut().indexes;
@@ -133,11 +133,15 @@ pub(super) fn decode_indexes(stored: &Value) -> Option<Rc<[IndexState]>> {
     thread_local! {
         static DECODED: RefCell<Vec<(Value, Rc<[IndexState]>)>> = const { RefCell::new(Vec::new()) };
     }
+    let decode = || decode_value::<Vec<IndexState>>(stored).ok().map(Rc::from);
+    if !codec::takes_shortcuts() {
+        return decode();
+    }
     DECODED.with_borrow_mut(|decoded| {
         if let Some((_, indexes)) = decoded.iter().find(|(known, _)| known == stored) {
             return Some(Rc::clone(indexes));
         }
-        let indexes: Rc<[_]> = decode_value::<Vec<IndexState>>(stored).ok()?.into();
+        let indexes = decode()?;
         decoded.truncate(KEPT - 1);
         decoded.insert(0, (stored.clone(), Rc::clone(&indexes)));
         Some(indexes)

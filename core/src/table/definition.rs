@@ -63,9 +63,7 @@ where
             },
         ));
         let samples = || {
-            let encoded = values
-                .iter()
-                .filter_map(|sample| Some(table.encode_unchecked(sample).ok()?.value));
+            let encoded = values.iter().filter_map(|sample| table.encode_unchecked(sample).ok());
             let (mut samples, mut bytes): (Vec<Value>, _) = (catch(|| encoded.collect()).unwrap_or_default(), 0);
             samples.dedup();
             samples.retain(|sample| {
@@ -222,9 +220,9 @@ impl Definition {
         let entries = catch(|| self.rows.add_entries(row, IndexEntries::default()))
             .ok()
             .flatten();
-        let all = entries.unwrap_or_default().all.into_iter();
+        let all = entries.iter().flat_map(IndexEntries::iter);
         all.filter(|(_, entry)| entry.kind == Kind::Unique)
-            .map(|(key, _)| key)
+            .map(|(key, _)| Key::new(key))
             .collect()
     }
 

@@ -1,14 +1,19 @@
 //! The entries of one row, as the rule of its table gives them.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::thread::LocalKey;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{KeyType, Table, TableKey, with_buffer};
-use crate::codec::{Annexed, Dialect, EncodeError, empty_row, inexactly, without_annex};
-use crate::key::{Key, Value};
+use super::{KeyType, Table, TableKey};
+use crate::codec::{
+    Annexed, Dialect, EncodeError, Lent, Reusable, Spares, empty_row, inexactly, is_same_name, takes_shortcuts,
+    without_annex,
+};
+use crate::key::{KEPT_BYTES_MAX, Key, Value};
 use crate::thunk::Evaluation;
 use crate::time::Hlc;
 use crate::transaction::Abort;
@@ -54,21 +59,38 @@ pub(super) type EntriesOf<K, V> = fn(<K as TableKey>::Borrowed<'_>, &V, &mut Ind
 /// The entries of one row.
 #[derive(Debug, Default)]
 pub struct IndexEntries {
-    /// Ascending by key. A row has few, for which a tree would cost more than it saves.
-    pub(super) all: Vec<(Key, Entry)>,
+    /// `None` until the first entry.
+    list: Option<Lent<EntryList>>,
     ends: Option<Hlc>,
     /// Why one of the entries cannot be written.
-    pub(super) fault: Option<Abort>,
+    pub(super) fault: Option<Box<Abort>>,
     /// The indexes whose entries are wanted; `None` for all.
     only: Option<Arc<[&'static str]>>,
     is_end_only: bool,
 }
 
-#[derive(Debug, PartialEq)]
+/// Most writes leave the entries of their row as they are. So keys and values are allocated only
+/// for the entries that are written.
+#[derive(Debug, Default)]
+struct EntryList {
+    keys: Vec<u8>,
+    /// With the position of each key, and ascending by key. A row has few, for which a tree would
+    /// cost more than it saves.
+    entries: Vec<(Range<usize>, Entry)>,
+}
+
+#[derive(Debug)]
 pub(super) struct Entry {
     pub(super) index: &'static str,
-    pub(super) value: Value,
+    content: Content,
     pub(super) kind: Kind,
+}
+
+#[derive(Debug)]
+enum Content {
+    /// `()`, under keys of the type that this function describes.
+    Empty(fn(&mut Vec<u8>)),
+    Encoded(Value),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -96,7 +118,7 @@ pub struct Taken {
 
 impl IndexEntries {
     /// Adds an entry: the row has this key in `index`.
-    #[inline]
+    #[inline(always)]
     pub fn add<K: TableKey>(&mut self, index: Table<K, ()>, key: K::Borrowed<'_>) {
         if self.wants(index.name()) {
             self.insert(&index, key, &(), Kind::Plain);
@@ -105,7 +127,7 @@ impl IndexEntries {
 
     /// Adds an entry that no other row may have: the row has this key in `index`. The entry holds
     /// `value`, which is mostly the key of the row.
-    #[inline]
+    #[inline(always)]
     pub fn unique<K: TableKey, V: Serialize + DeserializeOwned>(
         &mut self,
         index: Table<K, V>,
@@ -121,6 +143,7 @@ impl IndexEntries {
     /// database collects them soon after. [`Hlc::MAX`] never comes. `key` is the key of the row.
     ///
     /// `ends` is an index of the rows by their end, rounded up to eight seconds.
+    #[inline]
     pub fn ends<K: TableKey>(&mut self, ends: Table<(Hlc, K), ()>, at: Hlc, key: K::Borrowed<'_>) {
         self.ends = Some(self.ends.map_or(at, |end| end.min(at)));
         let after_ms = (at.unix_millis() + 1).next_multiple_of(ENDS_EVERY.as_millis() as u64);
@@ -133,11 +156,13 @@ impl IndexEntries {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn wants(&self, index: &'static str) -> bool {
         !self.is_end_only && self.only.as_ref().is_none_or(|only| only.contains(&index))
     }
 
+    /// In place, this needs only a few fields of the constant `index`, and no copy of it.
+    #[inline(always)]
     fn insert<K: TableKey, V: Serialize + DeserializeOwned>(
         &mut self,
         index: &Table<K, V>,
@@ -145,40 +170,66 @@ impl IndexEntries {
         value: &V,
         kind: Kind,
     ) {
-        let key = index.key(key);
-        // Entries are built again and never converted, so they need no details.
-        let _inexact = inexactly();
-
-        match index.encode_entry(value) {
-            Ok(value) => {
-                let entry = Entry {
-                    index: index.name(),
-                    value,
-                    kind,
-                };
-                match self.position(key.as_bytes()) {
-                    Ok(position) => self.all[position].1 = entry,
-                    Err(position) => self.all.insert(position, (key, entry)),
-                }
+        let list = &mut **self.list.get_or_insert_default();
+        let start = list.keys.len();
+        index.begin(&mut list.keys);
+        K::encode(key, &mut list.keys);
+        // Nearly all entries are empty, and that encoding needs no check.
+        let content = match std::any::type_name::<V>() == "()" && index.version == 1 && takes_shortcuts() {
+            true => Ok(Content::Empty(index.key_type)),
+            false => (*index).encode_entry(value).map(Content::Encoded),
+        };
+        match content {
+            Ok(content) => {
+                let index = index.name();
+                list.insert(start, Entry { index, content, kind });
             }
             Err(error) => {
-                let fault = Abort::Malformed(format!("the entry for {key}: {error}"));
+                let fault = unwritable(&list.keys[start..], error);
                 self.fault.get_or_insert(fault);
             }
         }
     }
 
-    fn position(&self, key: &[u8]) -> Result<usize, usize> {
-        self.all.binary_search_by(|(other, _)| other.as_bytes().cmp(key))
+    /// The entries with their keys, ascending.
+    #[inline]
+    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], &Entry)> {
+        let (keys, entries) = (self.list.as_ref()).map_or((&[][..], &[][..]), |list| (&list.keys, &list.entries));
+        entries.iter().map(move |(key, entry)| (&keys[key.clone()], entry))
+    }
+
+    /// The entries without their keys.
+    #[inline]
+    pub(super) fn values(&self) -> impl Iterator<Item = &Entry> {
+        let entries = self.list.as_ref().map_or(&[][..], |list| &list.entries);
+        entries.iter().map(|(_, entry)| entry)
+    }
+
+    #[inline]
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&Entry) -> bool) {
+        if !self.values().all(&is_kept)
+            && let Some(list) = &mut self.list
+        {
+            list.entries.retain(|(_, entry)| is_kept(entry));
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &[u8]) {
+        if let Some(list) = &mut self.list
+            && let Ok(position) = list.position(key)
+        {
+            list.entries.remove(position);
+        }
     }
 
     /// The entry with the key of these bytes.
     pub(super) fn get(&self, key: &[u8]) -> Option<&Entry> {
-        Some(&self.all[self.position(key).ok()?].1)
+        let list = self.list.as_ref()?;
+        Some(&list.entries[list.position(key).ok()?].1)
     }
 
-    pub(super) fn has(&self, key: &Key) -> bool {
-        self.position(key.as_bytes()).is_ok()
+    pub(super) fn has(&self, key: &[u8]) -> bool {
+        self.get(key).is_some()
     }
 
     /// Entries that note nothing but the end of the row.
@@ -204,58 +255,128 @@ impl IndexEntries {
         self.ends
     }
 
-    pub(super) fn into_keys(self) -> impl Iterator<Item = Key> {
-        self.all.into_iter().map(|(key, _)| key)
-    }
-
     /// Replaces the entries `before` by these, as the release before did: it takes for granted that
     /// the row had exactly those, and that a unique entry with the right value is its own.
     pub(super) fn write_blindly(self, before: &Self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         if let Some(fault) = self.fault {
-            return Err(fault);
+            return Err(*fault);
         }
-        for (key, entry) in &self.all {
+        for (key, entry) in self.iter() {
             if entry.kind == Kind::Unique
                 && !before.has(key)
-                && evaluation.get(key)?.is_some_and(|found| !entry.has_value_of(&found))
+                && let key = Key::new(key)
+                && evaluation.get(&key)?.is_some_and(|found| !entry.has_value_of(&found))
             {
-                return Err(entry.taken(key));
+                return Err(entry.taken(&key));
             }
         }
-        for (key, _) in before.all.iter().filter(|(key, _)| !self.has(key)) {
-            evaluation.delete(key)?;
+        for (key, _) in before.iter().filter(|(key, _)| !self.has(key)) {
+            evaluation.delete(&Key::new(key))?;
         }
-        for (key, entry) in self.all {
-            if before.get(key.as_bytes()) != Some(&entry) {
-                evaluation.put(&key, Value::new(without_annex(entry.value.as_bytes())))?;
+        for (key, entry) in self.iter() {
+            if before.get(key) != Some(entry) {
+                evaluation.put(&Key::new(key), Value::new(entry.plain()))?;
             }
         }
         Ok(())
     }
 }
 
-impl<K, V: Serialize + DeserializeOwned> Table<K, V> {
-    fn encode_entry(&self, value: &V) -> Result<Value, EncodeError> {
-        // Nearly all entries are empty, and that encoding needs no check.
-        if std::any::type_name::<V>() == "()" && self.version == 1 {
-            return Ok(with_buffer(|key_type| {
-                (self.key_type)(key_type);
-                empty_row(key_type)
-            }));
+#[cold]
+fn unwritable(key: &[u8], error: EncodeError) -> Box<Abort> {
+    Box::new(Abort::Malformed(format!("the entry for {}: {error}", Key::new(key))))
+}
+
+thread_local! {
+    static SPARES: Spares<EntryList> = const { Spares::new() };
+}
+
+impl Reusable for EntryList {
+    const SPARES: &'static LocalKey<Spares<Self>> = &SPARES;
+
+    fn is_small(&self) -> bool {
+        self.keys.len().max(size_of_val(&*self.entries)) <= KEPT_BYTES_MAX
+    }
+
+    fn clear(&mut self) {
+        self.keys.clear();
+        self.entries.clear();
+    }
+}
+
+impl EntryList {
+    /// Adds or replaces the entry whose key is the end of `keys` from `start` on.
+    fn insert(&mut self, start: usize, entry: Entry) {
+        match self.position(&self.keys[start..]) {
+            Ok(position) => self.entries[position].1 = entry,
+            Err(position) => self.entries.insert(position, (start..self.keys.len(), entry)),
         }
+    }
+
+    #[inline]
+    fn position(&self, key: &[u8]) -> Result<usize, usize> {
+        self.entries
+            .binary_search_by(|(other, _)| self.keys[other.clone()].cmp(key))
+    }
+}
+
+impl<K, V: Serialize + DeserializeOwned> Table<K, V> {
+    fn encode_entry(self, value: &V) -> Result<Value, EncodeError> {
+        // Entries are built again and never converted, so they need no details.
+        let _inexact = inexactly();
         // A record of level 2 fails for a value that has no plain encoding.
         let encoded = self.encode_value(value)?;
         match Dialect::spoken() {
             Dialect::Current => Ok(encoded),
-            _ => Ok(self.encode_row(value)?.value),
+            _ => self.encode_row(value),
         }
     }
 }
 
+impl PartialEq for Entry {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        // One function may have several addresses.
+        let has_same_function = matches!(
+            (&self.content, &other.content),
+            (Content::Empty(one), Content::Empty(other)) if std::ptr::fn_addr_eq(*one, *other)
+        );
+        self.is_in(other.index) && self.kind == other.kind && (has_same_function || self.value() == other.value())
+    }
+}
+
 impl Entry {
+    #[inline]
+    pub(super) fn is_in(&self, index: &str) -> bool {
+        is_same_name(self.index.as_bytes(), index.as_bytes())
+    }
+
+    /// The value without a link to its row.
+    pub(super) fn value(&self) -> Value {
+        match &self.content {
+            Content::Empty(key_type) => empty_row(*key_type, None, None),
+            Content::Encoded(value) => value.clone(),
+        }
+    }
+
+    /// The value that is stored for `row`; `None` if it has no annex in which to name that.
+    pub(super) fn linked(&self, expiry: Option<Hlc>, row: &Key) -> Option<Value> {
+        match &self.content {
+            Content::Empty(key_type) => Some(empty_row(*key_type, expiry, Some(row.as_bytes()))),
+            Content::Encoded(value) => Some(Annexed::of(value.as_bytes())?.with(expiry, [row])),
+        }
+    }
+
+    fn plain(&self) -> &[u8] {
+        match &self.content {
+            Content::Empty(_) => &[],
+            Content::Encoded(value) => without_annex(value.as_bytes()),
+        }
+    }
+
     /// Whether a stored entry has this entry's value, whatever its annex says.
     pub(super) fn has_value_of(&self, stored: &Value) -> bool {
-        without_annex(stored.as_bytes()) == without_annex(self.value.as_bytes())
+        without_annex(stored.as_bytes()) == self.plain()
     }
 
     pub(super) fn taken(&self, key: &Key) -> Abort {
@@ -266,8 +387,8 @@ impl Entry {
     /// The same abort, with the typed key in its text. Records of the release before keep the raw
     /// one.
     pub(super) fn taken_in_words(&self, key: &Key) -> Abort {
-        let mut abort = self.taken(key);
-        if let (Abort::Declined { text, .. }, Some(entry)) = (&mut abort, Annexed::of(self.value.as_bytes())) {
+        let (mut abort, value) = (self.taken(key), self.value());
+        if let (Abort::Declined { text, .. }, Some(entry)) = (&mut abort, Annexed::of(value.as_bytes())) {
             *text = text.replace(&key.to_string(), &KeyType(entry.key_type).show(key));
         }
         abort

@@ -7,10 +7,11 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::Table;
 use super::row_type::RowType;
-use super::{Table, with_buffer};
+use super::writing::Stored;
 use crate::codec::{
-    self, Annexed, DecodeError, Dialect, Difference, EncodeError, Encoded, Fit, Survey, Unknown, is_same_row,
+    self, Annexed, DecodeError, Dialect, Difference, EncodeError, Fit, NewRow, Survey, Unknown, is_same_row,
 };
 use crate::key::Value;
 use crate::thunk::catch;
@@ -276,14 +277,16 @@ fn read_as<V: DeserializeOwned>(row: &Value) -> Result<Reading<V>, DecodeError> 
 
 impl<K, V: Serialize + DeserializeOwned, I> Table<K, V, I> {
     /// The value with its annex, in any dialect.
-    pub(super) fn encode_row(&self, value: &V) -> Result<Encoded, EncodeError> {
-        let encoded = self.encode_unchecked(value)?;
+    pub(super) fn encode_row(&self, value: &V) -> Result<Value, EncodeError> {
+        self.new_row(value).map(NewRow::into_value)
+    }
+
+    #[inline]
+    fn new_row(&self, value: &V) -> Result<NewRow<'_>, EncodeError> {
+        let new = codec::draft_row(value, &self.key_type, self.version);
         match self.version > 1 || self.older[0].is_some() && codec::is_exact() {
-            true => Ok(Encoded {
-                value: self.unmistakable(encoded.value)?,
-                ..encoded
-            }),
-            false => Ok(encoded),
+            true => new?.try_map(|row| self.unmistakable(row)),
+            false => new,
         }
     }
 
@@ -292,7 +295,7 @@ impl<K, V: Serialize + DeserializeOwned, I> Table<K, V, I> {
         // Level 4 does not see the version of a row with exclusions, and assumes the first.
         let Some(annexed) = Annexed::of(row.as_bytes()).filter(|_| self.version == 1 && codec::is_revised()) else {
             let back = at_level_4(|| self.read(&row)).map_err(|error| EncodeError::Unreadable(Box::new(error)))?;
-            return match back.is_converted && self.encode_unchecked(&back.value)?.value != row {
+            return match back.is_converted && self.encode_unchecked(&back.value)? != row {
                 true => Err(self.ambiguity()),
                 false => Ok(row),
             };
@@ -302,7 +305,7 @@ impl<K, V: Serialize + DeserializeOwned, I> Table<K, V, I> {
         };
         // A conversion from a text may well panic at the name of a variant.
         let is_tried = annexed.needs_details() || !rival.row_type.reads_variant_as_text(&row);
-        let converted = || Some(self.encode_unchecked(&(rival.convert)(&row).ok()?.0).ok()?.value);
+        let converted = || self.encode_unchecked(&(rival.convert)(&row).ok()?.0).ok();
         if is_tried && catch(converted).is_ok_and(|converted| converted.as_ref() == Some(&row)) {
             return Ok(row);
         }
@@ -341,29 +344,30 @@ impl<K, V: Serialize + DeserializeOwned, I> Table<K, V, I> {
         )
     }
 
-    pub(super) fn encode_unchecked(&self, value: &V) -> Result<Encoded, EncodeError> {
-        with_buffer(|key_type| {
-            (self.key_type)(key_type);
-            codec::encode_row(value, key_type, self.version)
-        })
+    pub(super) fn encode_unchecked(&self, value: &V) -> Result<Value, EncodeError> {
+        codec::draft_row(value, &self.key_type, self.version).map(NewRow::into_value)
     }
 
     /// The row that replaces `stored`. It keeps those parts of that which the type does not know.
-    pub(super) fn encode_over(&self, value: &V, stored: Option<&Value>) -> Result<Value, EncodeError> {
-        let Encoded { value: new, is_opaque } = self.encode_row(value)?;
-        let may_hide = |stored: &&Value| {
-            Annexed::of(stored.as_bytes()).is_some_and(|stored| {
-                is_opaque || Annexed::of(new.as_bytes()).is_none_or(|new| !new.looks_like(&stored))
-            })
-        };
+    #[inline]
+    pub(super) fn encode_over(&self, value: &V, stored: Option<&Stored<'_>>) -> Result<NewRow<'_>, EncodeError> {
+        let new = self.new_row(value)?;
+        let may_hide = |stored: &&Stored<'_>| stored.annex.as_ref().is_some_and(|annex| new.may_lack_parts_of(annex));
+        match stored.filter(|_| codec::is_exact()).filter(may_hide) {
+            Some(stored) => new.try_map(|new| self.with_hidden_parts(value, new, stored.value)),
+            None => Ok(new),
+        }
+    }
+
+    /// `new` is the encoding of `value`.
+    fn with_hidden_parts(&self, value: &V, new: Value, stored: &Value) -> Result<Value, EncodeError> {
         // A row that cannot be read is replaced on purpose, and a conversion has consumed all of
         // one.
-        if let Some(stored) = stored.filter(|_| codec::is_exact()).filter(may_hide)
-            && let Ok(Reading {
-                value: before,
-                is_converted: false,
-                ..
-            }) = self.read(stored)
+        if let Ok(Reading {
+            value: before,
+            is_converted: false,
+            ..
+        }) = self.read(stored)
             && let (Some(merged), _) = carry(stored, &before, value)?
         {
             return Ok(with_exclusions_of(&new, merged));

@@ -16,7 +16,8 @@ use serde::de::DeserializeOwned;
 
 use super::entries::EntriesOf;
 pub use super::entries::{Index, IndexEntries, Taken};
-use super::{Table, TableKey, writing};
+use super::writing::{self, Stored};
+use super::{Table, TableKey};
 use crate::codec::has_expired;
 use crate::key::Key;
 use crate::thunk::{Direction, Evaluation};
@@ -117,8 +118,9 @@ impl<K: TableKey, V> IndexedTable<K, V> {
     /// write a row where there was none. To change or delete a row, a thunk also needs the entries
     /// of the old row: let the keys of such a thunk be [found](crate::thunk::Thunk::FINDS_KEYS).
     pub fn keys(&self, key: K::Borrowed<'_>, value: &V) -> Vec<Key> {
-        let entries = self.entries(key, value).into_keys();
-        [self.key(key)].into_iter().chain(entries).collect()
+        let entries = self.entries(key, value);
+        let keys = entries.iter().map(|(key, _)| Key::new(key));
+        [self.key(key)].into_iter().chain(keys).collect()
     }
 
     /// Brings the entries and the expiry of the row at `key` into line with the present rule. A
@@ -188,14 +190,15 @@ impl<K: TableKey, V> IndexedTable<K, V> {
         }
         let (key, now) = (self.key(typed), evaluation.now().hlc);
         if let Some(stored) = evaluation.get(&key)?
-            && let Ok(entries) = self.entries_of_stored(&key, &stored)
+            && let Ok(mut entries) = self.entries_of_stored(&key, &stored)
         {
             if has_expired(&stored, now) || entries.end().is_some_and(|end| end <= now) {
                 self.delete(evaluation, typed)?;
             } else {
                 // The row was written under another rule, so nothing else may remember its new end.
+                let (before, after) = (Stored::of(&stored), stored.clone().into());
                 self.writer(evaluation)
-                    .write(evaluation, &key, Some(&stored), Some((stored.clone(), entries)))?;
+                    .write(evaluation, &key, Some(&before), Some(after), &mut entries)?;
             }
         }
         evaluation.delete(end)

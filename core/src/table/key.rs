@@ -201,6 +201,7 @@ pub enum KeyError {
 }
 
 /// Takes the first `N` bytes.
+#[inline]
 pub(super) fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], KeyError> {
     let found = bytes.len();
     let Some((taken, rest)) = bytes.split_first_chunk() else {
@@ -230,11 +231,13 @@ macro_rules! integers {
                 *self
             }
 
+            #[inline]
             fn encode(key: Self, out: &mut Vec<u8>) {
                 let to: fn($integer) -> $unsigned = $to;
-                out.extend(to(key).to_be_bytes());
+                out.extend_from_slice(&to(key).to_be_bytes());
             }
 
+            #[inline]
             fn decode(bytes: &mut &[u8]) -> Result<Self, KeyError> {
                 let from: fn($unsigned) -> $integer = $from;
                 Ok(from(<$unsigned>::from_be_bytes(take(bytes)?)))

@@ -112,7 +112,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::evolution::{OLDER_TYPES_MAX, Older};
-use crate::codec::{self, Annexed, DecodeError, Dialect, EncodeError};
+use crate::codec::{self, Annexed, DecodeError, Dialect, EncodeError, is_same_name};
 use crate::key::{Key, KeyRange, Value, with_buffer};
 use crate::limits::TABLE_NAME_BYTES_MAX;
 
@@ -210,6 +210,14 @@ fn unreadable(key: &Key, error: &DecodeError) -> String {
              another table"
         ),
     }
+}
+
+/// Whether `describe` gives exactly this description of a key type.
+fn is_key_type(describe: fn(&mut Vec<u8>), stored: &[u8]) -> bool {
+    with_buffer(|own| {
+        describe(own);
+        is_same_name(own, stored)
+    })
 }
 
 /// The range of all keys of the table with this name.
@@ -321,6 +329,7 @@ impl<K, V, I> Table<K, V, I> {
     }
 
     /// Appends the bytes with which every key of the table begins.
+    #[inline(always)]
     fn begin(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(self.name.as_bytes());
         bytes.push(NAME_END);
@@ -371,10 +380,11 @@ impl<K: TableKey, V, I> Table<K, V, I> {
     /// # Errors
     ///
     /// `key` does not belong to this table, or is not of its key type.
+    #[inline]
     pub fn decode_key(&self, key: &Key) -> Result<K, RowError> {
         let table = self.name;
-        let within = key.as_bytes().strip_prefix(self.name.as_bytes());
-        let Some(encoded) = within.and_then(|rest| rest.strip_prefix(&[NAME_END])) else {
+        let parts = key.as_bytes().split_at_checked(table.len());
+        let Some((_, [NAME_END, encoded @ ..])) = parts.filter(|(name, _)| is_same_name(name, table.as_bytes())) else {
             let key = key.clone();
             return Err(RowError::OtherTable { table, key });
         };
@@ -408,7 +418,7 @@ impl<K, V: Serialize + DeserializeOwned, I> Table<K, V, I> {
     /// be read back; see [`encode_value`](codec::encode_value).
     pub fn encode_value(&self, value: &V) -> Result<Value, EncodeError> {
         match Dialect::spoken() {
-            Dialect::Current => self.encode_row(value).map(|encoded| encoded.value),
+            Dialect::Current => self.encode_row(value),
             _ => codec::encode_value(value),
         }
     }
@@ -431,14 +441,14 @@ impl<K, V: DeserializeOwned, I> Table<K, V, I> {
     /// written.
     #[inline]
     fn read_own(&self, value: &Value) -> Option<V> {
-        let row = Annexed::of(value.as_bytes()).filter(|_| self.older[0].is_none())?;
-        let has_own_key = with_buffer(|own| {
-            (self.key_type)(own);
-            *own == row.key_type
-        });
-        has_own_key.then(|| codec::decode_exactly(row, self.version))?
+        let row = Annexed::of(value.as_bytes()).filter(|_| self.older[0].is_none() && codec::takes_shortcuts())?;
+        match is_key_type(self.key_type, row.key_type) {
+            true => codec::decode_exactly(row, self.version),
+            false => None,
+        }
     }
 
+    #[inline(never)]
     pub(crate) fn reading(&self, key: &Key, value: &Value) -> Result<evolution::Reading<V>, RowError> {
         self.check_key_type(value)?;
         self.read(value).map_err(|error| {

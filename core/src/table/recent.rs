@@ -17,14 +17,18 @@ pub(crate) struct Recent {
 }
 
 /// All that the entries of a stored row depend on, in a table without earlier types.
-#[derive(PartialEq)]
 pub(super) struct Source {
+    pub(super) rule: RuleId,
+    pub(super) row: Key,
+    pub(super) stored: Value,
+}
+
+#[derive(PartialEq)]
+pub(super) struct RuleId {
     /// The addresses of the code that decodes the row and its key, of that which describes the key,
     /// and of the two rules. One function may have several, which only costs a second decoding.
     pub(super) code: [usize; 4],
     pub(super) version: u32,
-    pub(super) row: Key,
-    pub(super) stored: Value,
 }
 
 /// Gives the entries of a stored row.
@@ -32,7 +36,7 @@ pub(super) trait Rule {
     fn entries_of(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError>;
 
     /// `None` if it cannot be told, so that recent entries are never used.
-    fn source_of(&self, _row: &Key, _stored: &Value) -> Option<Source> {
+    fn id(&self) -> Option<RuleId> {
         None
     }
 }
@@ -40,11 +44,15 @@ pub(super) trait Rule {
 impl Recent {
     /// The entries of a stored row by `rule`; none if that cannot read the row.
     pub(super) fn entries_of(&mut self, rule: &dyn Rule, row: &Key, stored: &Value) -> IndexEntries {
+        let is_source = |source: &Source| {
+            source.row == *row && source.stored == *stored && rule.id().is_some_and(|id| id == source.rule)
+        };
         match self.entries.take() {
-            Some((source, entries)) if rule.source_of(row, stored).is_some_and(|own| own == source) => entries,
+            Some((source, entries)) if is_source(&source) => entries,
             _ => rule.entries_of(row, stored).unwrap_or_default(),
         }
     }
+
     /// Must follow every change of the catalog.
     pub(crate) fn forget_indexes(&mut self) {
         self.indexes = None;

@@ -3,11 +3,11 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::recent::{Rule, Source};
+use super::recent::{Rule, RuleId, Source};
 use super::remembered::Remembered;
-use super::writing::{self, Writer};
+use super::writing::{self, Stored, Writer};
 use super::{IndexEntries, Indexing, RowError, Table, TableKey};
-use crate::codec::EncodeError;
+use crate::codec::{self, EncodeError};
 use crate::key::{Key, KeyRange, Value};
 use crate::thunk::{Delete, Direction, Evaluation, Put, catch};
 use crate::time::Hlc;
@@ -64,13 +64,22 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
             self.write_as_before(evaluation, &row, before, self.entries(key, value))?;
             return evaluation.put_as(&row, value);
         }
-        let encoded = evaluation.encoded(&row, self.encode_over(value, before.as_ref()))?;
+        let before = before.as_ref().map(Stored::of);
+        let mut new = evaluation.encoded(&row, self.encode_over(value, before.as_ref()))?;
         let writer = self.writer(evaluation);
-        let entries = match &writer.remembered {
-            Some(remembered) => remembered.entries_of(&row, &encoded)?,
+        if writer.has_no_entries(evaluation, before.as_ref()) {
+            return evaluation.put(&row, new.into_value());
+        }
+        let mut entries = match &writer.remembered {
+            Some(remembered) => {
+                let encoded = new.into_value();
+                let entries = remembered.entries_of(&row, &encoded)?;
+                new = encoded.into();
+                entries
+            }
             None => self.entries(key, value),
         };
-        writer.write(evaluation, &row, before.as_ref(), Some((encoded, entries)))
+        writer.write(evaluation, &row, before.as_ref(), Some(new), &mut entries)
     }
 
     /// Removes the row at `key`.
@@ -85,7 +94,9 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
             self.write_as_before(evaluation, &row, before, IndexEntries::default())?;
             return evaluation.delete(&row);
         }
-        self.writer(evaluation).write(evaluation, &row, before.as_ref(), None)
+        let before = before.as_ref().map(Stored::of);
+        self.writer(evaluation)
+            .write(evaluation, &row, before.as_ref(), None, &mut IndexEntries::default())
     }
 
     /// The first `limit` rows of `range` in this direction, including writes of this transaction.
@@ -131,8 +142,12 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
 
     /// When a row ends, if it does.
     pub(crate) fn end_of(&self, key: K::Borrowed<'_>, value: &V) -> Option<Hlc> {
-        self.has_rule()
-            .then(|| self.added_to(IndexEntries::end_only(), key, value).end())?
+        if !self.has_rule() {
+            return None;
+        }
+        let mut entries = IndexEntries::end_only();
+        self.add_to(&mut entries, key, value);
+        entries.end()
     }
 
     /// The row at `key`, even if the rule says that it has ended.
@@ -144,29 +159,15 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         let value = self.decode_value(&row, &stored)?;
         if self.has_rule()
             && evaluation.may_write(&row)
-            && let Some(source) = self.source(&row, &stored)
+            && let Some(rule) = self.id()
         {
             // The thunk may never write the row, so a key whose encoding panics must not end it
             // here.
             let entries = catch(|| Some(self.entries(self.decode_key(&row).ok()?.borrowed(), &value)));
+            let source = Source { rule, row, stored };
             evaluation.recent.get_mut().entries = entries.ok().flatten().map(|entries| (source, entries));
         }
         Ok(Some(value))
-    }
-
-    fn source(&self, row: &Key, stored: &Value) -> Option<Source> {
-        let decode: fn(&Self, &Key, &Value) -> _ = Self::entries_of_stored;
-        self.older[0].is_none().then(|| Source {
-            code: [
-                decode as usize,
-                self.key_type as usize,
-                self.own_rule.map_or(0, |rule| rule as usize),
-                self.indexes.rule().map_or(0, |rule| rule as usize),
-            ],
-            version: self.version,
-            row: row.clone(),
-            stored: stored.clone(),
-        })
     }
 
     /// The value that a write replaces. Only a table with a rule pays for reading it.
@@ -197,6 +198,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
 
     /// What writes the rows. A table without a rule has that of an indexed table of its name, if
     /// this transaction has written through one: so it may `save` a row whose table it has indexed.
+    #[inline]
     pub(super) fn writer(&self, evaluation: &mut Evaluation<'_>) -> Writer<'_> {
         let (table, declared) = (self.name, self.declared);
         if let Some(rule) = self.indexes.rule() {
@@ -217,8 +219,17 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Rule for Table<K, V, I
         self.entries_of_stored(row, stored)
     }
 
-    fn source_of(&self, row: &Key, stored: &Value) -> Option<Source> {
-        self.source(row, stored)
+    fn id(&self) -> Option<RuleId> {
+        let decode: fn(&Self, &Key, &Value) -> _ = Self::entries_of_stored;
+        (self.older[0].is_none() && codec::takes_shortcuts()).then(|| RuleId {
+            code: [
+                decode as usize,
+                self.key_type as usize,
+                self.own_rule.map_or(0, |rule| rule as usize),
+                self.indexes.rule().map_or(0, |rule| rule as usize),
+            ],
+            version: self.version,
+        })
     }
 }
 
@@ -228,13 +239,15 @@ impl<K: TableKey, V, I: Indexing<K, V>> Table<K, V, I> {
     }
 
     pub(super) fn entries(&self, key: K::Borrowed<'_>, value: &V) -> IndexEntries {
-        self.added_to(IndexEntries::default(), key, value)
+        let mut entries = IndexEntries::default();
+        self.add_to(&mut entries, key, value);
+        entries
     }
 
-    pub(super) fn added_to(&self, mut entries: IndexEntries, key: K::Borrowed<'_>, value: &V) -> IndexEntries {
-        self.own_rule.inspect(|rule| rule(value, &mut entries));
-        self.indexes.rule().inspect(|rule| rule(key, value, &mut entries));
-        entries
+    #[inline]
+    pub(super) fn add_to(&self, entries: &mut IndexEntries, key: K::Borrowed<'_>, value: &V) {
+        self.own_rule.inspect(|rule| rule(value, entries));
+        self.indexes.rule().inspect(|rule| rule(key, value, entries));
     }
 }
 

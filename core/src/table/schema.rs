@@ -147,13 +147,13 @@ impl Entry {
             let encoded = codec::encode_row(&self.lineage, &[], 1).expect("a lineage is short");
             state
                 .samples
-                .insert(0, Value::new([LINEAGE_MARKER, encoded.value.as_bytes()].concat()));
+                .insert(0, Value::new([LINEAGE_MARKER, encoded.as_bytes()].concat()));
         }
         if let Some(schema) = &self.schema {
             let encoded = codec::encode_row(schema, &[], 1).expect("a schema is short");
             state
                 .samples
-                .insert(0, Value::new([MARKER, encoded.value.as_bytes()].concat()));
+                .insert(0, Value::new([MARKER, encoded.as_bytes()].concat()));
         }
         state
     }

@@ -4,13 +4,15 @@
 //! whatever rule made them, and never another row's. Rows of the release before have no such list:
 //! the rule says which entries they may have. See `docs/internals/storage.md#rows`.
 
+use smallvec::SmallVec;
+
 use super::catalog::{self, IndexState};
 use super::entries::{Entry, Index, IndexEntries, Kind};
 use super::recent::Rule;
 use super::remembered::Remembered;
 use super::schema;
 
-use crate::codec::{self, Annexed, without_annex};
+use crate::codec::{self, Annexed, NewRow, without_annex};
 use crate::key::{Key, Value};
 use crate::thunk::Evaluation;
 use crate::time::Hlc;
@@ -18,6 +20,7 @@ use crate::transaction::Abort;
 
 /// Whether a row is written as the release before did. No record of that release has met a row with
 /// an annex, so such a row is always written in the present way.
+#[inline]
 pub(super) fn is_legacy(evaluation: &Evaluation<'_>, stored: Option<&Value>) -> bool {
     evaluation.is_bare() && stored.is_none_or(|stored| Annexed::of(stored.as_bytes()).is_none())
 }
@@ -25,10 +28,6 @@ pub(super) fn is_legacy(evaluation: &Evaluation<'_>, stored: Option<&Value>) -> 
 /// The key of the row to which a stored entry belongs, if it says so.
 pub(crate) fn owner_of(entry: &Value) -> Option<Key> {
     Annexed::of(entry.as_bytes())?.links().next()
-}
-
-fn has_links(row: &Annexed<'_>) -> bool {
-    row.link_bytes().next().is_some()
 }
 
 /// Adds entries to a stored row and leaves its others alone. Returns `false`, without a write, if
@@ -44,12 +43,13 @@ pub(super) fn link(
         return Ok(false);
     };
     let (mut links, mut writes) = (Vec::from_iter(annexed.links()), Vec::new());
-    for (key, entry) in entries.all.into_iter().filter(|(key, _)| !links.contains(key)) {
+    let all = entries.iter().map(|(key, entry)| (Key::new(key), entry));
+    for (key, entry) in all.filter(|(key, _)| !links.contains(key)) {
         let is_free = entry.kind == Kind::Plain || entry.kind == Kind::Unique && evaluation.get(&key)?.is_none();
-        let Some(value) = Annexed::of(entry.value.as_bytes()).filter(|_| is_free) else {
+        let Some(value) = entry.linked(annexed.expiry, row).filter(|_| is_free) else {
             return Ok(false);
         };
-        writes.push((key, value.with(annexed.expiry, [row])));
+        writes.push((key, value));
     }
     if !writes.is_empty() {
         links.extend(writes.iter().map(|(key, _)| key.clone()));
@@ -71,18 +71,35 @@ pub(super) struct Writer<'a> {
     pub(super) remembered: Option<Remembered>,
 }
 
+/// A stored row, whose annex is parsed once.
+pub(super) struct Stored<'a> {
+    pub(super) value: &'a Value,
+    pub(super) annex: Option<Annexed<'a>>,
+}
+
+impl<'a> Stored<'a> {
+    #[inline]
+    pub(super) fn of(value: &'a Value) -> Self {
+        let annex = Annexed::of(value.as_bytes());
+        Self { value, annex }
+    }
+}
+
 /// The row that is replaced.
 #[derive(Default)]
 struct Before<'a> {
     by_rule: IndexEntries,
     /// It lists the row's entries.
-    annex: Option<Annexed<'a>>,
+    annex: Option<&'a Annexed<'a>>,
 }
+
+/// Writes of entries; `None` deletes one.
+type Changes = SmallVec<[(Key, Option<Value>); 4]>;
 
 /// One write, while its entries are checked.
 struct Write<'a> {
     row: &'a Key,
-    before: Before<'a>,
+    before: &'a Before<'a>,
     expiry: Option<Hlc>,
     /// Whether every entry is looked at, and a duplicate that the row already was is an error.
     is_repair: bool,
@@ -99,20 +116,35 @@ enum Step {
 
 impl Writer<'_> {
     /// `None` for a table without entries.
+    #[inline]
     pub(super) fn rule(&self) -> Option<&dyn Rule> {
         self.own
             .or(self.remembered.as_ref().map(|remembered| remembered as &dyn Rule))
     }
 
-    /// Replaces the row `before` by `after`, or deletes it. After an error nothing was written.
+    /// Whether a row can be replaced like any value, because neither the table nor the catalog nor
+    /// the row itself knows of entries.
+    #[inline]
+    pub(super) fn has_no_entries(&self, evaluation: &Evaluation<'_>, before: Option<&Stored<'_>>) -> bool {
+        let has_links = |before: &Stored<'_>| before.annex.as_ref().is_some_and(Annexed::has_links);
+        self.rule().is_none()
+            && codec::takes_shortcuts()
+            && !before.is_some_and(has_links)
+            && catalog::indexes_of(evaluation, self.table).is_none()
+    }
+
+    /// Replaces the row `before` by `after`, which has these `entries`, or deletes it. After an
+    /// error nothing was written.
+    #[inline]
     pub(super) fn write(
         &self,
         evaluation: &mut Evaluation<'_>,
         row: &Key,
-        before: Option<&Value>,
-        after: Option<(Value, IndexEntries)>,
+        before: Option<&Stored<'_>>,
+        after: Option<NewRow<'_>>,
+        entries: &mut IndexEntries,
     ) -> Result<(), Abort> {
-        self.replace(evaluation, row, before, after, false)
+        self.replace(evaluation, row, before, (after, entries), false)
     }
 
     /// Writes whatever is missing or outdated of a stored row, whose value is to be `value`, and of
@@ -122,85 +154,77 @@ impl Writer<'_> {
         evaluation: &mut Evaluation<'_>,
         row: &Key,
         value: Value,
-        entries: IndexEntries,
+        mut entries: IndexEntries,
     ) -> Result<(), Abort> {
         let before = evaluation.with_expired(|evaluation| evaluation.peek(row));
-        self.replace(evaluation, row, before.as_ref(), Some((value, entries)), true)
+        let before = before.as_ref().map(Stored::of);
+        self.replace(
+            evaluation,
+            row,
+            before.as_ref(),
+            (Some(value.into()), &mut entries),
+            true,
+        )
     }
 
     fn replace(
         &self,
         evaluation: &mut Evaluation<'_>,
         row: &Key,
-        stored: Option<&Value>,
-        after: Option<(Value, IndexEntries)>,
+        stored: Option<&Stored<'_>>,
+        (value, entries): (Option<NewRow<'_>>, &mut IndexEntries),
         is_repair: bool,
     ) -> Result<(), Abort> {
-        let (value, entries) = after.unzip();
-        let (mut entries, before) = (entries.unwrap_or_default(), self.before(evaluation, row, stored));
+        let before = self.before(evaluation, row, stored);
         if let Some(fault) = entries.fault.take() {
-            return Err(fault);
+            return Err(*fault);
         }
-        let are_ready = self.keep_maintained(evaluation, &mut entries, &before)?;
+        let are_ready = self.keep_maintained(evaluation, entries, &before)?;
         if (!are_ready || evaluation.shared_indexes.is_some()) && !is_repair && codec::is_revised() {
-            self.await_unique(evaluation, &entries, &before, are_ready)?;
+            self.await_unique(evaluation, entries, &before, are_ready)?;
         }
-        let has_end = entries.all.iter().any(|(_, entry)| entry.kind == Kind::End);
-        let annexed = value.as_ref().and_then(|value| Annexed::of(value.as_bytes()));
+        let has_end = || entries.values().any(|entry| entry.kind == Kind::End);
         // A row without an annex cannot say when it expires, and its entries must not go without
         // it.
-        let expiry = entries.end().filter(|_| has_end && annexed.is_some());
+        let expiry = entries
+            .end()
+            .filter(|_| has_end() && value.as_ref().is_some_and(NewRow::has_annex));
         let write = Write {
             row,
-            before,
+            before: &before,
             expiry,
             is_repair,
         };
-        let mut changes = write.removals(evaluation, &entries)?;
-        let mut lacking = Vec::new();
-        for (key, entry) in &entries.all {
-            match write.step(evaluation, key, entry, self.rule())? {
-                Step::Put(value) => changes.push((key.clone(), Some(value))),
-                Step::Keep => {}
-                Step::Lack => lacking.push(key),
-            }
+        let mut changes = Changes::new();
+        if !(codec::takes_shortcuts() && write.keeps_all(entries)) {
+            write.plan(evaluation, entries, self.rule(), &mut changes)?;
         }
-        let listed = entries
-            .all
-            .iter()
-            .map(|(key, _)| key)
-            .filter(|key| !lacking.contains(key));
-        let is_linked =
-            |annexed: &Annexed<'_>| entries.all.len() > lacking.len() || has_links(annexed) || annexed.expiry != expiry;
-        match annexed
-            .filter(is_linked)
-            .map(|annexed| annexed.with(expiry, listed))
-            .or(value)
-        {
-            Some(value) if is_repair && stored == Some(&value) => {}
+        match value.map(|value| value.linked(expiry, entries.iter().map(|(key, _)| key))) {
+            Some(value) if is_repair && stored.is_some_and(|stored| *stored.value == value) => {}
             Some(value) => evaluation.put(row, value)?,
             None => evaluation.delete(row)?,
         }
-        changes.into_iter().try_for_each(|(key, value)| match value {
-            Some(value) => evaluation.put(&key, value),
-            None => evaluation.delete(&key),
+        changes.iter_mut().try_for_each(|(key, value)| match value.take() {
+            Some(value) => evaluation.put(key, value),
+            None => evaluation.delete(key),
         })
     }
 
     /// A row of another type has no entries by the rule. It must still be possible to replace it.
-    fn before<'s>(&self, evaluation: &mut Evaluation<'_>, row: &Key, stored: Option<&'s Value>) -> Before<'s> {
+    fn before<'s>(&self, evaluation: &mut Evaluation<'_>, row: &Key, stored: Option<&'s Stored<'s>>) -> Before<'s> {
         let Some(stored) = stored else { return Before::default() };
         Before {
             by_rule: self
                 .rule()
-                .map(|rule| evaluation.recent.get_mut().entries_of(rule, row, stored))
+                .map(|rule| evaluation.recent.get_mut().entries_of(rule, row, stored.value))
                 .unwrap_or_default(),
-            annex: Annexed::of(stored.as_bytes()),
+            annex: stored.annex.as_ref(),
         }
     }
 
     /// Makes the call wait if it claims a new key in a unique index that is built again. The
     /// program relies on that index, and a row that the build has not reached may hold the key.
+    #[inline(never)]
     fn await_unique(
         &self,
         evaluation: &mut Evaluation<'_>,
@@ -208,7 +232,7 @@ impl Writer<'_> {
         before: &Before<'_>,
         are_ready: bool,
     ) -> Result<(), Abort> {
-        let awaited = entries.all.iter().find(|(key, entry)| {
+        let awaited = entries.iter().find(|(key, entry)| {
             let shared = evaluation.shared_indexes.as_deref().unwrap_or_default().iter();
             let others = shared.filter(|(index, table)| *index == entry.index && *table != self.table);
             let mut tables = others
@@ -236,18 +260,18 @@ impl Writer<'_> {
         before: &Before<'_>,
     ) -> Result<bool, Abort> {
         let table = self.table;
-        let is_declared = |index| self.declared.iter().any(|declared| declared.name == index);
-        let undeclared = entries.all.iter().find(|(_, entry)| !is_declared(entry.index));
-        if let Some((_, Entry { index, .. })) = undeclared.filter(|_| !self.declared.is_empty()) {
+        let is_declared = |entry: &Entry| self.declared.iter().any(|declared| entry.is_in(declared.name));
+        let undeclared = entries.values().find(|entry| !is_declared(entry));
+        if let Some(Entry { index, .. }) = undeclared.filter(|_| !self.declared.is_empty()) {
             return Err(Abort::Malformed(format!(
                 "table {table} keeps entries in {index}; add that index to `declaring`"
             )));
         }
-        entries.all.retain(|(_, entry)| entry.kind != Kind::Wrapped);
-        let has_entries = before.annex.as_ref().is_some_and(has_links);
+        entries.retain(|entry| entry.kind != Kind::Wrapped);
+        let has_entries = || before.annex.is_some_and(Annexed::has_links);
         let maintained = match catalog::indexes_of(evaluation, table) {
             Some(maintained) => maintained,
-            None if self.rule().is_some() && self.declared.is_empty() || self.rule().is_none() && !has_entries => {
+            None if self.rule().is_some() && self.declared.is_empty() || self.rule().is_none() && !has_entries() => {
                 return Ok(true);
             }
             None if catalog::is_registered(evaluation, table) => [].into(),
@@ -266,32 +290,61 @@ impl Writer<'_> {
                  definition of the table that is registered"
             )));
         }
-        entries
-            .all
-            .retain(|(_, entry)| maintained.iter().any(|state| state.name == entry.index));
+        entries.retain(|entry| maintained.iter().any(|state| entry.is_in(&state.name)));
         Ok(maintained.iter().all(|state| state.is_ready))
     }
 }
 
 impl Write<'_> {
-    /// Deletions of the entries that the row had and is not to have.
-    fn removals(
+    /// Whether the row had exactly these entries by the rule, lists exactly these, and keeps its
+    /// expiry. Then [`plan`](Self::plan) would read nothing and change nothing.
+    #[inline]
+    fn keeps_all(&self, entries: &IndexEntries) -> bool {
+        let Before { by_rule, annex } = self.before;
+        let Some(annex) = annex.filter(|annex| annex.expiry == self.expiry && !self.is_repair) else {
+            return false;
+        };
+        let (mut links, mut old) = (annex.link_bytes(), by_rule.iter());
+        let is_kept = |entry @ (key, _)| links.next() == Some(key) && old.next() == Some(entry);
+        entries.iter().all(is_kept) && links.next().is_none()
+    }
+
+    /// Collects the writes of entries, and leaves only those `entries` that the row is to list.
+    #[inline(never)]
+    fn plan(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        entries: &mut IndexEntries,
+        rule: Option<&dyn Rule>,
+        changes: &mut Changes,
+    ) -> Result<(), Abort> {
+        self.plan_removals(evaluation, entries, changes)?;
+        let mut lacking = Vec::new();
+        for (key, entry) in entries.iter() {
+            let key = Key::new(key);
+            match self.step(evaluation, &key, entry, rule)? {
+                Step::Put(value) => changes.push((key, Some(value))),
+                Step::Keep => {}
+                Step::Lack => lacking.push(key),
+            }
+        }
+        lacking.iter().for_each(|key| entries.remove(key.as_bytes()));
+        Ok(())
+    }
+
+    /// Collects the deletions of the entries that the row had and is not to have.
+    fn plan_removals(
         &self,
         evaluation: &mut Evaluation<'_>,
         entries: &IndexEntries,
-    ) -> Result<Vec<(Key, Option<Value>)>, Abort> {
-        let Before { by_rule, annex } = &self.before;
-        let is_gone = |key: &&[u8]| entries.get(key).is_none();
+        changes: &mut Changes,
+    ) -> Result<(), Abort> {
+        let Before { by_rule, annex } = self.before;
+        let is_gone = |key: &&[u8]| !entries.has(key);
         let gone: Vec<_> = match annex {
             Some(annex) => annex.link_bytes().filter(is_gone).collect(),
-            None => by_rule
-                .all
-                .iter()
-                .map(|(key, _)| key.as_bytes())
-                .filter(is_gone)
-                .collect(),
+            None => by_rule.iter().map(|(key, _)| key).filter(is_gone).collect(),
         };
-        let mut removals = Vec::new();
         for key in gone {
             let (old, key) = (by_rule.get(key), Key::new(key));
             let is_own = |found: Value| match owner_of(&found) {
@@ -299,10 +352,10 @@ impl Write<'_> {
                 None => old.is_none_or(|old| old.has_value_of(&found)),
             };
             if old.is_some_and(|old| old.kind != Kind::Unique) || evaluation.get(&key)?.is_none_or(is_own) {
-                removals.push((key, None));
+                changes.push((key, None));
             }
         }
-        Ok(removals)
+        Ok(())
     }
 
     fn step(
@@ -312,7 +365,7 @@ impl Write<'_> {
         entry: &Entry,
         rule: Option<&dyn Rule>,
     ) -> Result<Step, Abort> {
-        let Before { by_rule, annex } = &self.before;
+        let Before { by_rule, annex } = self.before;
         let old = by_rule.get(key.as_bytes());
         let is_listed = annex.map(|annex| annex.link_bytes().any(|link| link == key.as_bytes()));
         if old == Some(entry) && !self.is_repair {
@@ -324,8 +377,7 @@ impl Write<'_> {
                 _ => {}
             }
         }
-        let annexed = Annexed::of(entry.value.as_bytes());
-        let value = annexed.map_or_else(|| entry.value.clone(), |annexed| annexed.with(self.expiry, [self.row]));
+        let value = entry.linked(self.expiry, self.row).unwrap_or_else(|| entry.value());
         let is_unique = entry.kind == Kind::Unique;
         let found = if is_unique || self.is_repair {
             evaluation.get(key)?
@@ -362,6 +414,9 @@ fn still_has(
     let Some(rule) = rule.filter(|_| evaluation.may_write(owner) || evaluation.has_discovered()) else {
         return Ok(true);
     };
-    let has = |row: Value| rule.entries_of(owner, &row).map_or(true, |entries| entries.has(entry));
+    let has = |row: Value| {
+        rule.entries_of(owner, &row)
+            .map_or(true, |entries| entries.has(entry.as_bytes()))
+    };
     Ok(evaluation.get(owner)?.is_some_and(has))
 }

@@ -353,7 +353,7 @@ impl<'a> Evaluation<'a> {
 
     /// The encoding of the value for `key`, or the abort for the lack of one.
     #[inline]
-    pub(crate) fn encoded(&mut self, key: &Key, encoded: Result<Value, EncodeError>) -> Result<Value, Abort> {
+    pub(crate) fn encoded<T>(&mut self, key: &Key, encoded: Result<T, EncodeError>) -> Result<T, Abort> {
         match encoded {
             Ok(value) => Ok(value),
             Err(EncodeError::Oversized { bytes, .. }) => Err(self.too_large(key, bytes)),

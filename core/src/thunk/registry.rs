@@ -642,7 +642,9 @@ impl<T: Thunk> Code for CodeOf<T> {
         {
             return Ok(named);
         }
-        let output = codec::encode_value_within(&typed, OUTPUT_BYTES_MAX).map_err(|error| match error {
+        // Its caller may run another build.
+        let is_named = evaluation.is_marked && codec::is_exact() && self.0.is_some();
+        let output = codec::call::Output::of(&typed, OUTPUT_BYTES_MAX, is_named).map_err(|error| match error {
             EncodeError::Oversized { bytes, limit } => Abort::TooLarge {
                 what: "the output".into(),
                 bytes: bytes as u64,
@@ -650,13 +652,8 @@ impl<T: Thunk> Code for CodeOf<T> {
             },
             error => Abort::Malformed(format!("output: {error}")),
         })?;
-        evaluation.charge(output.as_bytes().len())?;
-        // Its caller may run another build.
-        let is_named = evaluation.is_marked && codec::is_exact() && self.0.is_some() && !output.as_bytes().is_empty();
-        Ok(is_named
-            .then(|| codec::call::output_by_name(&typed))
-            .flatten()
-            .unwrap_or(output))
+        evaluation.charge(output.plain.as_bytes().len())?;
+        Ok(output.finish(&typed))
     }
 
     fn arguments_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {

@@ -229,7 +229,7 @@ fn encode_arguments<T: Serialize + DeserializeOwned>(thunk: &T) -> Result<Value,
     if !codec::is_exact() {
         return codec::encode_value_within(thunk, limit);
     }
-    let named = codec::encode_row(thunk, &[], 1)?.value;
+    let named = codec::encode_row(thunk, &[], 1)?;
     match codec::without_annex(named.as_bytes()).len() {
         bytes if bytes > limit => Err(EncodeError::Oversized { bytes, limit }),
         _ => Ok(named),

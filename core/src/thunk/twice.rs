@@ -7,17 +7,20 @@
 
 use super::cost::Effects;
 use super::shown::shown;
+use crate::codec;
 use crate::key::{Key, Value};
 use crate::transaction::{Abort, Outcome, ThunkId};
 
 /// Returns `first` if another evaluation gives the same effects. Otherwise it returns the abort
 /// that says what differed.
 ///
-/// A thunk that panicked is not evaluated again, so that the panic is reported once.
+/// A thunk that panicked is not evaluated again, so that the panic is reported once. The second
+/// evaluation does without the codec's shortcuts, so that it checks those too.
 pub(super) fn agreed(thunk: &ThunkId, first: Effects, again: impl FnOnce() -> Effects) -> Effects {
     if matches!(first.outcome, Outcome::Aborted(Abort::Panicked { .. })) {
         return first;
     }
+    let _general = codec::without_shortcuts();
     match difference(&first, &again()) {
         None => first,
         Some(what) => {

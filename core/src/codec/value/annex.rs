@@ -7,7 +7,7 @@
 //! plain value | flags | key type | expiry? | links, details? | description | length | marker
 //! ```
 
-use super::counted::{push_counted, push_number, take_counted};
+use super::counted::{is_same_name, push_counted, push_counted_with, take_counted};
 use super::details::Details;
 use super::dialect::is_exact;
 use crate::key::{Key, Value, with_buffer};
@@ -38,7 +38,7 @@ pub struct Annexed<'a> {
 
 impl<'a> Annexed<'a> {
     /// Returns `None` for a value without an annex.
-    #[inline]
+    #[inline(always)]
     pub fn of(value: &'a [u8]) -> Option<Self> {
         let (plain, annex) = split(value)?;
         let (flags, mut rest) = annex.split_first()?;
@@ -84,8 +84,13 @@ impl<'a> Annexed<'a> {
         std::iter::from_fn(move || take_counted(&mut rest))
     }
 
-    /// Level 3 knows no details, and no program of that level has a table with a version.
     #[inline]
+    pub(crate) fn has_links(&self) -> bool {
+        self.link_bytes().next().is_some()
+    }
+
+    /// Level 3 knows no details, and no program of that level has a table with a version.
+    #[inline(always)]
     pub(super) fn details(&self) -> Option<Details<'a>> {
         Details::behind(self.links).filter(|details| details.version > 1 || is_exact())
     }
@@ -116,49 +121,79 @@ impl<'a> Annexed<'a> {
         self.description == other.description && (self.links == other.links || self.details() == other.details())
     }
 
+    /// Like [`looks_like`](Self::looks_like), for a row with this description and these encoded
+    /// details.
+    pub(super) fn is_described_as(&self, description: &[u8], details: &[u8]) -> bool {
+        let (mut rest, mut own_details) = (self.links, self.links);
+        while take_counted(&mut rest).is_some() {
+            own_details = rest;
+        }
+        let other = Annexed {
+            links: details,
+            ..*self
+        };
+        self.description == description && (is_same_name(own_details, details) || self.looks_like(&other))
+    }
+
     /// The same value with this expiry and these links.
     pub(crate) fn with<'k>(self, expiry: Option<Hlc>, links: impl IntoIterator<Item = &'k Key>) -> Value {
+        self.linked(expiry, links.into_iter().map(Key::as_bytes))
+    }
+
+    /// The same for the bytes of the links.
+    pub(crate) fn linked<'k>(self, expiry: Option<Hlc>, links: impl IntoIterator<Item = &'k [u8]>) -> Value {
         Annexed { expiry, ..self }.assemble(links, self.details())
     }
 
     /// The value with these links and details in place of its own.
-    pub(super) fn assemble<'k>(self, links: impl IntoIterator<Item = &'k Key>, details: Option<Details<'_>>) -> Value {
+    pub(super) fn assemble<'k>(self, links: impl IntoIterator<Item = &'k [u8]>, details: Option<Details<'_>>) -> Value {
         with_buffer(|bytes| {
             bytes.extend_from_slice(self.plain);
-            bytes.push(self.expiry.map_or(0, |_| EXPIRES));
-            push_counted(bytes, self.key_type);
-            self.expiry
-                .inspect(|expiry| bytes.extend_from_slice(&expiry.bits().to_le_bytes()));
-            // The length of the links nearly always takes one byte.
-            let start = bytes.len();
-            bytes.push(0);
-            links.into_iter().for_each(|link| push_counted(bytes, link.as_bytes()));
-            details.inspect(|details| details.append_to(bytes));
-            let length = bytes.len() - start - 1;
-            match length {
-                0 => bytes.truncate(start),
-                1..0x80 => bytes[start] = length as u8,
-                _ => {
-                    let mut number = Vec::new();
-                    push_number(&mut number, length);
-                    bytes.splice(start..=start, number);
-                }
-            }
-            bytes[self.plain.len()] |= if length == 0 { 0 } else { HAS_LINKS };
-            bytes.extend_from_slice(self.description);
-            let length = bytes.len() - self.plain.len();
-            match u8::try_from(length) {
-                Ok(length) if length != LONG => bytes.push(length),
-                _ => bytes.extend((length as u32).to_le_bytes().into_iter().chain([LONG])),
-            }
-            bytes.extend_from_slice(&MARKER);
+            let key_type = |bytes: &mut Vec<u8>| bytes.extend_from_slice(self.key_type);
+            let links = |bytes: &mut Vec<u8>| {
+                push_links(bytes, links);
+                details.inspect(|details| details.append_to(bytes));
+            };
+            append_annex(bytes, key_type, self.expiry, links, self.description);
             Value::new(bytes)
         })
     }
 }
 
-/// The plain value and the annex, without its length and marker.
+/// Appends an annex to a plain value. `links` appends the links and then the details.
 #[inline]
+pub(super) fn append_annex(
+    bytes: &mut Vec<u8>,
+    key_type: impl FnOnce(&mut Vec<u8>),
+    expiry: Option<Hlc>,
+    links: impl FnOnce(&mut Vec<u8>),
+    description: &[u8],
+) {
+    let start = bytes.len();
+    bytes.push(expiry.map_or(0, |_| EXPIRES));
+    push_counted_with(bytes, key_type);
+    expiry.inspect(|expiry| bytes.extend_from_slice(&expiry.bits().to_le_bytes()));
+    match push_counted_with(bytes, links) {
+        0 => bytes.truncate(bytes.len() - 1),
+        _ => bytes[start] |= HAS_LINKS,
+    }
+    bytes.extend_from_slice(description);
+    let length = bytes.len() - start;
+    if length >= LONG.into() {
+        bytes.extend_from_slice(&(length as u32).to_le_bytes());
+    }
+    let mut end = [length.min(LONG.into()) as u8; 1 + MARKER.len()];
+    end[1..].copy_from_slice(&MARKER);
+    bytes.extend_from_slice(&end);
+}
+
+#[inline]
+pub(super) fn push_links<'k>(bytes: &mut Vec<u8>, links: impl IntoIterator<Item = &'k [u8]>) {
+    links.into_iter().for_each(|link| push_counted(bytes, link));
+}
+
+/// The plain value and the annex, without its length and marker.
+#[inline(always)]
 fn split(value: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = match value.strip_suffix(&MARKER)?.split_last()? {
         (&LONG, rest) => {

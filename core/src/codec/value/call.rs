@@ -5,36 +5,76 @@ use serde::de::value::{MapAccessDeserializer, StrDeserializer};
 use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess};
 
 use super::annex::Annexed;
-use super::decode_strictly;
 use super::description::Tag;
+use super::dialect::Dialect;
 use super::fault::Fault;
 use super::named::Unknown;
 use super::parsed::{Draft, Parsed};
 use super::read::ValueReader;
 use super::row::{complete, decode_row, encode_row, first_details};
+use super::shortcuts::takes_shortcuts;
 use super::tree::Tree;
-use crate::codec::DecodeError;
+use super::{VALUE_ENCODING_BYTES_MAX, decode_bytes, decode_strictly, encode_value_within};
+use crate::codec::{DecodeError, EncodeError};
 use crate::key::Value;
 
 /// The value with the names of its fields and variants; `None` if it cannot be read by them.
 pub(crate) fn by_name<T: Serialize + DeserializeOwned>(value: &T) -> Option<Value> {
-    let named = encode_row(value, &[], 1).ok()?.value;
+    let named = encode_row(value, &[], 1).ok()?;
     Annexed::of(named.as_bytes()).is_some().then_some(named)
 }
 
-/// The same, but a number or a text keeps its plain bytes.
-pub(crate) fn output_by_name<T: Serialize + DeserializeOwned>(value: &T) -> Option<Value> {
-    let draft = Draft::write(None, &|writer| value.serialize(writer)).ok()?;
-    if !draft.writer.description.has_names() {
-        return None;
+/// An output in its plain encoding, which may still get the names of its fields and variants.
+pub(crate) struct Output {
+    pub(crate) plain: Value,
+    is_named: bool,
+    /// Spares a second serialization.
+    draft: Option<Draft>,
+}
+
+impl Output {
+    /// Fails like [`encode_value_within`].
+    pub(crate) fn of<T: Serialize + DeserializeOwned>(
+        value: &T,
+        limit: usize,
+        is_named: bool,
+    ) -> Result<Self, EncodeError> {
+        let has_plain_encoding = |Draft { writer }: &Draft| {
+            !writer.is_bare
+                && !writer.needs_description
+                && writer.written.len() <= limit.min(VALUE_ENCODING_BYTES_MAX)
+                && decode_bytes::<T>(writer.written.bytes(), true).is_ok()
+        };
+        let is_tried = is_named && takes_shortcuts() && Dialect::spoken() != Dialect::Shapeless;
+        let draft = is_tried.then(|| draft_of(value)).flatten().filter(has_plain_encoding);
+        let plain = match &draft {
+            Some(draft) => Value::new(draft.writer.written.bytes()),
+            None => encode_value_within(value, limit)?,
+        };
+        Ok(Self { plain, is_named, draft })
     }
-    // The draft is what the first attempt of `by_name` would write.
-    let first = complete(draft, value, &[], first_details(1))
-        .ok()
-        .map(|encoded| encoded.value);
-    first
-        .filter(|named| Annexed::of(named.as_bytes()).is_some())
-        .or_else(|| by_name(value))
+
+    /// Adds the names if they were asked for. A value without names or without bytes stays plain,
+    /// and so does one that cannot be read by name.
+    pub(crate) fn finish<T: Serialize + DeserializeOwned>(self, value: &T) -> Value {
+        let Self { plain, is_named, draft } = self;
+        if !is_named || plain.as_bytes().is_empty() {
+            return plain;
+        }
+        let draft = draft.or_else(|| draft_of(value));
+        let Some(draft) = draft.filter(|draft| !draft.writer.description.names.is_empty()) else {
+            return plain;
+        };
+        // The draft is what the first attempt of `by_name` would write.
+        match complete(draft, value, &|_| {}, first_details(1)) {
+            Ok(named) if named.has_annex() => named.into_value(),
+            _ => by_name(value).unwrap_or(plain),
+        }
+    }
+}
+
+fn draft_of<T: Serialize>(value: &T) -> Option<Draft> {
+    Draft::write(None, &|writer| value.serialize(writer)).ok()
 }
 
 /// Decodes an output, and skips the fields that a later build has added.
@@ -81,9 +121,5 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
 
 /// A hash that stays when fields are moved, widened, or added with an empty default. It is stored.
 pub(crate) fn hash_by_name<T: Serialize>(value: &T) -> Option<u64> {
-    Draft::write(None, &|writer| value.serialize(writer))
-        .ok()?
-        .reader(None)
-        .hash()
-        .ok()
+    draft_of(value)?.reader(None).hash().ok()
 }

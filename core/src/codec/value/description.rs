@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::counted::push_number;
+use super::spelled::SpelledNames;
 
 /// What comes next in a value. The numbers are part of the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::FromRepr)]
@@ -47,7 +48,8 @@ pub(super) enum Tag {
 #[derive(Default)]
 pub(super) struct Description {
     pub(super) bytes: Vec<u8>,
-    names: Vec<Name>,
+    pub(super) names: SpelledNames,
+    /// The lists, tuples and maps that have begun and not ended.
     open: Vec<Container>,
     /// How many of those are open maps, whose entries will be moved.
     open_maps: usize,
@@ -59,15 +61,6 @@ pub(super) struct Description {
     pub(super) skipped: Vec<&'static str>,
     /// The fewest entries of a map of unknown type whose keys did not come in [`key_order`].
     pub(super) unsorted: Option<usize>,
-}
-
-/// A name that is spelled out.
-struct Name {
-    /// Its length and last byte, which tell nearly all names apart.
-    print: usize,
-    /// Where its length is, and where its bytes are.
-    place: usize,
-    start: usize,
 }
 
 #[derive(Default)]
@@ -116,28 +109,32 @@ impl Description {
 
     /// Adds a tag and a name, which is twice its length and its bytes, or twice the place of that
     /// and one.
+    #[inline(always)]
     pub(super) fn name(&mut self, tag: Tag, name: &str) {
-        self.bytes.push(tag as u8);
         let name = name.as_bytes();
-        let print = name.len() << 8 | usize::from(*name.last().unwrap_or(&0));
-        let is_same = |known: &&Name| known.print == print && self.bytes[known.start..].starts_with(name);
-        if let Some(Name { place, .. }) = self.names.iter().find(is_same) {
-            return push_number(&mut self.bytes, 2 * place + 1);
+        if let length @ ..0x40 = name.len()
+            && self.open_maps == 0
+            && self.names.add_if_vacant(name, self.bytes.len().wrapping_add(1))
+        {
+            self.bytes.extend_from_slice(&[tag as u8, 2 * length as u8]);
+            return self.bytes.extend_from_slice(name);
         }
-        let place = self.bytes.len();
-        push_number(&mut self.bytes, 2 * name.len());
+        self.any_name(tag, name);
+    }
+
+    fn any_name(&mut self, tag: Tag, name: &[u8]) {
+        self.bytes.push(tag as u8);
+        if let Some(position) = self.names.find(name, &self.bytes) {
+            return push_number(&mut self.bytes, 2 * position + 1);
+        }
         if self.open_maps == 0 {
-            let start = self.bytes.len();
-            self.names.push(Name { print, place, start });
+            self.names.add(name, self.bytes.len());
         }
+        push_number(&mut self.bytes, 2 * name.len());
         self.bytes.extend_from_slice(name);
     }
 
-    #[inline]
-    pub(super) fn has_names(&self) -> bool {
-        !self.names.is_empty()
-    }
-
+    /// Begins a list, a tuple or a map. A struct has no elements to compare, so it needs only tags.
     pub(super) fn open(&mut self, tag: Tag) {
         self.bytes.push(tag as u8);
         self.open_maps += usize::from(tag == Tag::OpenMap);

@@ -40,7 +40,7 @@ impl<'a> Details<'a> {
     }
 
     /// Finds them behind the links of a row.
-    #[inline]
+    #[inline(always)]
     pub(super) fn behind(mut links: &'a [u8]) -> Option<Self> {
         while take_counted(&mut links).is_some() {}
         let (exclusions, head) = match take_number(&mut links) {
@@ -62,8 +62,10 @@ impl<'a> Details<'a> {
 
     /// Appends them as a link that claims more bytes than are left. Readers of level 3 take that
     /// for the end of the links, so they read the row without any translation.
-    #[inline]
+    #[inline(always)]
     pub(super) fn append_to(self, links: &mut Vec<u8>) {
+        let flags = (usize::from(self.is_textual) * IS_TEXTUAL) | (usize::from(self.is_compact) * IS_COMPACT);
+        let head = (self.version as usize) << 2 | flags;
         if let Some(outlines) = self.exclusions {
             links.extend(EXCLUSIVE);
             push_counted(links, outlines.as_flattened());
@@ -71,8 +73,7 @@ impl<'a> Details<'a> {
             // Each of the two numbers has at most four bytes.
             push_number(links, self.skipped.len() + 9);
         }
-        let flags = (usize::from(self.is_textual) * IS_TEXTUAL) | (usize::from(self.is_compact) * IS_COMPACT);
-        push_number(links, (self.version as usize) << 2 | flags);
+        push_number(links, head);
         push_number(links, self.widths);
         if !self.skipped.is_empty() {
             links.extend(self.skipped);
@@ -88,6 +89,9 @@ impl<'a> Details<'a> {
 /// The encoding of [`Details::skipped`].
 #[inline]
 pub(super) fn encode_names(names: &mut [&str]) -> Vec<u8> {
+    if names.is_empty() {
+        return Vec::new();
+    }
     names.sort_unstable();
     let mut bytes = Vec::new();
     names.iter().for_each(|name| push_counted(&mut bytes, name.as_bytes()));

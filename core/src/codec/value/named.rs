@@ -13,12 +13,14 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, EnumAccess, MapAcces
 
 use super::super::DecodeError;
 use super::annex::Annexed;
-use super::counted::take_number;
+use super::counted::{is_same_name, take_number};
 use super::description::Tag;
 use super::details::Details;
 use super::dialect::is_exact;
 use super::fault::Fault;
-use super::read::ValueReader;
+use super::read::{ValueReader, as_text, with_sign};
+use super::shortcuts::takes_shortcuts;
+use super::spelled::name_at;
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
 
 /// How many tags a value may have for each of its bytes, when its runs are spelled out.
@@ -66,6 +68,8 @@ pub(super) struct NamedReader<'de> {
     rest: &'de [u8],
     depth: usize,
     tags_left: usize,
+    /// Shortcuts are taken while more tags than this are left, so one comparison serves for both.
+    shortcuts_above: usize,
     is_textual: bool,
     is_compact: bool,
     structs_as_tuples: bool,
@@ -88,6 +92,7 @@ impl<'de> NamedReader<'de> {
             rest: annexed.description,
             depth: 0,
             tags_left: bytes.saturating_mul(TAGS_PER_BYTE_MAX) + 4 * EMPTY_ELEMENTS_MAX as usize,
+            shortcuts_above: if takes_shortcuts() { 0 } else { usize::MAX },
             is_textual: details.is_some_and(|details| details.is_textual),
             is_compact: details.is_some_and(|details| details.is_compact),
             structs_as_tuples: false,
@@ -111,8 +116,18 @@ impl<'de> NamedReader<'de> {
     /// The same without the survey.
     #[inline]
     pub(super) fn whole<T: Deserialize<'de>>(&mut self) -> Result<T, Fault> {
-        let decoded = T::deserialize(&mut *self)?;
-        self.check_end().map(|()| decoded)
+        let mut decoded = T::deserialize(&mut *self);
+        if decoded.is_ok()
+            && let Err(fault) = self.check_end()
+        {
+            decoded = Err(fault);
+        }
+        decoded
+    }
+
+    #[inline]
+    pub(super) fn into_survey(self) -> Survey {
+        self.survey
     }
 
     /// Fails unless all of the value was read.
@@ -125,8 +140,13 @@ impl<'de> NamedReader<'de> {
     }
 
     #[inline]
+    fn peek_tag(&self) -> Option<Tag> {
+        self.rest.first().copied().and_then(Tag::from_repr)
+    }
+
+    #[inline]
     fn peek(&self) -> Result<Tag, Fault> {
-        self.rest.first().copied().and_then(Tag::from_repr).ok_or_else(damaged)
+        self.peek_tag().ok_or_else(damaged)
     }
 
     #[inline]
@@ -136,38 +156,30 @@ impl<'de> NamedReader<'de> {
         Ok(tag)
     }
 
+    #[inline]
+    fn name_bytes(&mut self) -> Result<&'de [u8], Fault> {
+        let name = take_number(&mut self.rest).and_then(|number| match number % 2 {
+            0 => self.rest.split_off(..number / 2),
+            _ => name_at(self.description, number / 2),
+        });
+        name.ok_or_else(damaged)
+    }
+
     fn name(&mut self) -> Result<&'de str, Fault> {
-        let mut read = || {
-            let number = take_number(&mut self.rest)?;
-            if number % 2 == 0 {
-                return self.rest.split_off(..number / 2);
-            }
-            let mut earlier = self.description.get(number / 2..)?;
-            let length = take_number(&mut earlier)? / 2;
-            earlier.get(..length)
-        };
-        read().and_then(|name| str::from_utf8(name).ok()).ok_or_else(damaged)
+        str::from_utf8(self.name_bytes()?).map_err(|_| damaged())
     }
 
-    /// Takes the next tag, if it is this one.
-    #[inline]
-    fn takes(&mut self, tag: Tag) -> bool {
-        match (self.rest, self.tags_left.checked_sub(1)) {
-            ([first, rest @ ..], Some(left)) if *first == tag as u8 => {
-                (self.rest, self.tags_left) = (rest, left);
-                true
-            }
-            _ => false,
+    /// Takes the next tag and its plain value, if it is this tag and `take` finds that value.
+    /// Otherwise it takes nothing, and neither may `take`.
+    #[inline(always)]
+    fn shortcut<T>(&mut self, tag: Tag, take: impl FnOnce(&mut ValueReader<'de>) -> Option<T>) -> Option<T> {
+        let (first, rest) = self.rest.split_first()?;
+        if *first != tag as u8 || self.tags_left <= self.shortcuts_above {
+            return None;
         }
-    }
-
-    /// Takes the tag and name of a field, if it is this one and spelled out.
-    #[inline]
-    fn take_field(&mut self, name: &str) -> Option<()> {
-        let ([tag, length], rest) = self.rest.split_first_chunk()?;
-        (*tag == Tag::Field as u8 && *length < 0x80 && usize::from(*length) == 2 * name.len()).then_some(())?;
-        (self.rest, self.tags_left) = (rest.strip_prefix(name.as_bytes())?, self.tags_left.checked_sub(1)?);
-        Some(())
+        let value = take(&mut self.plain)?;
+        (self.rest, self.tags_left) = (rest, self.tags_left - 1);
+        Some(value)
     }
 
     #[inline]
@@ -193,46 +205,34 @@ impl<'de> NamedReader<'de> {
             _ => None,
         };
         self.survey.is_opaque |= tag == Tag::OpenMap;
-        self.within(|reader| {
-            let mut parts = Parts {
-                last: reader.rest,
-                reader,
-                length,
-                again: None,
-                field: "",
-                expected: &[],
-                count: 0,
-                seen: Vec::new(),
-                spelled: Vec::new(),
-                resume: None,
-            };
-            let value = read(&mut parts)?;
-            let count = parts.count;
-            if parts.has_next()? {
-                return Err(Fault::new(format!("it has more than the {count} parts of the type")));
-            }
-            parts.reader.tag()?;
-            Ok(value)
-        })
+        if self.depth == VALUE_NESTING_MAX {
+            return Err(Fault::too_deep());
+        }
+        self.depth += 1;
+        let mut parts = Parts {
+            last: self.rest,
+            reader: self,
+            length,
+            again: None,
+            field: "",
+            expected: &[],
+            count: 0,
+            rare: None,
+        };
+        // The value may be large, so it stays where it was made.
+        let mut value = read(&mut parts);
+        if value.is_ok()
+            && let Err(fault) = parts.close()
+        {
+            value = Err(fault);
+        }
+        value
     }
 
-    /// Shows such a container to a type, which has these `fields` if it is a struct.
+    /// Shows a type the elements of a list or a tuple whose tag was just taken.
     #[inline]
-    fn parts<V: Visitor<'de>>(
-        &mut self,
-        tag: Tag,
-        fields: Option<&'static [&'static str]>,
-        visitor: V,
-    ) -> Result<V::Value, Fault> {
-        self.container(tag, |parts| {
-            parts.expected = fields.unwrap_or_default();
-            let value = match tag {
-                Tag::List | Tag::Tuple => visitor.visit_seq(&mut *parts)?,
-                _ => visitor.visit_map(&mut *parts)?,
-            };
-            fields.inspect(|fields| parts.compare_with(fields));
-            Ok(value)
-        })
+    fn elements<V: Visitor<'de>>(&mut self, tag: Tag, visitor: V) -> Result<V::Value, Fault> {
+        self.container(tag, |parts| visitor.visit_seq(parts))
     }
 
     /// Shows a type whatever comes next.
@@ -269,25 +269,32 @@ impl<'de> NamedReader<'de> {
             Tag::None => u8::deserialize(plain).and_then(|_| visitor.visit_none()),
             Tag::Some => u8::deserialize(plain).and_then(|_| self.within(|reader| visitor.visit_some(reader))),
             Tag::Unit => visitor.visit_unit(),
-            Tag::List | Tag::Tuple | Tag::Map | Tag::OpenMap | Tag::Struct => self.parts(tag, None, visitor),
+            Tag::List | Tag::Tuple => self.elements(tag, visitor),
+            Tag::Map | Tag::OpenMap | Tag::Struct => self.container(tag, |parts| visitor.visit_map(parts)),
             Tag::Variant | Tag::Field | Tag::Again | Tag::Like | Tag::End => Err(damaged()),
         }
     }
 }
 
 /// Requests that are answered with whatever is stored, each with its width if it is for an integer.
-/// Some name the tag that they nearly always meet, and what [`NamedReader::visit`] does for it.
+/// Some have a shortcut for the tag that they nearly always meet: how its plain value is taken, and
+/// how [`NamedReader::visit`] would show that.
 macro_rules! as_stored {
-    ($($read:ident($($hint:ty),*) $($width:literal)? $(, $tag:ident $plain:ident)?;)*) => {$(
+    ($($read:ident($($hint:ty),*) $($width:literal)? $(, $tag:ident $take:expr => $visit:ident)?;)*) => {$(
         #[inline]
         fn $read<V: Visitor<'de>>(self, $(_: $hint,)* visitor: V) -> Result<V::Value, Fault> {
-            $(self.survey.widths += $width;)?
-            $(if !self.plain.is_wide() && self.takes(Tag::$tag) {
-                return self.plain.$plain(visitor);
+            $(self.survey.widths = self.survey.widths.wrapping_add($width);)?
+            $(if let Some(value) = self.shortcut(Tag::$tag, $take) {
+                return visitor.$visit(value);
             })?
             self.visit(visitor)
         }
     )*};
+}
+
+#[inline(always)]
+fn try_signed(plain: &mut ValueReader<'_>) -> Option<i64> {
+    plain.try_unsigned().map(with_sign)
 }
 
 impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
@@ -320,10 +327,36 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
-        match self.peek()? {
-            Tag::None | Tag::Some => self.visit(visitor),
+        let tag = self.peek()?;
+        if matches!(tag, Tag::None | Tag::Some) {
+            self.tag()?;
+            self.plain.byte()?;
+        }
+        match tag {
+            Tag::None => visitor.visit_none(),
             _ => self.within(|reader| visitor.visit_some(reader)),
         }
+    }
+
+    #[inline]
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        match self.shortcut(Tag::Bool, |_| Some(())) {
+            Some(()) => self.plain.deserialize_bool(visitor),
+            None => self.visit(visitor),
+        }
+    }
+
+    #[inline]
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        match self.shortcut(Tag::Text, ValueReader::try_string) {
+            Some(bytes) => visitor.visit_borrowed_str(as_text(bytes)?),
+            None => self.visit(visitor),
+        }
+    }
+
+    #[inline]
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        self.deserialize_str(visitor)
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Fault> {
@@ -332,6 +365,7 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match self.peek()? {
+            Tag::List => self.tag().and_then(|tag| self.elements(tag, visitor)),
             Tag::Bytes => visitor.visit_seq(SeqDeserializer::new(<&[u8]>::deserialize(self)?.iter().copied())),
             _ => self.visit(visitor),
         }
@@ -374,7 +408,17 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
         let tag @ (Tag::Struct | Tag::Map | Tag::OpenMap) = self.tag()? else {
             return Err(Fault::new(format!("it has no named fields, as {name} does")));
         };
-        self.parts(tag, Some(fields), visitor)
+        self.container(tag, |parts| {
+            let reader = &parts.reader;
+            if reader.shortcuts_above == 0 && !reader.is_compact && reader.unknown != Unknown::Survey {
+                parts.expected = fields;
+            }
+            let value = visitor.visit_map(&mut *parts);
+            if value.is_ok() {
+                parts.compare_with(fields);
+            }
+            value
+        })
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -397,16 +441,13 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
     }
 
     as_stored! {
-        deserialize_u8() 1, Byte deserialize_u8;
-        deserialize_u16() 2, Unsigned deserialize_u64;
-        deserialize_u32() 4, Unsigned deserialize_u64;
-        deserialize_u64() 8, Unsigned deserialize_u64;
-        deserialize_i16() 2, Signed deserialize_i64;
-        deserialize_i32() 4, Signed deserialize_i64;
-        deserialize_i64() 8, Signed deserialize_i64;
-        deserialize_bool(), Bool deserialize_bool;
-        deserialize_str(), Text deserialize_str;
-        deserialize_string(), Text deserialize_str;
+        deserialize_u8() 1, Byte ValueReader::try_byte => visit_u8;
+        deserialize_u16() 2, Unsigned ValueReader::try_unsigned => visit_u64;
+        deserialize_u32() 4, Unsigned ValueReader::try_unsigned => visit_u64;
+        deserialize_u64() 8, Unsigned ValueReader::try_unsigned => visit_u64;
+        deserialize_i16() 2, Signed try_signed => visit_i64;
+        deserialize_i32() 4, Signed try_signed => visit_i64;
+        deserialize_i64() 8, Signed try_signed => visit_i64;
         deserialize_i8() 1; deserialize_u128() 16; deserialize_i128() 16; deserialize_char(); deserialize_identifier();
         deserialize_unit(); deserialize_unit_struct(&'static str); deserialize_map();
     }
@@ -422,9 +463,16 @@ struct Parts<'a, 'de> {
     again: Option<(u32, &'de [u8])>,
     /// The name of the present field.
     field: &'de str,
-    /// The fields of the type, which nearly every row has in this order.
+    /// The fields of the type that have not come yet, which nearly every row has in this order.
+    /// Empty wherever a field needs more than to be taken: in a run, a survey or a compact
+    /// description.
     expected: &'static [&'static str],
     count: usize,
+    rare: Option<Box<RareParts<'de>>>,
+}
+
+#[derive(Default)]
+struct RareParts<'de> {
     /// In a survey: the names of the fields so far.
     seen: Vec<&'de str>,
     /// In a compact description: the elements that are spelled out, and where to go on after one of
@@ -433,31 +481,64 @@ struct Parts<'a, 'de> {
     resume: Option<&'de [u8]>,
 }
 
+/// What follows a reference to this name, if `rest` begins with one.
+fn strip_reference<'de>(mut rest: &'de [u8], description: &[u8], name: &str) -> Option<&'de [u8]> {
+    let number = take_number(&mut rest).filter(|number| number % 2 == 1)?;
+    is_same_name(name_at(description, number / 2)?, name.as_bytes()).then_some(rest)
+}
+
+enum NextKey {
+    None,
+    Field,
+    /// The key of a map, which is not read yet.
+    Value,
+}
+
 impl Parts<'_, '_> {
+    /// Whether the next tag is to be read where the reader is.
+    #[inline]
+    fn is_in_place(&self) -> bool {
+        self.again.is_none() && !self.reader.is_compact
+    }
+
     /// Moves the reader to the next part, or to the end of the container.
     #[inline]
     fn has_next(&mut self) -> Result<bool, Fault> {
-        match self.reader.rest.first() {
-            Some(&tag)
-                if self.again.is_none()
-                    && !self.reader.is_compact
-                    && (tag == Tag::Field as u8 || tag == Tag::End as u8) =>
-            {
-                let has_next = tag != Tag::End as u8;
-                (self.last, self.count) = (self.reader.rest, self.count + usize::from(has_next));
+        match self.reader.peek_tag() {
+            Some(tag) if tag != Tag::Again && self.is_in_place() && self.reader.shortcuts_above == 0 => {
+                let has_next = tag != Tag::End;
+                (self.last, self.count) = (self.reader.rest, self.count.wrapping_add(has_next.into()));
                 Ok(has_next)
             }
             _ => self.has_next_of_any_kind(),
         }
     }
 
+    /// Leaves the container, of which the type must have read all.
+    #[inline]
+    fn close(&mut self) -> Result<(), Fault> {
+        if !self.is_in_place() || self.reader.shortcut(Tag::End, |_| Some(())).is_none() {
+            self.take_end()?;
+        }
+        self.reader.depth -= 1;
+        Ok(())
+    }
+
+    fn take_end(&mut self) -> Result<(), Fault> {
+        let count = self.count;
+        if self.has_next()? {
+            return Err(Fault::new(format!("it has more than the {count} parts of the type")));
+        }
+        self.reader.tag().map(drop)
+    }
+
     fn has_next_of_any_kind(&mut self) -> Result<bool, Fault> {
-        if let Some(behind) = self.resume.take() {
+        if let Some(behind) = self.rare.as_mut().and_then(|rare| rare.resume.take()) {
             self.reader.rest = behind;
         }
         if self.again.is_none() && self.reader.peek()? == Tag::Again && self.count > 0 {
             let (count, behind) = self.reader.rest[1..].split_first_chunk().ok_or_else(damaged)?;
-            self.again = Some((u32::from_le_bytes(*count), behind));
+            (self.again, self.expected) = (Some((u32::from_le_bytes(*count), behind)), &[]);
         }
         match self.again.take() {
             Some((0, behind)) => self.reader.rest = behind,
@@ -471,7 +552,7 @@ impl Parts<'_, '_> {
         let has_next = self.reader.peek()? != Tag::End;
         (self.last, self.count) = (self.reader.rest, self.count + usize::from(has_next));
         if self.reader.is_compact && !self.follow_reference()? {
-            self.spelled.push(self.last);
+            self.rare.get_or_insert_default().spelled.push(self.last);
         }
         Ok(has_next)
     }
@@ -483,39 +564,73 @@ impl Parts<'_, '_> {
             return Ok(false);
         }
         let mut behind = &self.reader.rest[1..];
-        let earlier = take_number(&mut behind).and_then(|number| self.spelled.get(number));
-        (self.reader.rest, self.resume) = (earlier.ok_or_else(damaged)?, Some(behind));
+        let rare = self.rare.get_or_insert_default();
+        let earlier = take_number(&mut behind).and_then(|number| rare.spelled.get(number));
+        (self.reader.rest, rare.resume) = (earlier.ok_or_else(damaged)?, Some(behind));
         Ok(true)
     }
 
-    /// Takes the name of the present part, and returns whether it is a field and so has one.
-    #[inline]
-    fn take_name(&mut self) -> Result<bool, Fault> {
-        self.field = match self.expected.get(self.count - 1) {
-            Some(expected) if self.reader.take_field(expected).is_some() => expected,
-            _ if self.reader.peek()? != Tag::Field => return Ok(false),
-            _ => self.reader.tag().and_then(|_| self.reader.name())?,
-        };
-        if self.reader.unknown == Unknown::Survey {
-            self.seen.push(self.field);
+    /// Moves the reader to the value of the next field, if that is the expected one. Otherwise it
+    /// changes nothing.
+    #[inline(always)]
+    fn take_expected(&mut self) -> Option<()> {
+        let (reader, (&name, later)) = (&mut *self.reader, self.expected.split_first()?);
+        let (&[tag, number], rest) = reader.rest.split_first_chunk()?;
+        if tag != Tag::Field as u8 {
+            return None;
         }
-        Ok(true)
+        let rest = if number & 0x81 == 0 {
+            let (stored, rest) = rest.split_at_checked(usize::from(number / 2))?;
+            is_same_name(stored, name.as_bytes()).then_some(rest)?
+        } else {
+            strip_reference(&reader.rest[1..], reader.description, name)?
+        };
+        reader.tags_left = reader.tags_left.checked_sub(1)?;
+        (self.last, reader.rest) = (reader.rest, rest);
+        (self.field, self.expected, self.count) = (name, later, self.count.wrapping_add(1));
+        Some(())
+    }
+
+    /// Moves the reader to the next key, and past it if it is the name of a field.
+    fn take_key(&mut self) -> Result<NextKey, Fault> {
+        if !self.has_next()? {
+            return Ok(NextKey::None);
+        }
+        if self.reader.peek()? != Tag::Field {
+            return Ok(NextKey::Value);
+        }
+        self.reader.tag()?;
+        let name = self.reader.name_bytes()?;
+        // The type also lists aliases, and fields that were left out.
+        let mut later = self.expected.iter();
+        match later.find(|expected| is_same_name(name, expected.as_bytes())) {
+            Some(expected) => (self.field, self.expected) = (expected, later.as_slice()),
+            None => self.field = str::from_utf8(name).map_err(|_| damaged())?,
+        }
+        if self.reader.unknown == Unknown::Survey {
+            self.rare.get_or_insert_default().seen.push(self.field);
+        }
+        Ok(NextKey::Field)
     }
 
     /// Notes how the fields that were read differ from those of the type.
     #[inline]
     fn compare_with(&mut self, fields: &'static [&'static str]) {
         self.reader.survey.is_uneven |= self.count != fields.len();
-        if self.reader.unknown == Unknown::Survey && self.seen.len() >= self.count {
+        if self.reader.unknown == Unknown::Survey {
             self.compare_names(fields);
         }
     }
 
     fn compare_names(&mut self, fields: &'static [&'static str]) {
+        let seen = self.rare.as_ref().map_or(&[][..], |rare| &rare.seen);
+        if seen.len() < self.count {
+            return;
+        }
         let survey = self.reader.survey.names.get_or_insert_default();
-        let absent = || fields.iter().copied().filter(|field| !self.seen.contains(field));
+        let absent = || fields.iter().copied().filter(|field| !seen.contains(field));
         survey.absent.extend(absent());
-        for unknown in self.seen.iter().filter(|seen| !fields.contains(seen)) {
+        for unknown in seen.iter().filter(|seen| !fields.contains(seen)) {
             survey.unknown.insert((*unknown).to_owned());
             survey
                 .suspects
@@ -524,13 +639,15 @@ impl Parts<'_, '_> {
     }
 }
 
-impl<'de> SeqAccess<'de> for Parts<'_, 'de> {
+impl<'de> SeqAccess<'de> for &mut Parts<'_, 'de> {
     type Error = Fault;
 
+    #[inline]
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Fault> {
-        self.has_next()?
-            .then(|| seed.deserialize(&mut *self.reader))
-            .transpose()
+        match self.has_next()? {
+            true => seed.deserialize(&mut *self.reader).map(Some),
+            false => Ok(None),
+        }
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -538,18 +655,22 @@ impl<'de> SeqAccess<'de> for Parts<'_, 'de> {
     }
 }
 
-impl<'de> MapAccess<'de> for Parts<'_, 'de> {
+impl<'de> MapAccess<'de> for &mut Parts<'_, 'de> {
     type Error = Fault;
 
     #[inline]
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Fault> {
-        if !self.has_next()? {
-            return Ok(None);
+        if self.take_expected().is_none() {
+            if self.is_in_place() && self.reader.rest.first() == Some(&(Tag::End as u8)) {
+                return Ok(None);
+            }
+            match self.take_key()? {
+                NextKey::None => return Ok(None),
+                NextKey::Field => {}
+                NextKey::Value => return seed.deserialize(&mut *self.reader).map(Some),
+            }
         }
-        match self.take_name()? {
-            true => seed.deserialize(BorrowedStrDeserializer::new(self.field)).map(Some),
-            false => seed.deserialize(&mut *self.reader).map(Some),
-        }
+        seed.deserialize(BorrowedStrDeserializer::new(self.field)).map(Some)
     }
 
     #[inline]

@@ -5,14 +5,15 @@ use super::annex::Annexed;
 
 use super::details::Details;
 use super::fault::Fault;
+use super::lent::Lent;
 use super::named::{NamedReader, Unknown};
 use super::tree::{Edit, Tree};
-use super::write::{Lent, ValueWriter};
+use super::write::ValueWriter;
 use crate::key::Value;
 
 /// A value that is written, and has no annex yet.
 pub(super) struct Draft {
-    pub(super) writer: Lent,
+    pub(super) writer: Lent<ValueWriter>,
 }
 
 impl Draft {
@@ -48,7 +49,7 @@ impl Draft {
         NamedReader::new(self.annexed(&[]), details, Unknown::Refuse)
     }
 
-    pub(super) fn to_value(&self, key_type: &[u8], details: Option<Details<'_>>) -> Value {
+    fn to_value(&self, key_type: &[u8], details: Option<Details<'_>>) -> Value {
         self.annexed(key_type).assemble([], details)
     }
 }

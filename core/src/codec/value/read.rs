@@ -73,55 +73,74 @@ impl<'de> ValueReader<'de> {
     }
 
     #[inline]
-    fn unsigned(&mut self) -> Result<u64, Fault> {
-        match self.array()? {
-            [first @ 0..=250] => Ok(first.into()),
-            [first] => self.unsigned_long(first),
-        }
+    pub(super) fn byte(&mut self) -> Result<u8, Fault> {
+        self.array().map(|[byte]| byte)
     }
 
-    fn unsigned_long(&mut self, first: u8) -> Result<u64, Fault> {
-        match first {
-            251 => Ok(u16::from_le_bytes(self.array()?).into()),
-            252 => Ok(u32::from_le_bytes(self.array()?).into()),
-            253 => Ok(u64::from_le_bytes(self.array()?)),
-            _ => Err(Fault::new("a number is larger than its type")),
-        }
+    /// Takes a number of up to 64 bits, and takes nothing if there is none.
+    #[inline(always)]
+    pub(super) fn try_unsigned(&mut self) -> Option<u64> {
+        let number;
+        (number, self.rest) = split_unsigned(self.rest)?;
+        Some(number)
     }
 
-    /// Whether the next number has more than 64 bits.
+    /// The same for a byte.
     #[inline]
-    pub(super) fn is_wide(&self) -> bool {
-        self.rest.first() == Some(&254)
+    pub(super) fn try_byte(&mut self) -> Option<u8> {
+        self.rest.split_off_first().copied()
     }
 
+    /// The same for a string.
+    #[inline(always)]
+    pub(super) fn try_string(&mut self) -> Option<&'de [u8]> {
+        let (length, rest) = split_unsigned(self.rest)?;
+        let string;
+        (string, self.rest) = rest.split_at_checked(usize::try_from(length).ok()?)?;
+        Some(string)
+    }
+
+    #[inline]
+    fn unsigned(&mut self) -> Result<u64, Fault> {
+        self.try_unsigned().ok_or_else(|| self.no_number())
+    }
+
+    #[cold]
+    fn no_number(&mut self) -> Fault {
+        match self.rest.split_off_first() {
+            Some(254..) => Fault::new("a number is larger than its type"),
+            _ => ends_too_early(),
+        }
+    }
+
+    #[inline]
     fn unsigned_wide(&mut self) -> Result<u128, Fault> {
-        match self.is_wide() {
-            true => {
-                self.take(1)?;
+        match self.rest.strip_prefix(&[254]) {
+            Some(rest) => {
+                self.rest = rest;
                 Ok(u128::from_le_bytes(self.array()?))
             }
-            false => Ok(self.unsigned()?.into()),
+            None => Ok(self.unsigned()?.into()),
         }
     }
 
     #[inline]
     fn signed(&mut self) -> Result<i64, Fault> {
         self.shape.add(Kind::Signed);
-        let number = self.unsigned()?;
-        Ok((number >> 1) as i64 ^ -((number & 1) as i64))
+        self.unsigned().map(with_sign)
     }
 
     /// Reads the bytes of a string whose length stands before it.
     #[inline]
-    fn string(&mut self) -> Result<&'de [u8], Fault> {
+    pub(super) fn string(&mut self) -> Result<&'de [u8], Fault> {
         let length = usize::try_from(self.unsigned()?).map_err(|_| ends_too_early())?;
         self.take(length)
     }
 
+    #[inline]
     fn text(&mut self) -> Result<&'de str, Fault> {
         self.shape.add(Kind::Text);
-        str::from_utf8(self.string()?).map_err(no_text)
+        as_text(self.string()?)
     }
 
     #[inline]
@@ -146,6 +165,36 @@ impl<'de> ValueReader<'de> {
             .ok_or_else(|| Fault::too_long(length))?;
         Ok(length)
     }
+}
+
+#[inline(always)]
+fn split_unsigned(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    let (first, rest) = bytes.split_first()?;
+    if *first <= 250 {
+        return Some(((*first).into(), rest));
+    }
+    match first {
+        251 => rest
+            .split_first_chunk()
+            .map(|(bytes, rest)| (u16::from_le_bytes(*bytes).into(), rest)),
+        252 => rest
+            .split_first_chunk()
+            .map(|(bytes, rest)| (u32::from_le_bytes(*bytes).into(), rest)),
+        253 => rest
+            .split_first_chunk()
+            .map(|(bytes, rest)| (u64::from_le_bytes(*bytes), rest)),
+        _ => None,
+    }
+}
+
+#[inline]
+pub(super) fn with_sign(number: u64) -> i64 {
+    (number >> 1) as i64 ^ -((number & 1) as i64)
+}
+
+#[inline]
+pub(super) fn as_text(bytes: &[u8]) -> Result<&str, Fault> {
+    str::from_utf8(bytes).map_err(no_text)
 }
 
 #[cold]

@@ -4,28 +4,23 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::super::{DecodeError, EncodeError};
-use super::annex::Annexed;
+use super::annex::{Annexed, append_annex, push_links};
 use super::description::Tag;
 use super::details::{Details, encode_names};
 use super::dialect::is_exact;
 use super::fault::Fault;
 use super::label;
 use super::named::{NamedReader, Survey, Unknown};
+use super::new_row::{DescribeKey, NewRow};
 use super::parsed::Draft;
 use super::sample::sample;
 use super::{decode_plain, encode_value};
-use crate::key::Value;
+use crate::key::{Value, with_buffer};
 use crate::limits::VALUE_BYTES_MAX;
+use crate::time::Hlc;
 
 /// A hash map of two entries does not come out in the same order so many times in a row.
 const ORDER_TRIALS: usize = 64;
-
-/// An encoded row.
-pub(crate) struct Encoded {
-    pub(crate) value: Value,
-    /// See [`Survey::is_opaque`].
-    pub(crate) is_opaque: bool,
-}
 
 /// Like [`encode_value`], with an annex that describes the value and names the type of its key. So
 /// the value may be of any type that serde can read back.
@@ -33,14 +28,31 @@ pub(crate) fn encode_row<T: Serialize + DeserializeOwned>(
     value: &T,
     key_type: &[u8],
     version: u32,
-) -> Result<Encoded, EncodeError> {
-    let mut details = first_details(version);
+) -> Result<Value, EncodeError> {
+    draft_row(value, &|out| out.extend_from_slice(key_type), version).map(NewRow::into_value)
+}
+
+/// The same for a row that may still get links.
+#[inline]
+pub(crate) fn draft_row<'k, T: Serialize + DeserializeOwned>(
+    value: &T,
+    key_type: DescribeKey<'k>,
+    version: u32,
+) -> Result<NewRow<'k>, EncodeError> {
+    let details = first_details(version);
+    describe(value, key_type, details).or_else(|error| draft_otherwise(value, key_type, details, error))
+}
+
+/// Tries the other forms of a row, after `error` with these details.
+#[cold]
+fn draft_otherwise<'k, T: Serialize + DeserializeOwned>(
+    value: &T,
+    key_type: DescribeKey<'k>,
+    mut details: Option<Details<'_>>,
+    mut error: EncodeError,
+) -> Result<NewRow<'k>, EncodeError> {
     let mut first_error = None;
     loop {
-        let error = match describe(value, key_type, details) {
-            Ok(encoded) => return Ok(encoded),
-            Err(error) => error,
-        };
         match (&error, &mut details) {
             (EncodeError::Oversized { .. }, Some(details)) if !details.is_compact => details.is_compact = true,
             // Serde reads the content of a tagged enum as human-readable, whatever the format says.
@@ -48,12 +60,18 @@ pub(crate) fn encode_row<T: Serialize + DeserializeOwned>(
                 (details.is_textual, first_error) = (true, Some(error))
             }
             // The value may fit only without an annex, or its type may read only by position.
-            (EncodeError::Oversized { .. }, None) => return by_position(value),
+            (EncodeError::Oversized { .. }, None) => return by_position(value).map(NewRow::from),
             (EncodeError::Oversized { .. } | EncodeError::Unreadable(_), _) => {
-                return by_position(value).map_err(|_| first_error.unwrap_or(error));
+                return by_position(value)
+                    .map(NewRow::from)
+                    .map_err(|_| first_error.unwrap_or(error));
             }
             _ => return Err(error),
         }
+        error = match describe(value, key_type, details) {
+            Ok(row) => return Ok(row),
+            Err(error) => error,
+        };
     }
 }
 
@@ -63,9 +81,18 @@ pub(super) fn first_details(version: u32) -> Option<Details<'static>> {
     (version > 1 || is_exact()).then_some(Details::of_version(version))
 }
 
-/// What [`encode_row`] makes of `()` without details.
-pub(crate) fn empty_row(key_type: &[u8]) -> Value {
-    Annexed::new(&[], key_type, &[Tag::Unit as u8]).assemble([], None)
+/// What [`encode_row`] makes of `()` without details, with this expiry and this link.
+pub(crate) fn empty_row(key_type: fn(&mut Vec<u8>), expiry: Option<Hlc>, link: Option<&[u8]>) -> Value {
+    with_buffer(|bytes| {
+        append_annex(
+            bytes,
+            key_type,
+            expiry,
+            |bytes| push_links(bytes, link),
+            &[Tag::Unit as u8],
+        );
+        Value::new(bytes)
+    })
 }
 
 /// Encodes a value in the manner of a stored row, so that the parts of both can be mixed.
@@ -74,17 +101,16 @@ pub(crate) fn encode_like<T: Serialize + DeserializeOwned>(
     stored: &Annexed<'_>,
 ) -> Result<Value, EncodeError> {
     let details = stored.details().unwrap_or(Details::of_version(1));
-    let encoded = describe(value, stored.key_type, Some(details));
-    Ok(encoded
-        .or_else(|_| encode_row(value, stored.key_type, details.version))?
-        .value)
+    describe(value, &|out| out.extend_from_slice(stored.key_type), Some(details))
+        .map(NewRow::into_value)
+        .or_else(|_| encode_row(value, stored.key_type, details.version))
 }
 
-fn describe<T: Serialize + DeserializeOwned>(
+fn describe<'k, T: Serialize + DeserializeOwned>(
     value: &T,
-    key_type: &[u8],
+    key_type: DescribeKey<'k>,
     details: Option<Details<'_>>,
-) -> Result<Encoded, EncodeError> {
+) -> Result<NewRow<'k>, EncodeError> {
     complete(
         Draft::write(details, &|writer| value.serialize(writer))?,
         value,
@@ -93,27 +119,19 @@ fn describe<T: Serialize + DeserializeOwned>(
     )
 }
 
-/// Reads the draft of `value` back, and gives it an annex.
-pub(super) fn complete<T: Serialize + DeserializeOwned>(
+/// Reads the draft of `value` back, and gives it its details.
+pub(super) fn complete<'k, T: Serialize + DeserializeOwned>(
     mut draft: Draft,
     value: &T,
-    key_type: &[u8],
+    key_type: DescribeKey<'k>,
     details: Option<Details<'_>>,
-) -> Result<Encoded, EncodeError> {
+) -> Result<NewRow<'k>, EncodeError> {
     let write = |value: &T| Draft::write(details, &|writer| value.serialize(writer));
-    let read = |draft: &Draft| {
-        draft
-            .reader(details)
-            .read::<T>()
-            .map_err(|error| EncodeError::Unreadable(Box::new(error)))
-    };
+    let unreadable = |fault: Fault| EncodeError::Unreadable(Box::new(fault.into_decode_error::<T>()));
 
     // Merge operators work on the bytes of a bare value.
     if draft.writer.is_bare {
-        return encode_value(value).map(|value| Encoded {
-            value,
-            is_opaque: false,
-        });
+        return encode_value(value).map(NewRow::from);
     }
     // The length of a description may depend on the order of a map, until that is sorted.
     let described = if draft.writer.description.unsorted.is_none() {
@@ -122,21 +140,23 @@ pub(super) fn complete<T: Serialize + DeserializeOwned>(
         0
     };
     check_size(draft.writer.written.len() + described)?;
-    let (_, Survey { widths, is_opaque, .. }) = read(&draft)?;
+    let mut reader = draft.reader(details);
+    reader.whole::<T>().map(drop).map_err(unreadable)?;
+    let Survey { widths, is_opaque, .. } = reader.into_survey();
     let skipped = &encode_names(&mut draft.writer.description.skipped);
     if let Some(entries) = draft.writer.description.unsorted.filter(|_| details.is_some()) {
-        draft = in_one_order(&draft, details, entries, &|| write(&read(&draft)?.0))?;
+        let again = || write(&draft.reader(details).whole().map_err(unreadable)?);
+        draft = in_one_order(&draft, details, entries, &again)?;
     }
-    let value = draft.to_value(
-        key_type,
-        details.map(|details| Details {
+    if let Some(details) = details {
+        let details = Details {
             widths,
             skipped,
             ..details
-        }),
-    );
-    check_size(value.as_bytes().len())?;
-    Ok(Encoded { value, is_opaque })
+        };
+        details.append_to(&mut draft.writer.details);
+    }
+    NewRow::of(draft, key_type, is_opaque)
 }
 
 #[inline]
@@ -171,16 +191,12 @@ fn in_one_order(
 }
 
 /// The plain encoding with the outline of the type as its label, so that no edited type reads it.
-fn by_position<T: Serialize + DeserializeOwned>(value: &T) -> Result<Encoded, EncodeError> {
+fn by_position<T: Serialize + DeserializeOwned>(value: &T) -> Result<Value, EncodeError> {
     let plain = encode_value(value)?;
     let labelled = is_exact().then(|| label::with_label(&plain, label_of::<T>()));
-    let value = labelled
+    Ok(labelled
         .filter(|labelled| labelled.as_bytes().len() <= VALUE_BYTES_MAX)
-        .unwrap_or(plain);
-    Ok(Encoded {
-        value,
-        is_opaque: false,
-    })
+        .unwrap_or(plain))
 }
 
 fn label_of<T: DeserializeOwned>() -> [u8; 4] {
@@ -188,7 +204,7 @@ fn label_of<T: DeserializeOwned>() -> [u8; 4] {
 }
 
 /// Decodes a row that has this version and no field that the type lacks, as nearly all do.
-#[inline]
+#[inline(always)]
 pub(crate) fn decode_exactly<T: DeserializeOwned>(row: Annexed<'_>, version: u32) -> Option<T> {
     let details = row.details().filter(|details| details.version == version)?;
     NamedReader::new(row, Some(details), Unknown::Refuse).whole().ok()
@@ -212,6 +228,7 @@ mod tests {
     #[test]
     fn the_shortcut_for_an_empty_row_has_the_same_bytes() {
         let _inexact = crate::codec::inexactly();
-        assert_eq!(super::empty_row(b"sQ"), super::encode_row(&(), b"sQ", 1).unwrap().value);
+        let empty = super::empty_row(|out| out.extend(b"sQ"), None, None);
+        assert_eq!(empty, super::encode_row(&(), b"sQ", 1).unwrap());
     }
 }

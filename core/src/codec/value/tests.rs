@@ -1,5 +1,7 @@
 //! The codec's shortcuts give the bytes and values of its general paths.
 
+mod shortcuts;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::annex::Annexed;
-use super::call::{by_name, hash_by_name, output_by_name};
+use super::call::{Output, by_name, hash_by_name};
 use super::description::Tag;
 use super::named::Unknown;
 use super::parsed::{Draft, Parsed};
@@ -155,19 +157,19 @@ impl Serialize for Failing {
 proptest! {
     #[test]
     fn a_used_writer_writes_what_a_new_one_does(order in order(), earlier in order(), version in 1_u32..3) {
-        // While this one is lent, the thread has no spare writer.
-        let spare = ValueWriter::lent(false);
-        let by_new = encode_row(&order, b"Q", version).unwrap().value;
+        // While these are lent, the thread has no spare writer.
+        let spare = [false; 2].map(ValueWriter::lent);
+        let by_new = encode_row(&order, b"Q", version).unwrap();
         drop(spare);
         encode_row(&earlier, b"Q", 1).unwrap();
-        prop_assert_eq!(&encode_row(&order, b"Q", version).unwrap().value, &by_new);
+        prop_assert_eq!(&encode_row(&order, b"Q", version).unwrap(), &by_new);
         prop_assert_eq!(hash_by_name(&vec![(&earlier, [Failing])]), None);
-        prop_assert_eq!(encode_row(&order, b"Q", version).unwrap().value, by_new);
+        prop_assert_eq!(encode_row(&order, b"Q", version).unwrap(), by_new);
     }
 
     #[test]
     fn a_row_is_read_alike_by_its_own_type_in_a_survey_and_without_a_type(order in order()) {
-        let row = encode_row(&order, b"Q", 2).unwrap().value;
+        let row = encode_row(&order, b"Q", 2).unwrap();
         let annexed = Annexed::of(row.as_bytes()).unwrap();
         prop_assert_eq!(decode_exactly::<Order>(annexed, 1), None);
         prop_assert_eq!(&decode_exactly::<Order>(annexed, 2).unwrap(), &order);
@@ -178,7 +180,7 @@ proptest! {
     #[test]
     fn links_of_any_length_leave_the_rest_of_a_row_alone(order in order(), links in vec(".{0,70}", 0..5), expiry in of(any::<u64>())) {
         let (links, expiry) = (Vec::from_iter(links.into_iter().map(Key::from)), expiry.map(Hlc::from_bits));
-        let row = encode_row(&order, b"Q", 1).unwrap().value;
+        let row = encode_row(&order, b"Q", 1).unwrap();
         let linked = Annexed::of(row.as_bytes()).unwrap().with(expiry, &links);
         let annexed = Annexed::of(linked.as_bytes()).unwrap();
         prop_assert_eq!((Vec::from_iter(annexed.links()), crate::codec::expiry_of(&linked)), (links, expiry));
@@ -187,7 +189,9 @@ proptest! {
 
     #[test]
     fn outputs_and_hashes_are_those_of_the_long_way(order in order()) {
-        prop_assert_eq!(output_by_name(&order), by_name(&order));
+        if let Ok(output) = Output::of(&order, usize::MAX, true) {
+            prop_assert_eq!(Some(output.finish(&order)), by_name(&order));
+        }
         let draft = Draft::write(None, &|writer| order.serialize(writer)).unwrap();
         prop_assert_eq!(hash_by_name(&order), Some(hash(&draft.reader(None).tree().unwrap())));
     }

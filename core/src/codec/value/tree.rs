@@ -72,12 +72,12 @@ impl<'a> Tree<'a> {
                 writer.close()
             }
             Tree::Map(Tag::Struct, fields) => {
-                writer.open(Tag::Struct)?;
+                writer.open_struct()?;
                 for (name, value) in fields {
                     writer.name(Tag::Field, name.name().unwrap_or_default());
                     value.write(writer, edit)?;
                 }
-                writer.close()
+                writer.close_struct()
             }
             Tree::Map(tag, entries) => {
                 writer.list((*tag == Tag::Map).then_some(entries.len()), Tag::Map)?;

@@ -1,7 +1,7 @@
 //! Writes a value of any type: the half of the format that is serde's `Serializer`.
 
-use std::cell::Cell;
-use std::ops::{Deref, DerefMut};
+use std::fmt::{Display, Write as _};
+use std::thread::LocalKey;
 
 use serde::ser::{
     Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
@@ -13,8 +13,10 @@ use super::annex::without_annex;
 use super::description::{Description, Tag};
 use super::dialect::Dialect;
 use super::fault::Fault;
+use super::lent::{Lent, Reusable, Spares};
 use super::order;
 use super::shape::{BARE, Kind, Shape};
+use super::shortcuts::takes_shortcuts;
 use crate::key::KEPT_BYTES_MAX;
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
 
@@ -42,7 +44,13 @@ impl Written {
         &self.bytes
     }
 
+    /// The same, for appending what follows the value.
     #[inline]
+    pub(super) fn bytes_mut(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
+    }
+
+    #[inline(always)]
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.len += bytes.len();
         if self.len <= VALUE_ENCODING_BYTES_MAX {
@@ -61,6 +69,12 @@ pub(super) struct ValueWriter {
     /// Whether the description is written too, and not only the plain encoding.
     is_described: bool,
     pub(super) description: Description,
+    /// Whether the value can be read only with its description.
+    pub(super) needs_description: bool,
+    /// The encoded [details](super::details) of a row, once it has been read back.
+    pub(super) details: Vec<u8>,
+    /// The last text that was formatted.
+    text: String,
     /// Whether types are told that the format is human-readable.
     pub(super) is_textual: bool,
     depth: usize,
@@ -69,58 +83,54 @@ pub(super) struct ValueWriter {
 }
 
 thread_local! {
-    /// The writer that this thread has used last. Growing new buffers would cost more than filling
-    /// them.
-    static SPARE: Cell<Option<Box<ValueWriter>>> = const { Cell::new(None) };
+    static SPARES: Spares<ValueWriter> = const { Spares::new() };
 }
 
-/// A writer that becomes its thread's spare one when it is dropped.
-pub(super) struct Lent(Option<Box<ValueWriter>>);
-
-impl Deref for Lent {
-    type Target = ValueWriter;
+impl Reusable for ValueWriter {
+    const SPARES: &'static LocalKey<Spares<Self>> = &SPARES;
 
     #[inline]
-    fn deref(&self) -> &ValueWriter {
-        self.0.as_deref().expect("it is not being dropped")
+    fn is_small(&self) -> bool {
+        self.written
+            .len
+            .max(self.written.bytes.len())
+            .max(self.description.bytes.len())
+            <= KEPT_BYTES_MAX
     }
-}
 
-impl DerefMut for Lent {
     #[inline]
-    fn deref_mut(&mut self) -> &mut ValueWriter {
-        self.0.as_deref_mut().expect("it is not being dropped")
-    }
-}
-
-impl Drop for Lent {
-    fn drop(&mut self) {
-        if self.written.len.max(self.description.bytes.len()) <= KEPT_BYTES_MAX {
-            // This fails while the thread exits.
-            let _ = SPARE.try_with(|spare| spare.set(self.0.take()));
-        }
-    }
-}
-
-impl ValueWriter {
-    /// An empty writer, in which nothing but the capacity of its buffers is left of earlier values.
-    pub(super) fn lent(is_described: bool) -> Lent {
-        let mut writer = SPARE.try_with(Cell::take).ok().flatten().unwrap_or_default();
+    fn clear(&mut self) {
         let Self {
             written,
             shape,
             is_bare,
-            is_described: describes,
+            is_described,
             description,
+            needs_description,
+            details,
+            text,
             is_textual,
             depth,
             elements,
-        } = &mut *writer;
+        } = self;
         written.bytes.clear();
         description.clear();
-        (written.len, *shape, *is_bare, *is_textual, *depth, *elements) = Default::default();
-        *describes = is_described;
-        Lent(Some(writer))
+        details.clear();
+        text.clear();
+        (written.len, *shape, *depth, *elements) = Default::default();
+        (*is_bare, *is_described, *needs_description, *is_textual) = Default::default();
+    }
+}
+
+impl ValueWriter {
+    /// An empty writer.
+    pub(super) fn lent(is_described: bool) -> Lent<Self> {
+        let mut writer = Lent::<Self>::default();
+        writer.is_described = is_described;
+        if takes_shortcuts() {
+            writer.description.names.use_slots();
+        }
+        writer
     }
 
     /// Checks that the lists have no more elements than a reader accepts. The caller has written
@@ -147,16 +157,29 @@ impl ValueWriter {
         self.tag(tag);
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn name(&mut self, tag: Tag, name: &str) {
         if self.is_described {
             self.description.name(tag, name);
         }
     }
 
-    /// Begins a value of several parts.
     #[inline]
-    pub(super) fn open(&mut self, tag: Tag) -> Result<&mut Self, Fault> {
+    pub(super) fn open_struct(&mut self) -> Result<&mut Self, Fault> {
+        self.tag(Tag::Struct);
+        self.enter()
+    }
+
+    #[inline]
+    pub(super) fn close_struct(&mut self) -> Result<(), Fault> {
+        self.tag(Tag::End);
+        self.depth -= 1;
+        Ok(())
+    }
+
+    /// Begins a list, a tuple or a map.
+    #[inline]
+    fn open(&mut self, tag: Tag) -> Result<&mut Self, Fault> {
         if self.is_described {
             self.description.open(tag);
         }
@@ -253,6 +276,7 @@ impl ValueWriter {
 
     pub(super) fn list(&mut self, length: Option<usize>, tag: Tag) -> Result<&mut Self, Fault> {
         if length.is_none() && self.is_described {
+            self.needs_description = true;
             return self.open(if tag == Tag::Map { Tag::OpenMap } else { Tag::Tuple });
         }
         let length = length.ok_or_else(|| {
@@ -417,6 +441,17 @@ impl Serializer for &mut ValueWriter {
         Ok(())
     }
 
+    fn collect_str<T: Display + ?Sized>(self, value: &T) -> Result<(), Fault> {
+        let mut text = std::mem::take(&mut self.text);
+        text.clear();
+        if !takes_shortcuts() || write!(text, "{value}").is_err() {
+            text = value.to_string();
+        }
+        let written = self.serialize_str(&text);
+        self.text = text;
+        written
+    }
+
     fn serialize_bytes(self, value: &[u8]) -> Result<(), Fault> {
         // The release before cannot read a row with an annex, so its records and clients get none.
         let value = if Dialect::spoken() == Dialect::Current {
@@ -510,7 +545,7 @@ impl Serializer for &mut ValueWriter {
 
     #[inline]
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, Fault> {
-        self.open(Tag::Struct)
+        self.open_struct()
     }
 
     fn serialize_struct_variant(
@@ -521,7 +556,7 @@ impl Serializer for &mut ValueWriter {
         _: usize,
     ) -> Result<Self, Fault> {
         self.variant(index, name);
-        self.open(Tag::Struct)
+        self.open_struct()
     }
 }
 
@@ -569,6 +604,8 @@ macro_rules! named_parts {
             type Ok = ();
             type Error = Fault;
 
+            // In place, the name is a constant. Without optimisation that only costs stack.
+            #[cfg_attr(not(debug_assertions), inline(always))]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), Fault> {
                 self.name(Tag::Field, name);
                 value.serialize(&mut **self)
@@ -578,6 +615,7 @@ macro_rules! named_parts {
                 if !self.is_described {
                     return Err(left_out(field));
                 }
+                self.needs_description = true;
                 let skipped = &mut self.description.skipped;
                 skipped.extend((!skipped.contains(&field)).then_some(field));
                 Ok(())
@@ -585,7 +623,7 @@ macro_rules! named_parts {
 
             #[inline]
             fn end(self) -> Result<(), Fault> {
-                self.close()
+                self.close_struct()
             }
         }
     )*};

@@ -41,8 +41,7 @@ impl NamedReader<'_> {
             Tag::Char => number(char::deserialize(plain)?.into()),
             Tag::Float32 => number(f64::from(f32::deserialize(plain)?).to_bits().into()),
             Tag::Float64 => number(f64::deserialize(plain)?.to_bits().into()),
-            Tag::Text => bytes(<&str>::deserialize(plain)?.as_bytes()),
-            Tag::Bytes => bytes(<&[u8]>::deserialize(plain)?),
+            Tag::Text | Tag::Bytes => bytes(plain.string()?),
             Tag::Unit => 0,
             Tag::None => u8::deserialize(plain).map(|_| 0)?,
             Tag::Some => {
@@ -53,13 +52,13 @@ impl NamedReader<'_> {
                 }
             }
             Tag::Variant => {
-                let (_, name) = (u32::deserialize(plain)?, self.name()?);
+                let (_, name) = (u32::deserialize(plain)?, self.name_bytes()?);
                 // Like the writer, this counts a variant with its fields as one level.
                 let content = match self.peek()? {
                     Tag::Variant => self.within(Self::hash)?,
                     _ => self.hash()?,
                 };
-                pair(bytes(name.as_bytes()), content)
+                pair(bytes(name), content)
             }
             Tag::List | Tag::Tuple => self.container(tag, |parts| {
                 let mut hash = 0;
@@ -78,7 +77,7 @@ impl NamedReader<'_> {
                 }
                 Ok(sum)
             })?,
-            Tag::Field => bytes(self.name()?.as_bytes()),
+            Tag::Field => bytes(self.name_bytes()?),
             Tag::Again | Tag::Like | Tag::End => return Err(damaged()),
         })
     }

@@ -2,6 +2,10 @@
 
 use std::process::ExitCode;
 
+/// A library must not choose the allocator, but a program may.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     plimsoll_cli::main_with(plimsoll_cli::registry())
 }

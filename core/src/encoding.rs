@@ -1,13 +1,15 @@
 //! The two traits of everything that Plimsoll stores and sends, under names of its own. So another
 //! codec of the same format can replace the one behind them.
 //!
-//! The code that uses them is in [`codec`](crate::codec), which also exports them.
+//! The code that uses them is in [`codec`](crate::codec), which also exports them. The functions
+//! here are shortcuts for the parts of a record, and have the same format.
 
 pub use bincode::{Decode, Encode};
 
 use bincode::config::{Config, Endianness, IntEncoding};
+use bincode::de::{Decoder, read::Reader};
 use bincode::enc::{Encoder, write::Writer};
-use bincode::error::EncodeError;
+use bincode::error::{DecodeError, EncodeError};
 
 /// Whether the encoder has the configuration that Plimsoll uses. A user may choose another.
 #[inline(always)]
@@ -60,7 +62,52 @@ pub(crate) fn encode_bytes<E: Encoder>(bytes: &[u8], encoder: &mut E) -> Result<
 #[inline(always)]
 pub(crate) fn encode_list<T: Encode, E: Encoder>(list: &[T], encoder: &mut E) -> Result<(), EncodeError> {
     encode_small(list.len() as u64, encoder)?;
-    list.iter().try_for_each(|item| item.encode(encoder))
+    for item in list {
+        item.encode(encoder)?;
+    }
+    Ok(())
+}
+
+/// Like [`str::from_utf8`], which takes a hundred instructions even for a word.
+#[inline(always)]
+#[allow(unsafe_code, reason = "ASCII is UTF-8")]
+pub(crate) fn text_of(bytes: &[u8]) -> Result<&str, std::str::Utf8Error> {
+    match bytes.is_ascii() {
+        // SAFETY: every sequence of ASCII bytes is valid UTF-8.
+        true => Ok(unsafe { str::from_utf8_unchecked(bytes) }),
+        false => str::from_utf8(bytes),
+    }
+}
+
+/// Decodes a list as bincode does, and an empty one without its calls.
+#[inline(always)]
+pub(crate) fn decode_list<T: Decode<D::Context>, D: Decoder>(decoder: &mut D) -> Result<Vec<T>, DecodeError> {
+    let length = decode_length(decoder)?;
+    if length == 0 {
+        return Ok(Vec::new());
+    }
+    // The claim keeps a hostile length from becoming an allocation. Each element claims for itself.
+    decoder.claim_container_read::<T>(length)?;
+    let mut list = Vec::with_capacity(length);
+    for _ in 0..length {
+        decoder.unclaim_bytes_read(size_of::<T>());
+        list.push(T::decode(decoder)?);
+    }
+    Ok(list)
+}
+
+/// Decodes the length of a list or of bytes.
+#[inline(always)]
+pub(crate) fn decode_length<D: Decoder>(decoder: &mut D) -> Result<usize, DecodeError> {
+    if decoder.config().int_encoding() == IntEncoding::Variable
+        && let Some(&[small @ ..=250]) = decoder.reader().peek_read(1)
+    {
+        decoder.claim_bytes_read(size_of::<u64>())?;
+        decoder.reader().consume(1);
+        return Ok(small.into());
+    }
+    let length = u64::decode(decoder)?;
+    usize::try_from(length).map_err(|_| DecodeError::OutsideUsizeRange(length))
 }
 
 #[cfg(test)]
@@ -81,7 +128,27 @@ mod tests {
         }
     }
 
+    #[derive(Debug)]
+    struct List(Vec<u32>);
+
+    impl<Context> Decode<Context> for List {
+        fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+            decode_list(decoder).map(Self)
+        }
+    }
+
     proptest! {
+        #[test]
+        fn the_shortcuts_read_and_refuse_what_the_general_code_does(
+            bytes in proptest::collection::vec(prop_oneof![4 => 0..9_u8, 1 => any::<u8>()], 0..12),
+        ) {
+            let config = bincode::config::standard().with_limit::<32>();
+            let quick = bincode::decode_from_slice(&bytes, config).map(|(List(list), read)| (list, read));
+            let general = bincode::decode_from_slice::<Vec<u32>, _>(&bytes, config);
+            prop_assert_eq!(format!("{quick:?}"), format!("{general:?}"));
+            prop_assert_eq!(text_of(&bytes), str::from_utf8(&bytes));
+        }
+
         #[test]
         fn the_shortcuts_write_what_bincode_does_in_every_configuration(
             (number, shift) in (any::<u128>(), 0..128_u32),

@@ -17,7 +17,7 @@ use bincode::{BorrowDecode, Decode, Encode};
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::encoding::encode_bytes;
+use crate::encoding::{decode_length, encode_bytes};
 pub(crate) use bytes::{KEPT_BYTES_MAX, with_buffer};
 use string::ByteString;
 
@@ -198,9 +198,9 @@ impl Encode for Key {
 }
 
 impl<Context> Decode<Context> for Value {
+    #[inline]
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        let length = u64::decode(decoder)?;
-        let length = usize::try_from(length).map_err(|_| DecodeError::OutsideUsizeRange(length))?;
+        let length = decode_length(decoder)?;
         // The claim prevents that a hostile length becomes an allocation.
         decoder.claim_container_read::<u8>(length)?;
         ByteString::filled(length, |bytes| decoder.reader().read(bytes)).map(Self)

@@ -11,7 +11,7 @@ use bincode::error::{DecodeError, EncodeError};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::encoding::{Decode, Encode, encode_bytes, encode_list, encode_small};
+use crate::encoding::{Decode, Encode, decode_list, encode_bytes, encode_list, encode_small, text_of};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +52,7 @@ impl<Context> Decode<Context> for ThunkId {
         let (name, version) = <(Value, u32)>::decode(decoder)?;
         let name = match name.as_bytes() == WRAPPER_NAME.as_bytes() {
             true => SmolStr::new_static(WRAPPER_NAME),
-            false => SmolStr::new(str::from_utf8(name.as_bytes()).map_err(|inner| DecodeError::Utf8 { inner })?),
+            false => SmolStr::new(text_of(name.as_bytes()).map_err(|inner| DecodeError::Utf8 { inner })?),
         };
         Ok(Self { name, version })
     }
@@ -74,7 +74,7 @@ impl fmt::Debug for ThunkId {
 
 /// Everything that a thunk may touch, known before it runs. Every list is sorted and has no
 /// duplicates.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Decode, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Footprint {
     /// The keys it may read.
     pub reads: Vec<Key>,
@@ -92,6 +92,19 @@ impl Encode for Footprint {
         encode_list(&self.writes, encoder)
     }
 }
+
+impl<Context> Decode<Context> for Footprint {
+    #[inline]
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        Ok(Self {
+            reads: decode_list(decoder)?,
+            ranges: decode_list(decoder)?,
+            writes: decode_list(decoder)?,
+        })
+    }
+}
+
+bincode::impl_borrow_decode!(Footprint);
 
 /// A client's transaction: a thunk and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]

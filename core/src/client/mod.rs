@@ -151,6 +151,27 @@ pub fn admit_wrapped(
     }
 }
 
+/// Like [`admit_wrapped`] without the footprint, for a node elsewhere, which computes and checks
+/// that anyway. Returns `None` unless it is an ordinary call of the program's.
+pub(crate) fn wrap_unchecked(
+    registry: &Registry,
+    id: TransactionId,
+    (thunk, arguments): (&ThunkId, &Value),
+) -> Option<Transaction> {
+    let is_ordinary =
+        registry.wraps() && !thunk.name.starts_with(RESERVED_PREFIX) && arguments.len() <= RECORD_BYTES_MAX / 2;
+    let keys = match is_ordinary.then(|| registry.finds_keys_if_known(thunk))?? {
+        true => Keys::Open,
+        false => Keys::Declared,
+    };
+    Some(Transaction {
+        id,
+        thunk: Wrapped::id(),
+        arguments: Wrapped::new(thunk.clone(), arguments.clone(), keys).encode(),
+        footprint: Footprint::new(),
+    })
+}
+
 /// The transaction for a dry run of a thunk. It is in the wrapper if `may_wrap` and the submitted
 /// one would be, so that it is evaluated by the same rules.
 ///

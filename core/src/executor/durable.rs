@@ -50,11 +50,10 @@ impl SerialExecutor<DiskVersions> {
                 rest = rest.beyond(&last, Direction::Forward);
             }
         };
-        for (key, value) in computed
-            .writes()
-            .iter()
-            .filter_map(|(key, value)| Some((key, value.as_ref()?)))
-        {
+        let mut may_move_fence = false;
+        for (key, value) in computed.writes() {
+            may_move_fence |= restore::may_move_fence(key);
+            let Some(value) = value else { continue };
             match key.is_system().then(|| Order::of(key, value)).flatten() {
                 Some(Order::Dequeue(last)) => scan(&KeyRange::new(expiry::queue().start().clone(), last.next())),
                 Some(Order::Delete(ranges)) => ranges
@@ -65,7 +64,7 @@ impl SerialExecutor<DiskVersions> {
                 _ => {}
             }
         }
-        if computed.writes().keys().any(restore::may_move_fence) {
+        if may_move_fence {
             restore::is_fenced(|key| Some(self.versions.get(key, at)?.value));
         }
     }

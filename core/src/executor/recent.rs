@@ -42,6 +42,7 @@ impl Recent {
     }
 
     /// Notes that a transaction writes a key.
+    #[inline]
     pub(super) fn note(&mut self, timestamp: Timestamp, key: &Key, value: Option<&Value>) {
         let Some(ring) = self.ring.as_mut().filter(|_| !key.is_system()) else {
             return;

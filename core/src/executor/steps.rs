@@ -310,7 +310,9 @@ impl<V: Versions> SerialExecutor<V> {
     /// Announces the keys of records that are about to be evaluated, see [`Versions::expect`].
     pub fn fetch<'a>(&self, records: impl Iterator<Item = &'a Arc<Record>>) {
         let footprints = records.map(|record| &record.transaction.footprint);
-        let keys = footprints.flat_map(|footprint| footprint.writes.iter().chain(footprint.unmarked_reads()));
+        let keys = footprints
+            .flat_map(|footprint| [&footprint.writes, footprint.unmarked_reads()])
+            .flatten();
         self.versions.expect(keys);
     }
 
@@ -341,24 +343,23 @@ impl<V: Versions> SerialExecutor<V> {
             self.cancel(target, at, settlement.id);
         }
         self.digest.fold(&settlement, &writes);
-        for (key, value) in writes.iter().rev().take_while(|(key, _)| key.is_system()) {
-            value.iter().for_each(|value| self.obey(at, key, value));
+        if writes.last_key_value().is_some_and(|(last, _)| last.is_system()) {
+            for (key, value) in writes.iter().rev().take_while(|(key, _)| key.is_system()) {
+                value.iter().for_each(|value| self.obey(at, key, value));
+            }
         }
-        let prefix = OWN_PREFIX.as_bytes();
-        let mut last_keys = writes.keys().rev().map(Key::as_bytes).take_while(|key| *key >= prefix);
-        self.schedule_changes += u64::from(last_keys.any(|key| key.starts_with(prefix)));
-        let may_move_fence = writes.keys().any(restore::may_move_fence);
-        let recent = self.recent_mut();
-        for (key, value) in &writes {
-            recent.note(at, key, value.as_ref());
-        }
+        let (mut changes_schedule, mut may_move_fence) = (false, false);
         for (key, value) in writes {
+            changes_schedule |= key.as_bytes().starts_with(OWN_PREFIX.as_bytes());
+            may_move_fence |= restore::may_move_fence(&key);
+            self.recent_mut().note(at, &key, value.as_ref());
             if let Some(place) = value.as_ref().and_then(|value| expiry::place_of(&key, value, at.hlc)) {
                 self.enqueue(&key, place, at);
             }
             self.versions.put(key, at, value);
         }
         self.last = at;
+        self.schedule_changes += u64::from(changes_schedule);
         if may_move_fence {
             self.look_for_fence();
         }

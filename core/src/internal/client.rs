@@ -6,3 +6,14 @@ pub use crate::client::quorum_read::{
     Candidate, Dated, QuorumRead, Step, Verdict, Witnesses, covering_mode, local_mode, testimony_timeout,
 };
 pub use crate::client::tables::{Chore, Upkeep, failed_jobs, waking};
+
+use crate::id::TransactionId;
+use crate::key::Value;
+use crate::thunk::Registry;
+use crate::transaction::{ThunkId, Transaction};
+
+/// A call in the wrapper, whose footprint is left to the node that takes it; `None` if the handle
+/// must admit it itself.
+pub fn wrap_unchecked(registry: &Registry, id: TransactionId, called: (&ThunkId, &Value)) -> Option<Transaction> {
+    crate::client::wrap_unchecked(registry, id, called)
+}

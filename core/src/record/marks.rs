@@ -30,6 +30,7 @@ pub(crate) struct Marked {
 }
 
 impl Marked {
+    #[inline]
     pub(crate) fn of(footprint: &Footprint) -> Option<Self> {
         let (build, content) = footprint
             .reads
@@ -56,6 +57,7 @@ impl Marked {
 
     pub(crate) fn put(self, footprint: &mut Footprint) {
         let (build, content) = (self.build.unwrap_or(NO_BUILD), self.content.bits().to_be_bytes());
+        footprint.reads.reserve_exact(1);
         footprint.reads.push(Key::joined([&MARK, &build.0, &content]));
     }
 }
@@ -69,6 +71,7 @@ impl Footprint {
 
 impl Build {
     /// The build whose code a record needs.
+    #[inline]
     pub fn of(transaction: &Transaction) -> Option<Self> {
         let build = Marked::of(&transaction.footprint)?.build?;
         (!Skipped::is(&transaction.thunk)).then_some(build)

@@ -62,10 +62,11 @@ impl Gaps {
     }
 
     /// Must be told of every version that is written. A value splits the gap that it lies in.
+    #[inline]
     pub(super) fn written(&mut self, key: &Key, at: Timestamp, is_deletion: bool) {
         self.highest = self.highest.max(Some(at));
         let known = self.known.get_mut().unwrap_or_else(PoisonError::into_inner);
-        if !is_deletion && around(known, key).is_some() {
+        if !is_deletion && !known.is_empty() && around(known, key).is_some() {
             cut(known, key, &key.next());
         }
     }

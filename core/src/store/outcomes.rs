@@ -85,6 +85,7 @@ impl Packed {
 
 impl OutcomeTable {
     /// The end of `id`.
+    #[inline]
     pub(crate) fn get(&self, id: TransactionId) -> Option<Ended> {
         self.slices.get(&slice_of(id))?.ends.get(&id).map(Packed::ended)
     }

@@ -551,10 +551,15 @@ impl<'a> Evaluation<'a> {
     /// # Errors
     ///
     /// A fault aborts the transaction, whatever the thunk returned.
-    pub fn finish(self) -> Result<BTreeMap<Key, Option<Value>>, Abort> {
-        match self.fault {
+    pub fn finish(mut self) -> Result<BTreeMap<Key, Option<Value>>, Abort> {
+        self.take_writes()
+    }
+
+    /// The same without moving the evaluation, which is large.
+    pub(super) fn take_writes(&mut self) -> Result<BTreeMap<Key, Option<Value>>, Abort> {
+        match self.fault.take() {
             Some(fault) => Err(fault),
-            None => Ok(self.writes.into_entries()),
+            None => Ok(self.writes.take_entries()),
         }
     }
 

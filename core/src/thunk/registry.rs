@@ -15,10 +15,10 @@ pub(crate) use tables::Maintenance;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::{BuildHasherDefault, Hasher};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use ahash::RandomState;
 use indexmap::IndexMap;
 
 use super::access::Access;
@@ -46,7 +46,7 @@ pub const RESERVED_PREFIX: &str = "plimsoll.";
 #[derive(Clone, Default)]
 pub struct Registry {
     /// Ascending. Each evaluation looks for its thunk, which is quicker by hash than by order.
-    thunks: IndexMap<ThunkId, Arc<dyn Code>, RandomState>,
+    thunks: IndexMap<ThunkId, Arc<dyn Code>, BuildHasherDefault<NameHasher>>,
     queries: BTreeMap<ThunkId, Arc<dyn Code>>,
     evaluates_twice: bool,
     /// The layout of a database with groups, of which only handles make use.
@@ -325,8 +325,11 @@ impl Registry {
         arguments: &Value,
         discovered: &Footprint,
     ) -> Result<Footprint, FootprintError> {
-        let is_wrapper = Kind::of(thunk).is_wrapper();
-        if is_wrapper || Resolve::is(thunk) || *thunk == ThunkId::of::<Reserve>() || Order::is_given_by(thunk) {
+        let is_own = || {
+            let is_wrapper = Kind::of(thunk).is_wrapper();
+            is_wrapper || Resolve::is(thunk) || *thunk == ThunkId::of::<Reserve>() || Order::is_given_by(thunk)
+        };
+        if thunk.name.starts_with(RESERVED_PREFIX) && is_own() {
             return Err(FootprintError::NotGuardable { thunk: thunk.clone() });
         }
         if let Some(key) = discovered.system_key().cloned() {
@@ -465,7 +468,12 @@ impl Registry {
     /// Whether this thunk [finds its keys](Thunk::FINDS_KEYS). Returns `false` if it is not
     /// registered.
     pub fn finds_keys(&self, thunk: &ThunkId) -> bool {
-        self.thunks.get(thunk).is_some_and(|code| code.finds_keys())
+        self.finds_keys_if_known(thunk).unwrap_or(false)
+    }
+
+    /// The same; `None` for a thunk that is not registered.
+    pub(crate) fn finds_keys_if_known(&self, thunk: &ThunkId) -> Option<bool> {
+        self.thunks.get(thunk).map(|code| code.finds_keys())
     }
 
     /// The [hash of this thunk's source](Thunk::BODY_HASH), if it is registered and has one.
@@ -536,6 +544,28 @@ impl Registry {
     }
 }
 
+/// Hashes the name of a thunk alone. Only the program adds names, so collisions cannot be provoked.
+#[derive(Default)]
+struct NameHasher(u64);
+
+impl Hasher for NameHasher {
+    #[inline]
+    fn write(&mut self, name: &[u8]) {
+        self.0 ^= xxhash_rust::xxh3::xxh3_64(name);
+    }
+
+    #[inline]
+    fn write_u8(&mut self, _: u8) {}
+
+    #[inline]
+    fn write_u32(&mut self, _: u32) {}
+
+    #[inline]
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 fn check_name(name: &str) -> Result<(), RegistryError> {
     match name.len() {
         1..=THUNK_NAME_BYTES_MAX => Ok(()),
@@ -568,7 +598,7 @@ fn run_once(
     });
     let (cost, found) = (evaluation.cost(), evaluation.take_found());
     // A fault aborts the transaction even if the thunk ignored the error.
-    let effects = match evaluation.finish().and_then(|writes| Ok((result?, writes))) {
+    let effects = match evaluation.take_writes().and_then(|writes| Ok((result?, writes))) {
         Ok((output, writes)) => Effects {
             outcome: Outcome::Committed(output),
             writes,

@@ -70,9 +70,9 @@ impl Writes {
         };
     }
 
-    pub(super) fn into_entries(mut self) -> BTreeMap<Key, Option<Value>> {
+    pub(super) fn take_entries(&mut self) -> BTreeMap<Key, Option<Value>> {
         self.keep_in_order();
-        self.entries
+        std::mem::take(&mut self.entries)
     }
 
     #[inline]

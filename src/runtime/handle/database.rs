@@ -12,7 +12,7 @@ use tracing::Instrument;
 use super::Compiled;
 use super::error::{ChangeMembersError, ReadError, ResolveError, SubmitError, Unavailable, Uncertain};
 use super::race::Running;
-use super::shared::{Shared, check_runtime};
+use super::shared::{Network, Shared, check_runtime};
 use crate::client;
 use crate::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
 use crate::driver::Answer;
@@ -30,6 +30,7 @@ use crate::thunk::{Registry, Resolution, Resolve, Thunk};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_core::internal::arguments::Ignored;
+use plimsoll_core::internal::client::wrap_unchecked;
 use plimsoll_core::internal::groups::destination;
 
 /// A handle on a database. A clone is another handle on the same database. When the last handle is
@@ -219,10 +220,18 @@ impl Plimsoll {
                 .flatten()
                 .unzip();
             let id = given.or(at_home).unwrap_or(id);
-            if self.shared.may_wrap()
-                && let Some(transaction) = client::admit_wrapped(&registry, id, thunk, arguments)?
-            {
+            let admit = || client::admit_wrapped(&registry, id, thunk, arguments);
+            let unchecked = self
+                .needs_no_footprint()
+                .then(|| wrap_unchecked(&registry, id, (thunk, arguments)));
+            let (unchecked, may_wrap) = (unchecked.flatten(), self.shared.may_wrap());
+            let is_unchecked = unchecked.is_some();
+            if may_wrap && let Some(transaction) = unchecked.map_or_else(admit, |one| Ok(Some(one)))? {
                 match self.race_for(transaction, group).await {
+                    // If the call itself is at fault, that is the error. It may also fit only
+                    // without the wrapper.
+                    Err(SubmitError::Refused(_) | SubmitError::Unavailable(_))
+                        if is_unchecked && admit()?.is_none() => {}
                     Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => {}
                     // Below level 4, keys must be discovered.
                     Err(SubmitError::Refused(Refusal::NotWithGroups { .. })) if registry.finds_keys(thunk) => {}
@@ -252,6 +261,12 @@ impl Plimsoll {
     #[inline(never)]
     pub(crate) fn settle(&self, transaction: Transaction) -> Compiled<'_, Result<Settlement, SubmitError>> {
         Box::pin(async move { Ok(self.race_for(transaction, None).await?.settlement) })
+    }
+
+    /// Whether only a node elsewhere needs the footprints of calls, since no scope or group does.
+    fn needs_no_footprint(&self) -> bool {
+        let has_no_groups = |network: &dyn Network| network.knows_layout() && network.layout().is_none();
+        self.shared.own.is_empty() && self.client.is_none() && self.shared.network.as_deref().is_some_and(has_no_groups)
     }
 
     pub(super) fn question(&self, kind: Kind, bytes: usize) -> Question {

@@ -228,7 +228,7 @@ pub(crate) fn table_in(key: &[u8]) -> Option<&str> {
     let end = key.iter().take(TABLE_NAME_BYTES_MAX + 1).position(|byte| *byte == 0)?;
     let name = &key[..end];
     let is_name = !name.is_empty() && name.iter().all(u8::is_ascii_graphic);
-    str::from_utf8(name).ok().filter(|_| is_name)
+    crate::encoding::text_of(name).ok().filter(|_| is_name)
 }
 
 /// The annex of a stored value. A raw value has none, whatever bytes it ends with.

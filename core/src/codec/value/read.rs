@@ -194,7 +194,7 @@ pub(super) fn with_sign(number: u64) -> i64 {
 
 #[inline]
 pub(super) fn as_text(bytes: &[u8]) -> Result<&str, Fault> {
-    str::from_utf8(bytes).map_err(no_text)
+    crate::encoding::text_of(bytes).map_err(no_text)
 }
 
 #[cold]

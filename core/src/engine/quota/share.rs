@@ -110,7 +110,7 @@ struct Account {
     /// The expected cost of all its transactions that are not answered.
     open: u64,
     /// The recent cost of evaluating a transaction, by thunk.
-    usual: BTreeMap<ThunkId, u64>,
+    usual: Vec<(ThunkId, u64)>,
     /// The time at which the debt of the client is paid off.
     paid_at: Monotonic,
     /// The staged transactions for which it holds reservations, each with the latest time at which
@@ -182,7 +182,7 @@ impl ClientShare {
 
 impl Account {
     fn enter(&mut self, intent: &Intent, company: Company, now: Monotonic) -> Result<Entry, Monotonic> {
-        let usual = self.usual.get(&intent.thunk).copied();
+        let usual = self.usual_of(&intent.thunk).copied();
         let of_record = record_cost(intent.bytes);
         let expected = counted(match (usual, company) {
             (Some(usual), _) => usual + of_record,
@@ -235,14 +235,20 @@ impl Account {
     /// Notes the price of a transaction of this thunk. The expected cost rises at once, and falls
     /// by an eighth each time.
     fn note(&mut self, thunk: &ThunkId, price: u64) {
-        if let Some(usual) = self.usual.get_mut(thunk) {
+        if let Some(usual) = self.usual_of(thunk) {
             *usual = price.max(*usual - usual.div_ceil(8));
             return;
         }
         if self.usual.len() >= THUNKS_MAX {
-            self.usual.pop_first();
+            self.usual.remove(0);
         }
-        self.usual.insert(thunk.clone(), price);
+        self.usual.push((thunk.clone(), price));
+    }
+
+    /// There are few thunks, and names are tested for equality much faster than they are ordered.
+    fn usual_of(&mut self, thunk: &ThunkId) -> Option<&mut u64> {
+        let mut all = self.usual.iter_mut();
+        all.find_map(|(known, usual)| (known == thunk).then_some(usual))
     }
 }
 

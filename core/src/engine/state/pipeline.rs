@@ -286,7 +286,7 @@ impl Pipeline {
         group: GroupId,
         at: Timestamp,
         run: &mut BatchRun<'_>,
-    ) -> (Turn, Option<Arc<Speculation>>, Option<Case>) {
+    ) -> (Turn, Option<Arc<Speculation>>, Option<Box<Case>>) {
         let mut line = self.line();
         let lane = line.lane(group);
         (lane.turn, lane.halt) = (Some(at), None);
@@ -298,7 +298,11 @@ impl Pipeline {
             false => lane.schedule.come_to(at),
         };
         let is_open = matches!(turn, Turn::Open);
-        let case = lane.partners.as_ref().filter(|_| is_open).map(|all| all.case(at));
+        let case = lane
+            .partners
+            .as_ref()
+            .filter(|_| is_open)
+            .map(|all| Box::new(all.case(at)));
         if is_open && speculation.is_none() {
             line.evaluated += run.upcoming_record().map_or(1, count_of) as u32;
         }

@@ -126,6 +126,9 @@ impl Speculations {
     /// The record at `at` has its turn. Returns its speculation, if it has one.
     pub(crate) fn come_to(&mut self, at: Timestamp) -> Option<Arc<Speculation>> {
         self.pause = self.pause.saturating_sub(1);
+        if self.waiting.is_empty() {
+            return None;
+        }
         while let Some(passed) = self.waiting.first_entry().filter(|first| *first.key() < at) {
             passed.remove().abandon();
         }

@@ -27,10 +27,14 @@ impl Latencies {
 
     #[inline]
     pub(crate) fn note(&mut self, lasted: Duration) {
-        let lasted_ns = u64::try_from(lasted.as_nanos()).unwrap_or(u64::MAX);
-        let first_bounds = lasted_ns.saturating_sub(1) / (FIRST_BOUND_US * 1_000);
+        self.note_us(lasted.as_micros() as u64);
+    }
+
+    #[inline]
+    pub(crate) fn note_us(&mut self, lasted_us: u64) {
+        let first_bounds = lasted_us.saturating_sub(1) / FIRST_BOUND_US;
         self.counts[BOUNDS.min((u64::BITS - first_bounds.leading_zeros()) as usize)] += 1;
-        self.sum_us += lasted_ns / 1_000;
+        self.sum_us += lasted_us;
     }
 
     /// The number of durations.

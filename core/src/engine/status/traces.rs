@@ -53,18 +53,17 @@ pub(crate) struct Traces {
 
 impl Traces {
     pub(crate) fn note(&mut self, id: TransactionId, trace: Trace, now: Monotonic) {
-        let us = Duration::from_micros;
         let Stages {
             logged,
             replicated,
             ordered,
             evaluated,
         } = &mut self.stages;
-        logged.note(us(trace.logged_us));
-        replicated.note(us(trace.replicated_us));
-        ordered.note(us(trace.ordered_us));
-        evaluated.note(us(trace.evaluated_us));
-        let is_logged = us(trace.evaluated_us) >= SLOW
+        logged.note_us(trace.logged_us);
+        replicated.note_us(trace.replicated_us);
+        ordered.note_us(trace.ordered_us);
+        evaluated.note_us(trace.evaluated_us);
+        let is_logged = trace.evaluated_us >= SLOW.as_micros() as u64
             && self
                 .logged_at
                 .is_none_or(|logged_at| now >= logged_at.plus(LOGGED_EVERY));

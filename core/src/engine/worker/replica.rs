@@ -454,7 +454,7 @@ fn next_of<S: ReplicaState>(
                 .unless_failed(result)
                 .inspect_err(|_| *blocked = Some(at))
                 .ok()?;
-            pipeline.conclude((group, at), case, result.as_ref().ok_or_else(|| speculation.clone()));
+            pipeline.conclude((group, at), *case, result.as_ref().ok_or_else(|| speculation.clone()));
             Some(result?).inspect(|_| run.pass())
         }
     };

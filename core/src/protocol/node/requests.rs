@@ -163,11 +163,20 @@ impl GroupState {
         self.epochs.period.issue(Some(&record), hlc, process.mark);
         let (epoch, coordinator) = (self.membership().epoch, self.config.id);
         self.front.forwarding.on_record(coordinator, &record);
-        self.log.push(LogEntry::Records {
-            epoch,
-            coordinator,
-            records: vec![record],
-        });
+        match self.log.last_mut() {
+            Some(LogEntry::Records {
+                epoch: last_epoch,
+                coordinator: last_coordinator,
+                records,
+            }) if (*last_epoch, *last_coordinator) == (epoch, coordinator) && may_join(records, &record) => {
+                records.push(record)
+            }
+            _ => self.log.push(LogEntry::Records {
+                epoch,
+                coordinator,
+                records: vec![record],
+            }),
+        }
 
         self.counters.submitted += 1;
         let row = self.epochs.period.own_row();
@@ -312,6 +321,14 @@ impl GroupState {
         row.wanted = row.wanted.max(bound);
         self.stay_active(process, now.monotonic);
     }
+}
+
+/// Whether a record may share the log entry of those that were issued before it in the same step.
+/// Only short ones do, so that an entry stays far below its bound.
+fn may_join(records: &[Arc<Record>], next: &Record) -> bool {
+    const RECORDS_MAX: usize = 64;
+    const SHORT_BYTES: usize = 1 << 10;
+    records.len() < RECORDS_MAX && next.weight() <= SHORT_BYTES
 }
 
 /// Checks the size of a query before anything is done for the read.

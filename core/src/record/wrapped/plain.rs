@@ -5,6 +5,7 @@
 //! arguments follow.
 
 use super::{Keys, Wrapped};
+use crate::encoding::text_of;
 use crate::key::Value;
 use crate::transaction::{Content, ThunkId};
 
@@ -77,7 +78,7 @@ impl<'a> Plain<'a> {
     /// Returns `None` if the name is no text.
     #[inline]
     pub(in crate::record) fn thunk(self) -> Option<ThunkId> {
-        let (name, version) = (str::from_utf8(self.name).ok()?.into(), self.version);
+        let (name, version) = (text_of(self.name).ok()?.into(), self.version);
         Some(ThunkId { name, version })
     }
 

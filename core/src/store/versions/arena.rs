@@ -87,9 +87,9 @@ impl Arena {
             Some(before) => (before, self.get(before).leap),
         };
         let bytes = &mut self.bytes;
+        write_number((place - before) as u64, bytes);
         write_number(at.hlc.bits().wrapping_sub(self.base), bytes);
         write_number(at.node.number().into(), bytes);
-        write_number((place - before) as u64, bytes);
         write_number((before - leap) as u64, bytes);
         write_number(value.map_or(0, |value| value.len() as u64 + 1), bytes);
         self.bytes.extend_from_slice(value.unwrap_or_default());
@@ -100,9 +100,9 @@ impl Arena {
     #[inline]
     pub(super) fn get(&self, place: usize) -> Stored<'_> {
         let mut bytes = &self.bytes[place..];
+        let before = place - read_number(&mut bytes) as usize;
         let hlc = Hlc::from_bits(self.base.wrapping_add(read_number(&mut bytes)));
         let node = NodeId::new(read_number(&mut bytes) as u32);
-        let before = place - read_number(&mut bytes) as usize;
         let leap = before - read_number(&mut bytes) as usize;
         let length = read_number(&mut bytes).checked_sub(1);
         Stored {
@@ -121,7 +121,8 @@ impl Arena {
 
     /// Loads the first versions that are [kept](Arena::kept) of several keys, side by side.
     pub(super) fn touch_kept(&self, newest: impl Iterator<Item = usize>, oldest: Hlc) {
-        let mut places: Vec<usize> = newest.collect();
+        // The first number of a version is zero if there is none before it.
+        let mut places: Vec<usize> = newest.filter(|place| self.bytes[*place] != 0).collect();
         for _ in 0..TOUCHED_VERSIONS_MAX {
             let before = |place: &mut usize| self.get(*place).kept_before(oldest).map(|before| *place = before);
             places.retain_mut(|place| before(place).is_some());

@@ -93,14 +93,20 @@ impl HotRows {
         self.buckets[place].0.iter().flatten().find(|row| row.key == *key)
     }
 
-    /// [Touches](crate::store::touch) the rows of `keys`, and removes the keys that were found from
-    /// the list.
-    pub(super) fn fetch(&self, keys: &mut Vec<&Key>) {
-        let places: Vec<usize> = keys.iter().filter_map(|key| self.place_of(key)).collect();
-        let rows = places.iter().flat_map(|place| &self.buckets[*place].0);
-        touch(rows.map(|row| u8::from(row.is_some())));
-        let mut places = places.into_iter();
-        keys.retain(|key| places.next().and_then(|place| self.find(place, key)).is_none());
+    /// [Touches](crate::store::touch) the rows of `keys`, and removes those that are here from
+    /// `missing`, which has some of these keys in the same order.
+    pub(super) fn fetch(&self, keys: &[&Key], missing: &mut Vec<&Key>) {
+        let Some(mask) = self.buckets.len().checked_sub(1) else {
+            return;
+        };
+        let places = Vec::from_iter(keys.iter().map(|key| xxh3_64(key.as_bytes()) as usize & mask));
+        let rows = places.iter().map(|place| &self.buckets[*place].0);
+        touch(rows.map(|[first, second]| u8::from(first.is_some()) ^ u8::from(second.is_some())));
+        let mut placed = keys.iter().zip(places);
+        missing.retain(|key| {
+            let place = placed.find(|(other, _)| std::ptr::eq(**other, *key));
+            place.is_none_or(|(_, place)| self.find(place, key).is_none())
+        });
     }
 
     /// Notes the newest version of a key. `None` is a deletion.

@@ -550,12 +550,14 @@ impl Versions for DiskVersions {
     }
 
     fn expect<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
-        let mut keys: Vec<&Key> = keys.take(FETCHED_MAX).collect();
-        // Most of these keys will be written, also those whose rows are hot.
-        self.active.fetch(&mut keys.clone());
-        self.hot.fetch(&mut keys);
-        for layer in self.unflushed() {
-            layer.fetch(&mut keys);
+        let mut all = Vec::with_capacity(FETCHED_MAX / 4);
+        keys.take(FETCHED_MAX).for_each(|key| all.push(key));
+        // Most of these keys will be written, both among the hot rows and in the active layer.
+        let mut keys = all.clone();
+        self.active.fetch(&mut keys);
+        self.hot.fetch(&all, &mut keys);
+        if let Some(frozen) = &self.frozen {
+            frozen.layer.fetch(&mut keys);
         }
         if !keys.is_empty() && self.store.is_read() {
             runs::fetch(&self.reader.versions, keys.into_iter().map(Key::as_bytes));

@@ -35,6 +35,7 @@ pub(super) enum Order {
 }
 
 /// Numbers whose order is that of the keys, unless they are equal.
+#[inline]
 fn head_of(key: &Key) -> (u64, u64, u64) {
     let (mut head, bytes) = ([[0; 8]; 3], key.as_bytes());
     let length = bytes.len().min(size_of_val(&head));
@@ -94,9 +95,11 @@ impl Order {
                     // It is a stable one because that merges the ascending keys of large
                     // transactions as they are.
                     let mut places = Vec::from_iter(chains.keys().map(head_of).zip(0..));
-                    places.sort_by(|(head, place), (other_head, other)| {
-                        head.cmp(other_head).then_with(|| at(*place).0.cmp(at(*other).0))
-                    });
+                    places.sort_by_key(|(head, _)| *head);
+                    let alike = places.chunk_by_mut(|(one, _), (other, _)| one == other);
+                    for alike in alike.filter(|alike| alike.len() > 1) {
+                        alike.sort_by_key(|(_, place)| at(*place).0);
+                    }
                     places.iter().map(|(_, place)| *place).collect()
                 });
                 let first = match start {

@@ -34,6 +34,7 @@ pub(crate) fn is_fenced(get: impl Fn(&Key) -> Option<Value>) -> bool {
 }
 
 /// Whether a write of this key may change that.
+#[inline]
 pub(crate) fn may_move_fence(key: &Key) -> bool {
     key.as_bytes().ends_with(RESTORING.as_bytes()) || Order::is_under(key)
 }

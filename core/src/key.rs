@@ -254,6 +254,12 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
+    /// Whether it has all keys.
+    #[inline]
+    pub(crate) fn is_everything(&self) -> bool {
+        self.end.is_none() && self.start.len() == 0
+    }
+
     /// The keys from `start` up to `end`, without `end`. The range is empty if `end <= start`.
     pub fn new(start: Key, end: Key) -> Self {
         Self { start, end: Some(end) }

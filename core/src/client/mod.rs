@@ -172,6 +172,12 @@ pub(crate) fn wrap_unchecked(
     })
 }
 
+/// Whether the [arguments] of a thunk pass [`admit_wrapped`] as an open transaction. They were read
+/// back when they were encoded, so admission need not decode them again.
+pub(crate) fn is_plainly_open<T: Thunk>(registry: &Registry, thunk: &T) -> bool {
+    T::FINDS_KEYS && registry.has_type::<T>() && catch(|| thunk.footprint().is_empty()) == Ok(true)
+}
+
 /// The transaction for a dry run of a thunk. It is in the wrapper if `may_wrap` and the submitted
 /// one would be, so that it is evaluated by the same rules.
 ///

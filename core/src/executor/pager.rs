@@ -181,6 +181,7 @@ impl Pager {
             if let Some((last, _)) = step.last() {
                 rest = rest.beyond(last, scan.direction);
             }
+            entries.reserve(step.len());
             for entry in step {
                 if !self.is_shown(&entry.0, &entry.1) {
                     continue;
@@ -193,6 +194,7 @@ impl Pager {
         true
     }
 
+    #[inline]
     fn is_shown(&self, key: &Key, found: &Versioned) -> bool {
         self.live_at.is_none_or(|now| !is_expired_row(key, &found.value, now))
     }

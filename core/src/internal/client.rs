@@ -9,11 +9,16 @@ pub use crate::client::tables::{Chore, Upkeep, failed_jobs, waking};
 
 use crate::id::TransactionId;
 use crate::key::Value;
-use crate::thunk::Registry;
+use crate::thunk::{Registry, Thunk};
 use crate::transaction::{ThunkId, Transaction};
 
 /// A call in the wrapper, whose footprint is left to the node that takes it; `None` if the handle
 /// must admit it itself.
 pub fn wrap_unchecked(registry: &Registry, id: TransactionId, called: (&ThunkId, &Value)) -> Option<Transaction> {
     crate::client::wrap_unchecked(registry, id, called)
+}
+
+/// Whether a thunk is an open transaction that needs no check. Its footprint is then all keys.
+pub fn is_plainly_open<T: Thunk>(registry: &Registry, thunk: &T) -> bool {
+    crate::client::is_plainly_open(registry, thunk)
 }

@@ -274,6 +274,7 @@ impl Declarations {
     }
 
     /// Whether every node that has declared its code has `thunk`.
+    #[inline]
     pub(crate) fn is_common(&self, thunk: &ThunkId) -> bool {
         let hash = hash_of(thunk);
         let from = &self.common[self.common.partition_point(|(other, _)| *other < hash)..];

@@ -78,6 +78,17 @@ impl Gaps {
         (range, at, portion, direction): (&KeyRange, Timestamp, Portion, Direction),
         seek: impl Fn(&KeyRange) -> Result<I, E>,
     ) -> Result<Vec<(Key, Versioned)>, E> {
+        self.scan_in_stretches((range, at, portion, direction), seek, |_, _, _| Ok(0))
+    }
+
+    /// The same, where `take_stretch` may move further entries straight into the result, up to the
+    /// end of a portion or the next deletion. It returns their bytes.
+    pub(super) fn scan_in_stretches<I: Iterator<Item = Result<Slot, E>>, E>(
+        &self,
+        (range, at, portion, direction): (&KeyRange, Timestamp, Portion, Direction),
+        seek: impl Fn(&KeyRange) -> Result<I, E>,
+        take_stretch: impl Fn(&mut I, Portion, &mut Vec<(Key, Versioned)>) -> Result<usize, E>,
+    ) -> Result<Vec<(Key, Versioned)>, E> {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         if portion.entries == 0 || range.is_empty() {
             return Ok(entries);
@@ -92,6 +103,11 @@ impl Gaps {
                 let entry = (key, versioned);
                 bytes += Portion::bytes_of(&entry);
                 entries.push(entry);
+                let rest = Portion {
+                    entries: portion.entries - entries.len(),
+                    bytes: portion.bytes.saturating_sub(bytes),
+                };
+                bytes += take_stretch(&mut slots, rest, &mut entries)?;
                 continue;
             }
             let stretch = passed.get_or_insert_with(|| Stretch::at(&key));

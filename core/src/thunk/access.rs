@@ -30,6 +30,7 @@ pub(super) enum Touch<'a> {
 
 impl<'a> Touch<'a> {
     /// The key, or the first key of the range.
+    #[inline(always)]
     pub(super) fn key(self) -> &'a Key {
         match self {
             Self::Reads(key) | Self::Writes(key) => key,
@@ -45,6 +46,7 @@ impl<'a> Touch<'a> {
         }
     }
 
+    #[inline(always)]
     pub(super) fn is_declared_by(self, footprint: &Footprint) -> bool {
         match self {
             Self::Reads(key) => footprint.may_read(key),

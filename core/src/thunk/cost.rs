@@ -75,6 +75,7 @@ impl<'a> Metered<'a> {
 
     /// Counts `bytes` more touched bytes. If there are now too many, it returns
     /// [`Abort::TooCostly`], and so does every later call.
+    #[inline]
     pub(super) fn charge(&mut self, bytes: usize) -> Result<(), Abort> {
         self.cost = self.cost.saturating_add(bytes as u64);
         match self.cost > self.limit {
@@ -84,6 +85,7 @@ impl<'a> Metered<'a> {
     }
 
     /// Reads a key like [`View::get`]. It fails like [`charge`](Metered::charge).
+    #[inline]
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Versioned>, Abort> {
         // This is counted before the read, so that nothing more is read once the bound is reached.
         self.charge(ACCESS_COST)?;
@@ -92,6 +94,14 @@ impl<'a> Metered<'a> {
         let bytes = found.as_ref().map_or(0, |found| found.value.as_bytes().len());
         self.charge(bytes)?;
         Ok(found)
+    }
+
+    /// Pays for a [`get`](Metered::get) that would find this again.
+    #[inline]
+    pub(super) fn pay_again(&mut self, found: Option<&Value>) -> Result<(), Abort> {
+        self.charge(ACCESS_COST)?;
+        self.check_wanted()?;
+        self.charge(found.map_or(0, Value::len))
     }
 
     /// Scans a range like [`View::scan`]. It fails like [`charge`](Metered::charge); then at most

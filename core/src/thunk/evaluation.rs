@@ -200,6 +200,12 @@ impl<'a> Evaluation<'a> {
                 self.charge(ACCESS_COST + bytes)?;
                 Ok(written.filter(|value| !self.hides(key, value)))
             }
+            // A write of a row reads it again, and pays for that.
+            None if self.last_read[0].as_ref().is_some_and(|(read, _)| read == key) => {
+                let found = self.last_read[0].as_ref().and_then(|(_, found)| found.clone());
+                let paid = self.view.pay_again(found.as_ref());
+                paid.map(|()| found).map_err(|abort| self.fail(abort))
+            }
             None => {
                 let found = self.stored(key)?.map(|versioned| versioned.value);
                 self.last_read.swap(0, 1);
@@ -579,9 +585,24 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Fails if the thunk may not make this access.
+    #[inline(always)]
     fn check(&mut self, touch: Touch<'_>) -> Result<(), Abort> {
         let key = touch.key();
         self.near.get_or_init(|| self.view.view.owner(key));
+        let is_plainly_allowed = key.len() <= KEY_BYTES_MAX
+            && match &self.access {
+                Access::Declared(footprint) => touch.is_declared_by(footprint),
+                Access::Within([allowed], None) => allowed.is_everything() && !key.is_system(),
+                _ => false,
+            };
+        match is_plainly_allowed {
+            true => Ok(()),
+            false => self.check_closely(touch),
+        }
+    }
+
+    fn check_closely(&mut self, touch: Touch<'_>) -> Result<(), Abort> {
+        let key = touch.key();
         let is_allowed = match &mut self.access {
             Access::Declared(footprint) | Access::Discovered(footprint) => touch.is_declared_by(footprint),
             _ if key.is_system() => return Err(self.fail(system_key(&self.thunk, key))),

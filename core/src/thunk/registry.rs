@@ -12,7 +12,7 @@ pub(crate) use destination::Destination;
 pub use list::ThunkList;
 pub(crate) use tables::Maintenance;
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -476,6 +476,12 @@ impl Registry {
         self.thunks.get(thunk).map(|code| code.finds_keys())
     }
 
+    /// Whether `T` itself is registered, and no other type under its name.
+    pub(crate) fn has_type<T: Thunk>(&self) -> bool {
+        let code = self.thunks.get(&ThunkId::of::<T>());
+        code.is_some_and(|code| code.thunk_type() == Some(TypeId::of::<T>()))
+    }
+
     /// The [hash of this thunk's source](Thunk::BODY_HASH), if it is registered and has one.
     pub fn body_hash(&self, thunk: &ThunkId) -> Option<u64> {
         self.thunks.get(thunk)?.body_hash()
@@ -616,6 +622,11 @@ pub(super) trait Code: Send + Sync {
 
     fn body_hash(&self) -> Option<u64>;
 
+    /// The type of the thunk, if it has one of its own.
+    fn thunk_type(&self) -> Option<TypeId> {
+        None
+    }
+
     fn partitions(&self, _: &Value) -> Option<Partitions> {
         None
     }
@@ -645,6 +656,10 @@ impl<T: Thunk> Code for CodeOf<T> {
 
     fn body_hash(&self) -> Option<u64> {
         T::BODY_HASH
+    }
+
+    fn thunk_type(&self) -> Option<TypeId> {
+        Some(TypeId::of::<T>())
     }
 
     fn partitions(&self, arguments: &Value) -> Option<Partitions> {

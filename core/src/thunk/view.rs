@@ -89,8 +89,9 @@ impl Portion {
     }
 
     /// Bytes of the key and the value of an entry.
+    #[inline]
     pub(crate) fn bytes_of((key, found): &(Key, Versioned)) -> usize {
-        key.as_bytes().len() + found.value.as_bytes().len()
+        key.len() + found.value.len()
     }
 
     /// The portion of a range that several groups share. `found` has the portion of each.

@@ -35,6 +35,7 @@ pub(super) struct Writes {
 }
 
 impl Writes {
+    #[inline]
     pub(super) fn get(&self, key: &Key) -> Option<&Option<Value>> {
         match &self.hashed {
             Some(hashed) => hashed.get(key),

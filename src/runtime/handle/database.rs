@@ -19,7 +19,7 @@ use crate::driver::Answer;
 use crate::executor::{self, Known, SnapshotError, Status};
 use crate::id::GroupId;
 use crate::id::{Epoch, NodeId, TransactionId};
-use crate::key::Value;
+use crate::key::{Key, KeyRange, Value};
 use crate::net;
 use crate::protocol::{Change, Refusal, Reply};
 use crate::runtime::mail::calls::{Calls, NotTaken};
@@ -30,7 +30,7 @@ use crate::thunk::{Registry, Resolution, Resolve, Thunk};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_core::internal::arguments::Ignored;
-use plimsoll_core::internal::client::wrap_unchecked;
+use plimsoll_core::internal::client::{is_plainly_open, wrap_unchecked};
 use plimsoll_core::internal::groups::destination;
 
 /// A handle on a database. A clone is another handle on the same database. When the last handle is
@@ -143,7 +143,7 @@ impl Plimsoll {
         self.shared.check_room().map_err(SubmitError::Refused)?;
         self.check_indexes_kept(thunk)?;
         let arguments = client::arguments(thunk)?;
-        let called = (&ThunkId::of::<T>(), &arguments);
+        let called = (&ThunkId::of::<T>(), &arguments, self.is_plainly_open(thunk));
         let Settled {
             mut settlement,
             is_sole,
@@ -182,7 +182,11 @@ impl Plimsoll {
     ) -> Result<Committed<T::Output>, SubmitError> {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
-        let called = (&ThunkId::of::<T>(), &client::arguments(thunk)?);
+        let called = (
+            &ThunkId::of::<T>(),
+            &client::arguments(thunk)?,
+            self.is_plainly_open(thunk),
+        );
         committed::<T>(&self.settle_thunk(Some(id), called).await?.settlement)
     }
 
@@ -200,7 +204,10 @@ impl Plimsoll {
         arguments: Value,
     ) -> Result<Settlement, SubmitError> {
         self.shared.check_room().map_err(SubmitError::Refused)?;
-        Ok(self.settle_thunk(Some(id), (&thunk, &arguments)).await?.settlement)
+        Ok(self
+            .settle_thunk(Some(id), (&thunk, &arguments, false))
+            .await?
+            .settlement)
     }
 
     /// Settles a thunk without stages: in the wrapper if the cluster takes that, and otherwise as
@@ -209,7 +216,7 @@ impl Plimsoll {
     fn settle_thunk<'a>(
         &'a self,
         given: Option<TransactionId>,
-        (thunk, arguments): (&'a ThunkId, &'a Value),
+        (thunk, arguments, is_plainly_open): (&'a ThunkId, &'a Value, bool),
     ) -> Compiled<'a, Result<Settled, SubmitError>> {
         Box::pin(async move {
             let (registry, began) = (self.registry(), Instant::now());
@@ -221,11 +228,14 @@ impl Plimsoll {
                 .unzip();
             let id = given.or(at_home).unwrap_or(id);
             let admit = || client::admit_wrapped(&registry, id, thunk, arguments);
-            let unchecked = self
-                .needs_no_footprint()
-                .then(|| wrap_unchecked(&registry, id, (thunk, arguments)));
-            let (unchecked, may_wrap) = (unchecked.flatten(), self.shared.may_wrap());
-            let is_unchecked = unchecked.is_some();
+            let may_skip = is_plainly_open || self.needs_no_footprint();
+            let mut unchecked = may_skip
+                .then(|| wrap_unchecked(&registry, id, (thunk, arguments)))
+                .flatten();
+            if let Some(transaction) = unchecked.as_mut().filter(|_| is_plainly_open) {
+                transaction.footprint.ranges = vec![KeyRange::from(Key::default())];
+            }
+            let (is_unchecked, may_wrap) = (unchecked.is_some(), self.shared.may_wrap());
             if may_wrap && let Some(transaction) = unchecked.map_or_else(admit, |one| Ok(Some(one)))? {
                 match self.race_for(transaction, group).await {
                     // If the call itself is at fault, that is the error. It may also fit only
@@ -261,6 +271,11 @@ impl Plimsoll {
     #[inline(never)]
     pub(crate) fn settle(&self, transaction: Transaction) -> Compiled<'_, Result<Settlement, SubmitError>> {
         Box::pin(async move { Ok(self.race_for(transaction, None).await?.settlement) })
+    }
+
+    /// See [`is_plainly_open`]. A handle that leaves all checks to a node need not know.
+    fn is_plainly_open<T: Thunk>(&self, thunk: &T) -> bool {
+        T::FINDS_KEYS && !self.shared.own.is_empty() && is_plainly_open(&self.registry(), thunk)
     }
 
     /// Whether only a node elsewhere needs the footprints of calls, since no scope or group does.

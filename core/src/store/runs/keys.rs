@@ -92,28 +92,33 @@ impl KeyCursor {
         Run::find(std::slice::from_ref(&self.run), (key, at), read)
     }
 
-    /// Reads and passes its key in a forward scan, if that has one version, which is at or below
-    /// `at`, and the block goes on behind it.
+    /// Moves forward over the keys below `limit` that have a single version, which is a value at or
+    /// below `at`, for as long as `take` takes them. It stays within its block.
     #[inline]
-    pub(in crate::store) fn take_sole<T>(&mut self, at: Timestamp, read: impl FnOnce(Row<'_>) -> T) -> Option<T> {
+    pub(in crate::store) fn take_sole(
+        &mut self,
+        (at, limit): (Timestamp, Option<&[u8]>),
+        mut take: impl FnMut(&[u8], Timestamp, &[u8]) -> bool,
+    ) {
         let Position::Row { block, place, span, .. } = &mut self.position else {
-            return None;
+            return;
         };
-        let next = (*place + 1 < block.rows()).then(|| block.span(*place + 1))?;
-        let (row, next_key) = (block.row_in(*span), block.row_in(next).key());
-        if row.at() > at || compare_keys(row.key(), next_key).is_eq() {
-            return None;
+        let limit = limit.into_iter().chain(self.bound.as_ref().map(Key::as_bytes)).min();
+        let last_key = block.key(block.rows() - 1);
+        let limit = limit.filter(|limit| compare_keys(limit, last_key).is_le());
+        let mut row = block.row_in(*span);
+        while *place + 1 < block.rows() {
+            let next_span = block.span(*place + 1);
+            let (next, key, timestamp) = (block.row_in(next_span), row.key(), row.at());
+            let is_sole = timestamp <= at
+                && compare_keys(key, next.key()).is_ne()
+                && limit.is_none_or(|limit| compare_keys(key, limit).is_lt());
+            if !is_sole || !row.value().is_some_and(|value| take(key, timestamp, value)) {
+                break;
+            }
+            (*place, *span, row) = (*place + 1, next_span, next);
         }
-        let found = read(row);
-        match self
-            .bound
-            .as_ref()
-            .is_none_or(|end| compare_keys(next_key, end.as_bytes()).is_lt())
-        {
-            true => (*place, *span) = (*place + 1, next),
-            false => self.position = Position::End,
-        }
-        Some(found)
+        self.keep_within_range();
     }
 
     /// Moves past all versions of its `key`.

@@ -3,8 +3,10 @@
 //! Every transaction that writes a row reads one or both. They seldom change, so they are not among
 //! the hot rows, and often they do not exist: each read would ask all layers and sorted runs.
 
-use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ahash::RandomState;
+use indexmap::IndexMap;
 
 use crate::key::{INDEXES_PREFIX, Key, RESERVATIONS};
 use crate::record::marks::original_bytes;
@@ -14,7 +16,8 @@ use crate::transaction::Versioned;
 /// A client may read any number of absent keys.
 const ROWS_MAX: usize = 1_024;
 
-type Rows = BTreeMap<Key, Option<Versioned>>;
+/// Their order has no effect.
+type Rows = IndexMap<Key, Option<Versioned>, RandomState>;
 
 #[derive(Debug, Default)]
 pub(super) struct CatalogRows {
@@ -24,8 +27,13 @@ pub(super) struct CatalogRows {
 }
 
 /// Whether this is the key of such a list, or of a group's copy of one.
-#[inline]
+#[inline(always)]
 pub(super) fn is_listed(key: &Key) -> bool {
+    // The first byte tells nearly all keys apart.
+    key.as_bytes().first().is_some_and(|first| *first >= INDEXES_PREFIX[0]) && is_of_list(key)
+}
+
+fn is_of_list(key: &Key) -> bool {
     let bytes = original_bytes(key).unwrap_or(key.as_bytes());
     bytes.starts_with(INDEXES_PREFIX) || bytes == RESERVATIONS
 }
@@ -53,7 +61,7 @@ impl CatalogRows {
     /// Forgets a row that is written at `at`.
     pub(super) fn forget_row(&mut self, key: &Key, at: Timestamp) {
         self.since = self.since.max(Some(at));
-        self.rows().remove(key);
+        self.rows().swap_remove(key);
     }
 
     /// Forgets all rows, because any of them may have changed up to `at`.

@@ -93,6 +93,15 @@ impl Layer {
         keys.retain(|key| entries.next().flatten().is_none_or(|(found, _)| found != *key));
     }
 
+    /// Touches what a write of `keys` will look at first.
+    pub(super) fn touch_slots(&self, keys: &[&Key]) {
+        let likely = |key: &&Key| {
+            let hash = self.chains.hasher().hash_one(key);
+            self.chains.raw_entry_v1().from_hash(hash, |_| true)
+        };
+        self.touch(Vec::from_iter(keys.iter().map(likely)).iter().flatten());
+    }
+
     fn touch<'a>(&self, entries: impl Iterator<Item = &'a (&'a Key, &'a usize)> + Clone) {
         touch(entries.clone().map(|(key, head)| (key.as_bytes().len() ^ **head) as u8));
         touch(entries.map(|(_, head)| self.arena.touch(**head)));

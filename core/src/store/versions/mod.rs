@@ -540,7 +540,8 @@ impl Versions for DiskVersions {
         let erasures: Vec<_> = self.erasures().filter(|erasure| erasure.at <= at).collect();
         if erasures.is_empty() {
             let seek = |range: &KeyRange| self.slots(&self.reader.versions, (range, at, direction));
-            return self.read(|_| self.gaps.scan((range, at, portion, direction), seek));
+            let scan = (range, at, portion, direction);
+            return self.read(|_| self.gaps.scan_in_stretches(scan, seek, read::Slots::take_stretch));
         }
         let seek = |range: &KeyRange| {
             let pieces = erasure::pieces(&erasures, range, direction).into_iter();
@@ -550,14 +551,16 @@ impl Versions for DiskVersions {
     }
 
     fn expect<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
-        let mut all = Vec::with_capacity(FETCHED_MAX / 4);
-        keys.take(FETCHED_MAX).for_each(|key| all.push(key));
+        let (all, mut keys) = (keys, Vec::with_capacity(FETCHED_MAX / 4));
+        all.take(FETCHED_MAX).for_each(|key| keys.push(key));
+        if keys.is_empty() {
+            return;
+        }
         // Most of these keys will be written, both among the hot rows and in the active layer.
-        let mut keys = all.clone();
-        self.active.fetch(&mut keys);
-        self.hot.fetch(&all, &mut keys);
-        if let Some(frozen) = &self.frozen {
-            frozen.layer.fetch(&mut keys);
+        self.active.touch_slots(&keys);
+        self.hot.fetch(&mut keys);
+        for layer in self.unflushed() {
+            layer.fetch(&mut keys);
         }
         if !keys.is_empty() && self.store.is_read() {
             runs::fetch(&self.reader.versions, keys.into_iter().map(Key::as_bytes));

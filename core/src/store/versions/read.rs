@@ -1,6 +1,5 @@
 //! Merges rows on disk and versions in memory while it reads them.
 
-use std::cmp::Ordering;
 use std::iter::Peekable;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
@@ -8,7 +7,7 @@ use std::sync::Arc;
 use super::super::chain::Version;
 use super::super::gaps::Slot;
 use super::super::runs::{FRONT, KeyCursor, Reading, Row, Rows, Run, compare_keys, row_name};
-use super::super::{OutcomeVisitor, StoreError, VersionVisitor, hurry};
+use super::super::{OutcomeVisitor, Portion, StoreError, VersionVisitor, hurry};
 use super::arena::{Borrowed, owned};
 use super::erasure::{Erasure, add_deletions};
 use super::reader::Reader;
@@ -48,15 +47,6 @@ fn version_of(row: Row<'_>) -> Version {
     (row.at(), row.value().map(Value::new))
 }
 
-#[inline]
-fn slot_of(row: Row<'_>) -> Slot {
-    let versioned = |value| Versioned {
-        timestamp: row.at(),
-        value: Value::new(value),
-    };
-    (Key::new(row.key()), row.value().map(versioned))
-}
-
 /// The keys of a range in layers, newest first, and on the disk below them, each with what a
 /// snapshot sees of it.
 pub(super) struct Slots<'a> {
@@ -87,22 +77,42 @@ impl<'a> Slots<'a> {
         })
     }
 
-    /// The sorted run that alone has the lowest key, which is the usual case.
-    #[inline]
-    fn leader(&mut self) -> Option<&mut KeyCursor> {
-        let (mut lowest, mut is_alone) = (None::<(usize, &[u8])>, false);
-        for (number, cursor) in self.on_disk.iter().enumerate() {
-            let Some(key) = cursor.key() else { continue };
-            match lowest.map_or(Ordering::Less, |(_, lowest)| compare_keys(key, lowest)) {
-                Ordering::Less => (lowest, is_alone) = (Some((number, key)), true),
-                Ordering::Equal => is_alone = false,
-                Ordering::Greater => {}
-            }
+    /// Moves entries into `entries` for as long as one block of one sorted run has the next keys,
+    /// which is the usual case. Returns their bytes.
+    pub(super) fn take_stretch(
+        &mut self,
+        portion: Portion,
+        entries: &mut Vec<(Key, Versioned)>,
+    ) -> Result<usize, StoreError> {
+        if self.direction == Direction::Backward || portion.entries == 0 {
+            return Ok(0);
         }
-        let (number, key) = lowest.filter(|_| is_alone)?;
-        let is_behind =
-            |layer: &mut Peekable<InMemory<'a>>| layer.peek().is_none_or(|(head, _)| compare_keys(key, head).is_lt());
-        self.layers.iter_mut().all(is_behind).then(|| &mut self.on_disk[number])
+        let (mut leader, mut limit) = (None::<&mut KeyCursor>, None::<&[u8]>);
+        let mut note = |key| limit = Some(limit.map_or(key, |limit| limit.min(key)));
+        for cursor in self.on_disk.iter_mut().filter(|cursor| cursor.key().is_some()) {
+            let is_lower = leader.as_ref().is_none_or(|leader| cursor.key() < leader.key());
+            let other: Option<&KeyCursor> = match is_lower {
+                true => leader.replace(cursor).map(|other| &*other),
+                false => Some(cursor),
+            };
+            other.and_then(KeyCursor::key).map(&mut note);
+        }
+        let heads = self.layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0));
+        heads.for_each(note);
+        let (before, mut bytes) = (entries.len(), 0);
+        let take = |key: &[u8], timestamp, value: &[u8]| {
+            let has_room = entries.len() - before < portion.entries && bytes < portion.bytes;
+            if has_room {
+                bytes += key.len() + value.len();
+                let value = Value::new(value);
+                entries.push((Key::new(key), Versioned { timestamp, value }));
+            }
+            has_room
+        };
+        if let Some(leader) = leader {
+            leader.take_sole((self.at, limit), take);
+        }
+        hurry::spend(entries.len() - before).map(|()| bytes)
     }
 
     /// Moves past `key`, which comes next.
@@ -133,12 +143,6 @@ impl Iterator for Slots<'_> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        let at = self.at;
-        if self.direction == Direction::Forward
-            && let Some(slot) = self.leader().and_then(|leader| leader.take_sole(at, slot_of))
-        {
-            return Some(hurry::spend(1).map(|()| slot));
-        }
         let heads = self.layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0));
         let keys = heads.chain(self.on_disk.iter().filter_map(KeyCursor::key));
         let key = Key::new(match self.direction {

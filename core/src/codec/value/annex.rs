@@ -10,6 +10,7 @@
 use super::counted::{is_same_name, push_counted, push_counted_with, take_counted};
 use super::details::Details;
 use super::dialect::is_exact;
+use crate::encoding::text_of;
 use crate::key::{Key, Value, with_buffer};
 use crate::limits::TABLE_NAME_BYTES_MAX;
 use crate::time::Hlc;
@@ -228,7 +229,7 @@ pub(crate) fn table_in(key: &[u8]) -> Option<&str> {
     let end = key.iter().take(TABLE_NAME_BYTES_MAX + 1).position(|byte| *byte == 0)?;
     let name = &key[..end];
     let is_name = !name.is_empty() && name.iter().all(u8::is_ascii_graphic);
-    crate::encoding::text_of(name).ok().filter(|_| is_name)
+    text_of(name).ok().filter(|_| is_name)
 }
 
 /// The annex of a stored value. A raw value has none, whatever bytes it ends with.

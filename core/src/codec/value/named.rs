@@ -21,6 +21,7 @@ use super::fault::Fault;
 use super::read::{ValueReader, as_text, with_sign};
 use super::shortcuts::takes_shortcuts;
 use super::spelled::name_at;
+use crate::encoding::text_of;
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
 
 /// How many tags a value may have for each of its bytes, when its runs are spelled out.
@@ -166,7 +167,7 @@ impl<'de> NamedReader<'de> {
     }
 
     fn name(&mut self) -> Result<&'de str, Fault> {
-        str::from_utf8(self.name_bytes()?).map_err(|_| damaged())
+        text_of(self.name_bytes()?).map_err(|_| damaged())
     }
 
     /// Takes the next tag and its plain value, if it is this tag and `take` finds that value.

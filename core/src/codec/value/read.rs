@@ -9,6 +9,7 @@ use serde::de::{
 
 use super::fault::Fault;
 use super::shape::{BARE, Kind, SHAPE_BYTES, Shape};
+use crate::encoding::text_of;
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
 
 /// Reads one value.
@@ -194,7 +195,7 @@ pub(super) fn with_sign(number: u64) -> i64 {
 
 #[inline]
 pub(super) fn as_text(bytes: &[u8]) -> Result<&str, Fault> {
-    crate::encoding::text_of(bytes).map_err(no_text)
+    text_of(bytes).map_err(no_text)
 }
 
 #[cold]

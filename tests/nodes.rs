@@ -380,3 +380,37 @@ async fn a_thunk_is_not_deterministic_and_a_node_that_is_asked_to_finds_out() {
     assert!(is_found, "{error:?}");
     database.shutdown().await;
 }
+
+/// Declares a key of this length.
+#[derive(Serialize, Deserialize)]
+struct Touch(usize);
+
+impl Thunk for Touch {
+    const NAME: &'static str = "test.touch";
+    const VERSION: u32 = 1;
+    type Output = ();
+
+    fn footprint(&self) -> Footprint {
+        Footprint::new().write(vec![b'k'; self.0])
+    }
+
+    fn evaluate(&self, tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+        tx.delete(&vec![b'k'; self.0].into())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_leaves_the_footprint_to_its_node_reports_a_bad_one_as_the_node_does() {
+    let cluster = Cluster::new("bad-footprint", 1);
+    let node = cluster.node(1, cluster.credentials(Some(1))).thunk::<Touch>();
+    let node = node.deadline(PATIENCE).open().await.unwrap();
+    let client = Plimsoll::remote(cluster.credentials(None)).node(1, cluster.address(1));
+    let client = client.thunk::<Touch>().deadline(PATIENCE).open().await.unwrap();
+    // After this call the client knows that there are no groups.
+    client.submit(&Touch(1)).await.unwrap();
+    let too_long = Touch(plimsoll::limits::KEY_BYTES_MAX + 1);
+    let error = client.submit(&too_long).await.unwrap_err();
+    assert!(matches!(error, SubmitError::Invalid(_)), "{error}");
+    assert_eq!(error, node.submit(&too_long).await.unwrap_err());
+    node.shutdown().await;
+}

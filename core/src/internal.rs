@@ -41,6 +41,13 @@ pub use crate::thunk::job::MAINTENANCE_PREFIX;
 pub use crate::thunk::protected::is_protected;
 pub use crate::thunk::restore::{Erase, FENCED};
 
+/// Makes this thread encode rows and keep indexes by the general code alone, until the result is
+/// dropped. No result may depend on that.
+#[must_use]
+pub fn without_shortcuts() -> impl Sized {
+    crate::codec::without_shortcuts()
+}
+
 /// The level with this number.
 pub const fn level(number: u32) -> Level {
     Level::new(number)

@@ -61,6 +61,11 @@ macro_rules! suite {
             }
 
             #[test]
+            fn the_lists_that_every_transaction_reads_follow_their_writes() {
+                versions::the_lists_that_every_transaction_reads_follow_their_writes(|| $empty);
+            }
+
+            #[test]
             fn the_history_is_written_into_empty_versions_and_every_kept_snapshot_reads_alike() {
                 versions::the_history_is_written_into_empty_versions_and_every_kept_snapshot_reads_alike(|| $empty);
             }
@@ -324,6 +329,29 @@ pub(crate) fn long_stretches_of_deletions_hide_no_value<V: Versions>(empty: impl
                 expected.truncate(limit);
                 let found = versions.scan(&KeyRange::new(key(from), key(until)), at(place as u64), limit, direction);
                 prop_assert_eq!(found.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), expected);
+            }
+        }
+    });
+}
+
+/// A store remembers the reservations and the catalog's lists of indexes, also that they are
+/// absent. So here reads at old and new snapshots alternate with the writes.
+pub(crate) fn the_lists_that_every_transaction_reads_follow_their_writes<V: Versions>(empty: impl Fn() -> V) {
+    let keys: [&[u8]; 3] = [b"~plimsoll.indexes\0a\0\0", b"~plimsoll.indexes\0b\0\0", b"\xff\xffreservations"];
+    let keys = keys.map(Key::new);
+    let reads = proptest::collection::vec((0..3_usize, 0..3_usize), 0..5);
+    let steps = proptest::collection::vec((0..3_usize, proptest::option::of(any::<u8>()), reads), 1..30);
+    proptest!(ProptestConfig::with_cases(64), |(steps in steps)| {
+        let (mut versions, mut snapshots) = (empty(), vec![[None; 3]]);
+        for (written, value, reads) in steps {
+            let (place, mut next) = (snapshots.len(), snapshots[snapshots.len() - 1]);
+            versions.put(keys[written].clone(), at(place as u64), value.map(|value| Value::new([value])));
+            next[written] = value;
+            snapshots.push(next);
+            for (read, back) in reads {
+                let place = place.saturating_sub(back);
+                let found = versions.get(&keys[read], at(place as u64));
+                prop_assert_eq!(found.map(|found| found.value.as_bytes()[0]), snapshots[place][read]);
             }
         }
     });

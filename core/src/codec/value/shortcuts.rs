@@ -3,7 +3,8 @@
 //! A shortcut handles a common case in place: the field that the type expects next, or a row whose
 //! index entries stay. It either gives exactly what the general code would, or changes nothing and
 //! leaves the step to that code. So a type's serde code sees the same calls either way, and never
-//! an error that only means "try again". Tests and `Registry::evaluate_twice` compare both ways.
+//! an error that only means "try again". Tests, the simulator and `Registry::evaluate_twice`
+//! compare both ways.
 
 use std::cell::Cell;
 

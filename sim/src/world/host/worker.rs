@@ -214,10 +214,14 @@ impl Host {
             return;
         };
         let (stores, done) = (&mut running.stores, &mut running.desk.done);
+        // Replicas choose differently, so their digests compare the shortcuts with the general code.
+        let is_general = content_of(&(self.place as u64, time_us)).is_multiple_of(4);
+        let general = is_general.then(plimsoll_core::internal::without_shortcuts);
         let worked = match task {
             Task::Work(work) => stores.worker.run(work, done),
             Task::Question(question) => stores.reader.run(question, done),
         };
+        drop(general);
         if self.is_deadly && stores.worker.has_ended() {
             return self.end_and_restart(time_us, outside);
         }

@@ -149,12 +149,20 @@ impl FromStr for Hlc {
 }
 
 /// The identity and the place of a transaction: totally ordered and unique.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Serialize, Deserialize)]
 pub struct Timestamp {
     /// When, by the coordinator's hybrid clock.
     pub hlc: Hlc,
     /// The coordinator that issued it; breaks ties.
     pub node: NodeId,
+}
+
+impl Encode for Timestamp {
+    #[inline(always)]
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.hlc.encode(encoder)?;
+        self.node.encode(encoder)
+    }
 }
 
 impl Timestamp {

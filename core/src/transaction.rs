@@ -38,6 +38,18 @@ pub struct ThunkId {
     pub version: u32,
 }
 
+/// A hash of a thunk's name from its length and its ends. Every call looks its thunk up several
+/// times, among names that only the program adds, so speed matters more than collisions.
+#[inline]
+pub(crate) fn hash_of_name(name: &[u8]) -> u64 {
+    let ends = match name.first_chunk().zip(name.last_chunk()) {
+        Some((first, last)) => u64::from_le_bytes(*first) ^ u64::from_le_bytes(*last).rotate_left(29),
+        None => name.iter().fold(0, |ends, byte| ends << 8 | u64::from(*byte)),
+    };
+    let product = u128::from(ends ^ name.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    product as u64 ^ (product >> 64) as u64
+}
+
 impl Encode for ThunkId {
     #[inline]
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
@@ -145,13 +157,14 @@ impl Record {
         const FIXED_BYTES: usize = 64;
         const PER_KEY_BYTES: usize = 8;
         let footprint = &self.transaction.footprint;
-        let mut weight = FIXED_BYTES + self.transaction.thunk.name.len() + self.transaction.arguments.len();
-        let mut add = |key: &Key| weight += key.len() + PER_KEY_BYTES;
-        footprint.reads.iter().for_each(&mut add);
-        footprint.writes.iter().for_each(&mut add);
+        let Transaction { thunk, arguments, .. } = &self.transaction;
+        // Lengths of what is in memory cannot overflow, and the checks would double the cost.
+        let add = |weight: usize, key: &Key| weight.wrapping_add(key.len()).wrapping_add(PER_KEY_BYTES);
+        let mut weight = FIXED_BYTES.wrapping_add(thunk.name.len()).wrapping_add(arguments.len());
+        weight = footprint.reads.iter().fold(weight, add);
+        weight = footprint.writes.iter().fold(weight, add);
         for range in &footprint.ranges {
-            add(range.start());
-            range.end().map(&mut add);
+            weight = range.end().into_iter().fold(add(weight, range.start()), add);
         }
         weight
     }
@@ -512,12 +525,22 @@ fn cut_name(thunk: &mut ThunkId) {
 }
 
 /// The result of a transaction at evaluation. It is the same on every replica.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Decode)]
 pub enum Outcome {
     /// It took effect and returned this encoded output.
     Committed(Value),
     /// It took no effect, for this reason.
     Aborted(Abort),
+}
+
+impl Encode for Outcome {
+    #[inline]
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        match self {
+            Self::Committed(output) => encode_small(0_u32, encoder).and_then(|()| output.encode(encoder)),
+            Self::Aborted(abort) => (1_u32, abort).encode(encoder),
+        }
+    }
 }
 
 /// What was submitted under an id: a hash of the thunk, its version and its arguments. Transactions

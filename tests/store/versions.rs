@@ -337,7 +337,11 @@ pub(crate) fn long_stretches_of_deletions_hide_no_value<V: Versions>(empty: impl
 /// A store remembers the reservations and the catalog's lists of indexes, also that they are
 /// absent. So here reads at old and new snapshots alternate with the writes.
 pub(crate) fn the_lists_that_every_transaction_reads_follow_their_writes<V: Versions>(empty: impl Fn() -> V) {
-    let keys: [&[u8]; 3] = [b"~plimsoll.indexes\0a\0\0", b"~plimsoll.indexes\0b\0\0", b"\xff\xffreservations"];
+    let keys: [&[u8]; 3] = [
+        b"~plimsoll.indexes\0a\0\0",
+        b"~plimsoll.indexes\0b\0\0",
+        b"\xff\xffreservations",
+    ];
     let keys = keys.map(Key::new);
     let reads = proptest::collection::vec((0..3_usize, 0..3_usize), 0..5);
     let steps = proptest::collection::vec((0..3_usize, proptest::option::of(any::<u8>()), reads), 1..30);

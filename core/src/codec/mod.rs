@@ -17,7 +17,9 @@ pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
 #[doc(hidden)]
 pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};
-pub(crate) use value::annex::{annex_at, has_same_parts, holds_annex, is_expired_row, is_same_row, table_in};
+pub(crate) use value::annex::{
+    annex_at, has_same_parts, holds_annex, is_expired_row, is_only_annex, is_same_row, table_in,
+};
 pub(crate) use value::call;
 pub(crate) use value::carry::{Difference, carry};
 pub(crate) use value::counted::is_same_name;

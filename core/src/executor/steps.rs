@@ -467,7 +467,7 @@ impl<V: Versions> SerialExecutor<V> {
             return Ok(effects);
         }
         let run = || self.registry().evaluate_parsed(header, at, view);
-        let effects = match self.registry().foreign(header.transaction) {
+        let effects = match self.registry().unless_own(header.build()) {
             None => known().map_or_else(run, Ok)?,
             Some(build) if journal.stands_in(at, build) => run().unwrap_or_else(|_| Effects::void()),
             Some(build) => {

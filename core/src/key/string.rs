@@ -102,7 +102,7 @@ impl PartialEq for ByteString {
                     bytes: other_bytes,
                 },
             ) => length == other_length && bytes == other_bytes,
-            (Self::Long(one), Self::Long(other)) => one[..] == other[..],
+            (Self::Long(one), Self::Long(other)) => Arc::ptr_eq(one, other) || one[..] == other[..],
             // The length alone decides where the bytes lie.
             _ => false,
         }

@@ -21,7 +21,7 @@ use crate::limits::DECLARED_BYTES_MAX;
 use crate::thunk::build::Build;
 use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::time::{Hlc, Monotonic};
-use crate::transaction::ThunkId;
+use crate::transaction::{ThunkId, hash_of_name};
 
 /// The size of a declaration, or of a thunk in one, without names.
 const FIXED_BYTES: usize = 16;
@@ -374,7 +374,7 @@ impl Told {
 /// Every call looks for its thunk among the common ones, and numbers compare faster than names.
 #[inline]
 fn hash_of(thunk: &ThunkId) -> u64 {
-    xxhash_rust::xxh3::xxh3_64(thunk.name.as_bytes())
+    hash_of_name(thunk.name.as_bytes())
 }
 
 fn bytes_of(declaration: &Declaration) -> usize {

@@ -230,7 +230,8 @@ fn validate_declared(declared: &Declared) -> Result<(), InvalidMessage> {
 /// Returns the size of all keys in the footprint, in bytes.
 fn validate_footprint(hlc: Hlc, footprint: &Footprint) -> Result<usize, InvalidMessage> {
     let Footprint { reads, ranges, writes } = footprint;
-    let keys = footprint.unmarked_reads().len() + ranges.len() + writes.len();
+    let unmarked = footprint.unmarked_reads();
+    let keys = unmarked.len() + ranges.len() + writes.len();
     at_most("keys and ranges of a footprint", keys, limits::FOOTPRINT_KEYS_MAX)?;
     for (list, place) in [
         ("reads", first_not_above(reads, |key| key)),
@@ -242,15 +243,10 @@ fn validate_footprint(hlc: Hlc, footprint: &Footprint) -> Result<usize, InvalidM
         }
     }
     let ends = ranges.iter().filter_map(KeyRange::end);
-    let keys = footprint
-        .unmarked_reads()
-        .iter()
-        .chain(writes)
-        .chain(ranges.iter().map(KeyRange::start))
-        .chain(ends);
-    keys.map(Key::as_bytes).try_fold(0, |bytes, key| {
-        at_most("bytes of a key", key.len(), limits::KEY_BYTES_MAX)?;
-        Ok(bytes + key.len())
+    let keys = unmarked.iter().chain(writes).chain(ranges.iter().map(KeyRange::start));
+    keys.chain(ends).map(Key::len).try_fold(0, |bytes, length| {
+        at_most("bytes of a key", length, limits::KEY_BYTES_MAX)?;
+        Ok(bytes + length)
     })
 }
 

@@ -17,6 +17,7 @@ pub(crate) struct Header<'a> {
 }
 
 impl<'a> Header<'a> {
+    #[inline]
     pub(crate) fn of(transaction: &'a Transaction) -> Self {
         Self {
             transaction,
@@ -26,6 +27,7 @@ impl<'a> Header<'a> {
     }
 
     /// The build whose code it needs.
+    #[inline]
     pub(crate) fn build(&self) -> Option<Build> {
         self.mark?.build.filter(|_| self.call.kind != Kind::Skipped)
     }

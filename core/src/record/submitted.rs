@@ -63,12 +63,30 @@ enum Inside<'a> {
 }
 
 impl<'a> Submitted<'a> {
+    #[inline]
     pub(crate) fn parse(outer: &'a ThunkId, encoded: &'a Value) -> Self {
+        if Wrapped::is(outer)
+            && let Some(plain) = Plain::parse(encoded)
+            && let Some(thunk) = plain.thunk()
+        {
+            let (kind, inside) = (Kind::Wrapped, Inside::Short(plain));
+            return Self {
+                thunk,
+                kind,
+                outer,
+                encoded,
+                inside,
+            };
+        }
+        Self::parse_other(outer, encoded)
+    }
+
+    /// Parses a call that is not in a short wrapper.
+    #[inline(never)]
+    fn parse_other(outer: &'a ThunkId, encoded: &'a Value) -> Self {
         let kind = Kind::of(outer);
-        let short = || Plain::parse(encoded).and_then(|plain| Some((plain.thunk()?, Inside::Short(plain))));
-        let long = || Wrapped::decode(encoded).map(|one| (one.thunk.clone(), Inside::Long(Box::new(one))));
         let parsed = match kind {
-            Kind::Wrapped => short().map_or_else(long, Ok),
+            Kind::Wrapped => Wrapped::decode(encoded).map(|one| (one.thunk.clone(), Inside::Long(Box::new(one)))),
             Kind::Guarded => {
                 // Such a record has no stamp, so the rules of the first release decode it.
                 let _unrevised = codec::unrevised();
@@ -87,6 +105,7 @@ impl<'a> Submitted<'a> {
     }
 
     /// The arguments of the submitted thunk.
+    #[inline]
     pub(crate) fn arguments(&self) -> Cow<'_, Value> {
         match &self.inside {
             Inside::Nothing | Inside::Malformed(_) => Cow::Borrowed(self.encoded),
@@ -104,6 +123,7 @@ impl<'a> Submitted<'a> {
         }
     }
 
+    #[inline]
     pub(crate) fn wrapped(&self) -> Option<Cow<'_, Wrapped>> {
         let Inside::Short(plain) = &self.inside else {
             return self.long().map(Cow::Borrowed);
@@ -111,6 +131,12 @@ impl<'a> Submitted<'a> {
         let keys = if plain.is_open { Keys::Open } else { Keys::Declared };
         let arguments = Value::new(plain.arguments);
         Some(Cow::Owned(Wrapped::new(self.thunk.clone(), arguments, keys)))
+    }
+
+    /// Whether it is in a short wrapper.
+    #[inline]
+    pub(crate) fn is_short(&self) -> bool {
+        matches!(self.inside, Inside::Short(_))
     }
 
     /// The wrapper, unless it is a short one, which has no stages, scope, job or earlier attempt.

@@ -117,14 +117,32 @@ pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Op
     }
     let known = &mut evaluation.recent.borrow_mut().indexes;
     if known.as_ref().is_none_or(|(known, _)| *known != table) {
-        // The name of a table has no zero byte, so its encoding only gains an end.
-        let Some(stored) = evaluation.catalog(&Key::joined([INDEXES_PREFIX, table.as_bytes(), &[0, 0]])) else {
+        let Some(stored) = evaluation.catalog(&indexes_key(table)) else {
             evaluation.unindexed.set(table);
             return None;
         };
         *known = Some((table, decode_indexes(&stored)?));
     }
     known.as_ref().map(|(_, indexes)| Rc::clone(indexes))
+}
+
+/// The key of a table's list of indexes. It is too long to lie in place, so a thread keeps the last
+/// ones that it has made.
+fn indexes_key(table: &'static str) -> Key {
+    const KEPT: usize = 16;
+    thread_local! {
+        static MADE: RefCell<Vec<(&'static str, Key)>> = const { RefCell::new(Vec::new()) };
+    }
+    MADE.with_borrow_mut(|made| {
+        if let Some((_, key)) = made.iter().find(|(known, _)| std::ptr::eq(*known, table)) {
+            return key.clone();
+        }
+        // The name of a table has no zero byte, so its encoding only gains an end.
+        let key = Key::joined([INDEXES_PREFIX, table.as_bytes(), &[0, 0]]);
+        made.truncate(KEPT - 1);
+        made.insert(0, (table, key.clone()));
+        key
+    })
 }
 
 /// Every write and lookup needs this row, so a thread remembers the last ones that it has decoded.

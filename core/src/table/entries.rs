@@ -306,10 +306,15 @@ impl Reusable for EntryList {
 
 impl EntryList {
     /// Adds or replaces the entry whose key is the end of `keys` from `start` on.
+    #[inline]
     fn insert(&mut self, start: usize, entry: Entry) {
+        let key = start..self.keys.len();
+        if self.entries.is_empty() {
+            return self.entries.push((key, entry));
+        }
         match self.position(&self.keys[start..]) {
             Ok(position) => self.entries[position].1 = entry,
-            Err(position) => self.entries.insert(position, (start..self.keys.len(), entry)),
+            Err(position) => self.entries.insert(position, (key, entry)),
         }
     }
 

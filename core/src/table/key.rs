@@ -541,13 +541,28 @@ const END: [u8; 2] = [0, 0];
 
 fn encode_string(string: &[u8], out: &mut Vec<u8>) {
     let mut rest = string;
-    while let Some(zero) = memchr::memchr(0, rest) {
+    let may_have_zero = string.len() > 32 || has_zero(string);
+    while may_have_zero && let Some(zero) = memchr::memchr(0, rest) {
         out.extend_from_slice(&rest[..zero]);
         out.extend_from_slice(&ZERO);
         rest = &rest[zero + 1..];
     }
     out.extend_from_slice(rest);
     out.extend_from_slice(&END);
+}
+
+/// For a short string this takes less than the setup of a search.
+#[inline]
+fn has_zero(string: &[u8]) -> bool {
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    let is_in = |word: &[u8; 8]| {
+        let word = u64::from_ne_bytes(*word);
+        word.wrapping_sub(ONES) & !word & (ONES << 7) != 0
+    };
+    match string.last_chunk() {
+        Some(last) => is_in(last) || string.as_chunks().0.iter().any(is_in),
+        None => string.iter().fold(false, |found, byte| found | (*byte == 0)),
+    }
 }
 
 fn decode_string(bytes: &mut &[u8]) -> Result<Vec<u8>, KeyError> {

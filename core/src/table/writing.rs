@@ -290,7 +290,10 @@ impl Writer<'_> {
                  definition of the table that is registered"
             )));
         }
-        entries.retain(|entry| maintained.iter().any(|state| entry.is_in(&state.name)));
+        // All entries are in declared indexes, and as a rule all of those are maintained.
+        if self.declared.is_empty() || maintained.len() < self.declared.len() {
+            entries.retain(|entry| maintained.iter().any(|state| entry.is_in(&state.name)));
+        }
         Ok(maintained.iter().all(|state| state.is_ready))
     }
 }

@@ -101,6 +101,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// The context of an invocation, over the snapshot just below its timestamp.
+    #[inline]
     pub(super) fn of(invocation: &Invocation<'_>, access: Access<'a>, view: Metered<'a>) -> Self {
         Self {
             view,
@@ -576,6 +577,7 @@ impl<'a> Evaluation<'a> {
 
     /// Counts `bytes` more touched bytes. If there are too many, it returns an error, and the
     /// transaction aborts whatever the thunk returns.
+    #[inline]
     pub(super) fn charge(&mut self, bytes: usize) -> Result<(), Abort> {
         self.view.charge(bytes).map_err(|abort| self.fail(abort))
     }
@@ -661,6 +663,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Writes a key that goes with one that the thunk may write, and lies in the same group.
+    #[inline]
     pub(super) fn write_unchecked(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         let bytes = value.as_ref().map_or(0, |value| value.as_bytes().len());
         self.charge(ACCESS_COST + key.as_bytes().len() + bytes)?;
@@ -682,6 +685,7 @@ impl<'a> Evaluation<'a> {
         })
     }
 
+    #[cold]
     pub(crate) fn fail(&mut self, abort: Abort) -> Abort {
         self.fault.get_or_insert(abort).clone()
     }

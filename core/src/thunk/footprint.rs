@@ -4,6 +4,15 @@ use crate::key::{Key, KeyRange};
 use crate::transaction::Footprint;
 
 impl Footprint {
+    /// The footprint of an open transaction.
+    #[inline]
+    pub(crate) fn of_all_keys() -> Self {
+        Self {
+            ranges: vec![KeyRange::from(Key::default())],
+            ..Self::new()
+        }
+    }
+
     /// A footprint that touches nothing.
     pub const fn new() -> Self {
         Self {

@@ -24,6 +24,7 @@ pub(super) struct Invocation<'a> {
 
 impl<'a> Invocation<'a> {
     /// The evaluation of the submitted thunk, which has these `arguments`.
+    #[inline]
     pub(super) fn of(header: &'a Header<'_>, arguments: &'a Value, now: Timestamp) -> Self {
         let call = &header.call;
         Self {

@@ -20,6 +20,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
+use indexmap::map::RawEntryApiV1;
 
 use super::access::Access;
 use super::build::Build;
@@ -35,7 +36,7 @@ use crate::key::{Key, Value};
 use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::record::{Header, Kind, Rules, Submitted};
 use crate::time::Timestamp;
-use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
+use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction, hash_of_name};
 use arguments::Arguments;
 
 /// The prefix of the names of Plimsoll's own thunks. No other thunk may use it.
@@ -297,6 +298,15 @@ impl Registry {
         let kind = Kind::of(thunk);
         if kind == Kind::Guarded || kind == Kind::Wrapped && self.wraps {
             let call = Submitted::parse(thunk, arguments);
+            if call.is_short() && !call.thunk.name.starts_with(RESERVED_PREFIX) {
+                // The usual call, for which the wrapper adds nothing.
+                let declared = self.checked_footprint(&call.thunk, &call.arguments())?;
+                return Ok(if call.is_open() {
+                    Footprint::of_all_keys()
+                } else {
+                    declared
+                });
+            }
             return match (call.wrapped(), call.guarded()) {
                 (Some(wrapped), _) => wrapped.footprint(self),
                 (_, Some(guarded)) => guarded.whole_footprint(self),
@@ -306,6 +316,12 @@ impl Registry {
                 }),
             };
         }
+        self.checked_footprint(thunk, arguments)
+    }
+
+    /// The footprint of a thunk that is no wrapper.
+    #[inline]
+    fn checked_footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
         let footprint = self.own_footprint(thunk, arguments)?;
         match footprint.system_key() {
             Some(key) if *thunk != ThunkId::of::<Reserve>() && !Order::is_given_by(thunk) => {
@@ -344,6 +360,7 @@ impl Registry {
         })
     }
 
+    #[inline]
     fn own_footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
         let code = self.code(thunk)?;
         let thunk = || thunk.clone();
@@ -473,28 +490,25 @@ impl Registry {
 
     /// The same; `None` for a thunk that is not registered.
     pub(crate) fn finds_keys_if_known(&self, thunk: &ThunkId) -> Option<bool> {
-        self.thunks.get(thunk).map(|code| code.finds_keys())
+        self.find(thunk).map(|code| code.finds_keys())
     }
 
     /// Whether `T` itself is registered, and no other type under its name.
     pub(crate) fn has_type<T: Thunk>(&self) -> bool {
-        let code = self.thunks.get(&ThunkId::of::<T>());
+        let code = self.find(&ThunkId::of::<T>());
         code.is_some_and(|code| code.thunk_type() == Some(TypeId::of::<T>()))
     }
 
     /// The [hash of this thunk's source](Thunk::BODY_HASH), if it is registered and has one.
     pub fn body_hash(&self, thunk: &ThunkId) -> Option<u64> {
-        self.thunks.get(thunk)?.body_hash()
+        self.find(thunk)?.body_hash()
     }
 
     /// The arguments for a record without the wrapper, which a node of the release before may
     /// evaluate: rows among them lose their annex.
     #[doc(hidden)]
     pub fn bare_arguments(&self, thunk: &ThunkId, arguments: &Value) -> Value {
-        let code = self
-            .thunks
-            .get(thunk)
-            .filter(|_| codec::holds_annex(arguments.as_bytes()));
+        let code = self.find(thunk).filter(|_| codec::holds_annex(arguments.as_bytes()));
         let _dialect = Dialect::AnyNan.enter();
         let encoded = code.and_then(|code| catch(|| code.encoded_again(arguments)).ok()?);
         encoded.unwrap_or_else(|| arguments.clone())
@@ -534,13 +548,18 @@ impl Registry {
         self.queries.get(id).map_or_else(|| self.code(id), |code| Ok(&**code))
     }
 
+    #[inline]
     pub(super) fn code(&self, thunk: &ThunkId) -> Result<&dyn Code, UnknownThunk> {
-        self.thunks
-            .get(thunk)
-            .map(Arc::as_ref)
-            .ok_or_else(|| self.unknown(thunk))
+        self.find(thunk).map(Arc::as_ref).ok_or_else(|| self.unknown(thunk))
     }
 
+    #[inline]
+    fn find(&self, thunk: &ThunkId) -> Option<&Arc<dyn Code>> {
+        let (entries, hash) = (self.thunks.raw_entry_v1(), hash_of_name(thunk.name.as_bytes()));
+        Some(entries.from_hash(hash, |known| known == thunk)?.1)
+    }
+
+    #[cold]
     fn unknown(&self, thunk: &ThunkId) -> UnknownThunk {
         let of_name = self.thunks.keys().filter(|known| known.name == thunk.name);
         UnknownThunk {
@@ -550,14 +569,14 @@ impl Registry {
     }
 }
 
-/// Hashes the name of a thunk alone. Only the program adds names, so collisions cannot be provoked.
+/// Hashes the name of a thunk alone.
 #[derive(Default)]
 struct NameHasher(u64);
 
 impl Hasher for NameHasher {
     #[inline]
     fn write(&mut self, name: &[u8]) {
-        self.0 ^= xxhash_rust::xxh3::xxh3_64(name);
+        self.0 = hash_of_name(name);
     }
 
     #[inline]

@@ -44,8 +44,10 @@ impl Writes {
     }
 
     /// Notes a write, and returns the one that it replaces.
+    #[inline]
     pub(super) fn insert(&mut self, key: Key, value: Option<Value>) -> Option<Option<Value>> {
         while value.is_some()
+            && !self.gaps.is_empty()
             && let Some(place) = self.gaps.iter().position(|gap| gap.contains(&key))
             && let Some(gap) = self.gaps.remove(place)
         {

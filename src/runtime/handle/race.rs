@@ -18,6 +18,7 @@ use crate::driver::Answer;
 use crate::id::NodeId;
 use crate::protocol::{Query, Reply};
 use crate::runtime::mail::calls::{Calls, NotTaken};
+use crate::time::Monotonic;
 
 /// A call listens for news of silent nodes only once it has waited this long. Most calls end
 /// sooner, and no silence is noticed sooner.
@@ -30,6 +31,7 @@ type Open = SmallVec<[(usize, oneshot::Receiver<Answer>); 1]>;
 pub(super) struct Running<'a> {
     shared: &'a Shared,
     race: Race,
+    began: Monotonic,
     open: Open,
 }
 
@@ -43,9 +45,11 @@ impl Drop for Running<'_> {
 
 impl<'a> Running<'a> {
     pub(super) fn new(shared: &'a Shared, question: Question) -> Self {
+        let now = shared.now();
         Self {
             shared,
-            race: Race::new(question, shared.now()).probing(),
+            race: Race::new(question, now).probing(),
+            began: now,
             open: Open::new(),
         }
     }
@@ -66,8 +70,13 @@ impl<'a> Running<'a> {
         hand_over: impl Fn(&Calls) -> Result<oneshot::Receiver<Answer>, NotTaken>,
         take: impl Fn(&Calls, Answer) -> Result<A, Miss>,
     ) -> Result<A, Failure> {
-        let Self { shared, race, open } = self;
-        let (mut now, mut words, mut probe) = (shared.now(), None, None);
+        let Self {
+            shared,
+            race,
+            open,
+            began,
+        } = self;
+        let (mut now, mut words, mut probe) = (*began, None, None);
         loop {
             let next = race.next(&mut shared.router(), now);
             match next {

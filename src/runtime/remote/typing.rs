@@ -78,20 +78,17 @@ impl Typing {
             Some(Origin::Limited(caller)) => caller.client(),
             _ => None,
         };
-        let call = Box::new(Typed {
+        let call = Typed {
             dry_run,
             id,
             thunk: thunk.clone(),
             arguments: named.unwrap_or_else(|| arguments.clone()),
             signature,
             client: client.map(|client| {
-                (
-                    client.name.to_string(),
-                    client.scope.keys.clone(),
-                    client.scope.thunks.clone(),
-                )
+                let scope = client.scope.clone();
+                Box::new((client.name.to_string(), scope.keys, scope.thunks))
             }),
-        });
+        };
         match ignored.filter(|_| !self.lacks_ignoring.load(Ordering::Relaxed)) {
             Some(ignored) => Request::Ignoring(call, Box::new(ignored.clone())),
             None => Request::Typed(call),

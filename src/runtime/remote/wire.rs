@@ -74,7 +74,7 @@ pub(crate) enum Request {
     /// Asks for the load of each group.
     Groups,
     Resume([GroupId; 2]),
-    Typed(Box<Typed>),
+    Typed(Typed),
     /// Asks for the builds of the members.
     Builds,
     /// Asks what the node knows of damage.
@@ -86,7 +86,7 @@ pub(crate) enum Request {
     /// Asks which keys of the client's live queries are written.
     Written(Poll),
     /// A call whose arguments have lost fields that its receiver lacks.
-    Ignoring(Box<Typed>, Box<Ignored>),
+    Ignoring(Typed, Box<Ignored>),
     /// Asks for how long the node has run.
     Uptime,
     /// Asks which queries and dry runs have been running for seconds.
@@ -95,6 +95,9 @@ pub(crate) enum Request {
 
 /// Those keys, and the active build.
 pub(crate) type Written = (Result<Changes, SnapshotError>, Option<Build>);
+
+/// The name, keys and thunks of a client with a scope.
+pub(crate) type RelayedClient = (String, Vec<Key>, Vec<String>);
 
 /// A transaction or dry run of a program's thunk, from a caller that may run another build.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -107,8 +110,8 @@ pub(crate) struct Typed {
     /// That of the caller's type, by which the arguments are in position; `None` if they have
     /// names.
     pub(crate) signature: Option<u64>,
-    /// If a member relays it for a client with a scope: the name, keys and thunks of that.
-    pub(crate) client: Option<(String, Vec<Key>, Vec<String>)>,
+    /// The client with a scope for which a member relays it.
+    pub(crate) client: Option<Box<RelayedClient>>,
 }
 
 impl Request {

@@ -17,7 +17,6 @@ use super::shares::{Client, Door, Shares};
 use crate::driver::{Answer, Intent, NotLetIn, Ticket};
 use crate::executor::{Changes, SnapshotError};
 use crate::id::{NodeId, TransactionId};
-use crate::key::Key;
 use crate::key::Value;
 use crate::net::{AnswerBytes, Caller, Duty, Endpoint, Later, Service, Speaks, weight};
 use crate::protocol::message::Message;
@@ -30,8 +29,8 @@ use crate::runtime::mail::inbox::Event;
 use crate::runtime::remote::allowed::{
     ADMINISTRATION, check, check_confined, check_found, check_restore, check_transaction, confined, may_read,
 };
-use crate::runtime::remote::wire::Typed;
 use crate::runtime::remote::wire::{Answered, Request, Response, admit, decode, encode, unknown_query};
+use crate::runtime::remote::wire::{RelayedClient, Typed};
 use crate::thunk::Registry;
 use crate::time::Now;
 use crate::transaction::{ThunkId, Transaction};
@@ -195,7 +194,7 @@ impl Session {
         };
         let relayed = match (&mut request, &self.caller) {
             (Request::Typed(call), Caller::Node(peer)) if self.served.code.rollout().members.contains_key(peer) => self
-                .relayed(call.client.take())
+                .relayed(call.client.take().map(|client| *client))
                 .map(Some)
                 .ok_or_else(|| Response::Stopped.into()),
             _ => self
@@ -243,7 +242,7 @@ impl Session {
     }
 
     /// The session for a call that the member of this one relays. Its clients share its allowance.
-    fn relayed(&self, client: Option<(String, Vec<Key>, Vec<String>)>) -> Option<Arc<Self>> {
+    fn relayed(&self, client: Option<RelayedClient>) -> Option<Arc<Self>> {
         let caller = match client {
             Some((name, keys, thunks)) => Caller::Writer(role::Client {
                 name: name.parse().ok()?,
@@ -282,7 +281,7 @@ impl Session {
             arguments,
             signature,
             ..
-        } = *call;
+        } = call;
         let called = Called(registry, &thunk, &arguments);
         let arguments = match signature {
             Some(_) if called.signature().is_some_and(|own| own != signature) => {

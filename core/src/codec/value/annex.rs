@@ -206,6 +206,12 @@ fn split(value: &[u8]) -> Option<(&[u8], &[u8])> {
     Some(rest.split_at(rest.len().checked_sub(length)?))
 }
 
+/// Whether a value seems to have an annex and nothing before it.
+#[inline]
+pub(crate) fn is_only_annex(value: &[u8]) -> bool {
+    split(value).is_some_and(|(plain, _)| plain.is_empty())
+}
+
 /// The bytes of a value without its annex, if it has one.
 pub fn without_annex(value: &[u8]) -> &[u8] {
     Annexed::of(value).map_or(value, |annexed| annexed.plain)

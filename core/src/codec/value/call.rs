@@ -8,7 +8,7 @@ use super::annex::Annexed;
 use super::description::Tag;
 use super::dialect::Dialect;
 use super::fault::Fault;
-use super::named::Unknown;
+use super::named::{Unknown, flat_hash};
 use super::parsed::{Draft, Parsed};
 use super::read::ValueReader;
 use super::row::{complete, decode_row, encode_row, first_details};
@@ -121,5 +121,6 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
 
 /// A hash that stays when fields are moved, widened, or added with an empty default. It is stored.
 pub(crate) fn hash_by_name<T: Serialize>(value: &T) -> Option<u64> {
-    draft_of(value)?.reader(None).hash().ok()
+    let flat = takes_shortcuts().then(|| flat_hash::of(value)).flatten();
+    flat.or_else(|| draft_of(value)?.reader(None).hash().ok())
 }

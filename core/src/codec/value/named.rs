@@ -3,6 +3,7 @@
 //!
 //! Like the plain reader, this one must accept any bytes.
 
+pub(super) mod flat_hash;
 mod hash;
 mod tree;
 

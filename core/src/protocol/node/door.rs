@@ -525,10 +525,10 @@ impl GroupState {
     /// yet.
     pub(super) fn check_admitted(&self, process: &Process) -> Result<(), Refusal> {
         let members = self.membership().members.len();
-        let refusing: Vec<_> = self.refused_by_who_counts(process).collect();
-        match refusing.first().copied() {
+        let mut refusing = self.refused_by_who_counts(process);
+        match refusing.next() {
             Some((by, why))
-                if members.saturating_sub(refusing.len()) < majority(members)
+                if members.saturating_sub(1 + refusing.count()) < majority(members)
                     || !process.time.is_known(self.last_step) =>
             {
                 let node = self.config.id;

@@ -45,8 +45,15 @@ impl CatalogRows {
         is_listed(key) && Some(at) >= self.since
     }
 
+    #[inline]
     pub(super) fn get(&self, key: &Key) -> Option<Option<Versioned>> {
-        self.rows().get(key).cloned()
+        let rows = self.rows();
+        match rows.len() {
+            // To hash the key costs more than to look at a few.
+            ..=8 => rows.iter().find_map(|(known, row)| (known == key).then_some(row)),
+            _ => rows.get(key),
+        }
+        .cloned()
     }
 
     /// Keeps the result of a read that has not failed.

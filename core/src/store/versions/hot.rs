@@ -10,7 +10,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::codec::Annexed;
+use crate::codec::is_only_annex;
 use crate::key::{Key, KeyRange, Value};
 use crate::store::touch::touch;
 use crate::time::Timestamp;
@@ -101,7 +101,7 @@ fn apart_bytes(length: usize) -> usize {
 #[inline]
 fn is_worth_keeping(value: &Value) -> bool {
     let bytes = value.as_bytes();
-    bytes.len() <= VALUE_BYTES_MAX && Annexed::of(bytes).is_none_or(|row| !row.plain.is_empty())
+    bytes.len() <= VALUE_BYTES_MAX && !is_only_annex(bytes)
 }
 
 impl HotRows {

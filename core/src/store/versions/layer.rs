@@ -146,7 +146,7 @@ impl Layer {
     /// if this layer has a version of the key that is not below the new one.
     pub(super) fn put(&mut self, key: &Key, at: Timestamp, value: Option<&[u8]>) {
         self.versions += 1;
-        let key_bytes = key.as_bytes().len();
+        let key_bytes = key.len();
         let bytes = (key_bytes + value.map_or(0, <[u8]>::len)) as u64;
         self.bytes += bytes;
         if key.as_bytes().starts_with(TRANSIENT_PREFIX) {

@@ -69,7 +69,7 @@ impl<T: Thunk> Arguments for ArgumentsOf<T> {
 
 impl Registry {
     fn arguments(&self, thunk: &ThunkId) -> Option<&dyn Arguments> {
-        self.thunks.get(thunk).or_else(|| self.queries.get(thunk))?.arguments()
+        self.find(thunk).or_else(|| self.queries.get(thunk))?.arguments()
     }
 
     /// Replaces the arguments of the program's thunk, inside the wrapper if there is one.

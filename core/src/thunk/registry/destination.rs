@@ -23,7 +23,7 @@ pub(crate) enum Destination {
 impl Registry {
     /// The hashes of the partitions that a thunk names.
     pub(crate) fn partitions(&self, (thunk, arguments): (&ThunkId, &Value)) -> Vec<u64> {
-        catch(|| self.thunks.get(thunk)?.partitions(arguments))
+        catch(|| self.find(thunk)?.partitions(arguments))
             .ok()
             .flatten()
             .unwrap_or_default()
@@ -35,7 +35,7 @@ impl Registry {
         id: TransactionId,
         called @ (thunk, arguments): (&ThunkId, &Value),
     ) -> Option<Destination> {
-        let code = self.thunks.get(thunk).filter(|code| code.finds_keys())?;
+        let code = self.find(thunk).filter(|code| code.finds_keys())?;
         if let Some(hash) = self.partitions(called).first() {
             return Some(Destination::Partition(*hash));
         }

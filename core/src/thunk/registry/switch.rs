@@ -28,8 +28,14 @@ impl Registry {
 
     /// The build that a record needs, if that is not this one.
     pub(crate) fn foreign(&self, transaction: &Transaction) -> Option<Build> {
+        self.build.and_then(|_| self.unless_own(Build::of(transaction)))
+    }
+
+    /// The same for a record that names this build.
+    #[inline]
+    pub(crate) fn unless_own(&self, build: Option<Build>) -> Option<Build> {
         let own = self.build?;
-        Build::of(transaction).filter(|build| *build != own)
+        build.filter(|build| *build != own)
     }
 
     pub(crate) fn has_program(&self) -> bool {

@@ -48,7 +48,7 @@ impl Wrapped {
             | Keys::InGroup {
                 scope: Some(ranges), ..
             } => none.scan_all(ranges.iter().cloned()),
-            Keys::Open | Keys::Scheduled(_) | Keys::InGroup { .. } => none.scan(KeyRange::from(Key::default())),
+            Keys::Open | Keys::Scheduled(_) | Keys::InGroup { .. } => Footprint::of_all_keys(),
             Keys::Declared | Keys::Discovered(_) | Keys::DiscoveredRun(..) => declared,
         })
     }

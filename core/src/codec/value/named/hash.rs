@@ -7,7 +7,8 @@ use super::super::description::Tag;
 use super::super::fault::Fault;
 use super::{NamedReader, damaged};
 
-fn bytes(bytes: &[u8]) -> u64 {
+#[inline]
+pub(super) fn bytes(bytes: &[u8]) -> u64 {
     if bytes.is_empty() {
         0
     } else {
@@ -15,7 +16,8 @@ fn bytes(bytes: &[u8]) -> u64 {
     }
 }
 
-fn number(number: u128) -> u64 {
+#[inline]
+pub(super) fn number(number: u128) -> u64 {
     if number == 0 {
         0
     } else {
@@ -23,7 +25,8 @@ fn number(number: u128) -> u64 {
     }
 }
 
-fn pair(first: u64, second: u64) -> u64 {
+#[inline]
+pub(super) fn pair(first: u64, second: u64) -> u64 {
     xxh3_64_with_seed(&second.to_le_bytes(), first)
 }
 

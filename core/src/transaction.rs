@@ -11,6 +11,7 @@ use bincode::error::{DecodeError, EncodeError};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::codec::is_same_name;
 use crate::encoding::{Decode, Encode, decode_list, encode_bytes, encode_list, encode_small, text_of};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -38,13 +39,38 @@ pub struct ThunkId {
     pub version: u32,
 }
 
+/// A [`ThunkId`] that lies elsewhere, such as in a wrapper. Its name need not be text.
+#[derive(Clone, Copy)]
+pub(crate) struct ThunkName<'a> {
+    pub(crate) name: &'a [u8],
+    pub(crate) version: u32,
+}
+
+impl ThunkName<'_> {
+    #[inline(always)]
+    pub(crate) fn is(self, thunk: &ThunkId) -> bool {
+        self.version == thunk.version && is_same_name(self.name, thunk.name.as_bytes())
+    }
+}
+
+impl ThunkId {
+    #[inline(always)]
+    pub(crate) fn borrowed(&self) -> ThunkName<'_> {
+        let (name, version) = (self.name.as_bytes(), self.version);
+        ThunkName { name, version }
+    }
+}
+
 /// A hash of a thunk's name from its length and its ends. Every call looks its thunk up several
 /// times, among names that only the program adds, so speed matters more than collisions.
-#[inline]
+#[inline(always)]
 pub(crate) fn hash_of_name(name: &[u8]) -> u64 {
-    let ends = match name.first_chunk().zip(name.last_chunk()) {
-        Some((first, last)) => u64::from_le_bytes(*first) ^ u64::from_le_bytes(*last).rotate_left(29),
-        None => name.iter().fold(0, |ends, byte| ends << 8 | u64::from(*byte)),
+    let ends = if let Some((first, last)) = name.first_chunk().zip(name.last_chunk()) {
+        u64::from_le_bytes(*first) ^ u64::from_le_bytes(*last).rotate_left(29)
+    } else if let Some((first, last)) = name.first_chunk().zip(name.last_chunk()) {
+        u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last))
+    } else {
+        name.iter().fold(0, |ends, byte| ends << 8 | u64::from(*byte))
     };
     let product = u128::from(ends ^ name.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     product as u64 ^ (product >> 64) as u64

@@ -21,7 +21,7 @@ use crate::limits::DECLARED_BYTES_MAX;
 use crate::thunk::build::Build;
 use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::time::{Hlc, Monotonic};
-use crate::transaction::{ThunkId, hash_of_name};
+use crate::transaction::{ThunkId, ThunkName, hash_of_name};
 
 /// The size of a declaration, or of a thunk in one, without names.
 const FIXED_BYTES: usize = 16;
@@ -40,8 +40,8 @@ pub(crate) struct Declarations {
     blocked: Option<ThunkId>,
     /// The last declaration of each node, this one included.
     known: BTreeMap<NodeId, Declaration>,
-    /// Thunks that all of these have, [shortest first](by_length). A transaction of one needs no
-    /// look at each node.
+    /// Thunks that all of these have, sorted by the hashes of their names. A transaction of one
+    /// needs no look at each node.
     common: Vec<(u64, ThunkId)>,
     /// The build of each node that has declared one, and how many switches it has applied.
     builds: BTreeMap<NodeId, (Build, u32)>,
@@ -165,7 +165,9 @@ impl Declarations {
     fn keep(&mut self, declaration: Declaration) -> Option<Declaration> {
         self.note_build(declaration.node, &declaration.thunks);
         let thunks = declaration.thunks.iter();
-        self.common = thunks.map(|thunk| (hash_of(thunk), thunk.clone())).collect();
+        self.common = thunks
+            .map(|thunk| (hash_of_name(thunk.name.as_bytes()), thunk.clone()))
+            .collect();
         let before = self.known.insert(declaration.node, declaration);
         for known in self.known.values() {
             self.common
@@ -261,7 +263,7 @@ impl Declarations {
         if !self.takes_part() {
             return Verdict::Known;
         }
-        for thunk in required.filter(|thunk| !self.is_common(thunk)) {
+        for thunk in required.filter(|thunk| !self.is_common(thunk.borrowed())) {
             let nodes = self.lacking(&thunk, present.clone());
             if !nodes.is_empty() {
                 return Verdict::Lacking { thunk, nodes };
@@ -275,11 +277,11 @@ impl Declarations {
 
     /// Whether every node that has declared its code has `thunk`.
     #[inline]
-    pub(crate) fn is_common(&self, thunk: &ThunkId) -> bool {
-        let hash = hash_of(thunk);
+    pub(crate) fn is_common(&self, thunk: ThunkName<'_>) -> bool {
+        let hash = hash_of_name(thunk.name);
         let from = &self.common[self.common.partition_point(|(other, _)| *other < hash)..];
         let mut alike = from.iter().take_while(|(other, _)| *other == hash);
-        alike.any(|(_, common)| common == thunk)
+        alike.any(|(_, common)| thunk.is(common))
     }
 
     /// The members that have declared their code without this thunk. `present` are the members that
@@ -369,12 +371,6 @@ impl Told {
             }
         }
     }
-}
-
-/// Every call looks for its thunk among the common ones, and numbers compare faster than names.
-#[inline]
-fn hash_of(thunk: &ThunkId) -> u64 {
-    hash_of_name(thunk.name.as_bytes())
 }
 
 fn bytes_of(declaration: &Declaration) -> usize {

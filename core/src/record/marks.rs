@@ -57,8 +57,13 @@ impl Marked {
 
     pub(crate) fn put(self, footprint: &mut Footprint) {
         let (build, content) = (self.build.unwrap_or(NO_BUILD), self.content.bits().to_be_bytes());
-        footprint.reads.reserve_exact(1);
-        footprint.reads.push(Key::joined([&MARK, &build.0, &content]));
+        let mark = Key::joined([&MARK, &build.0, &content]);
+        if footprint.reads.is_empty() {
+            footprint.reads = vec![mark];
+        } else {
+            footprint.reads.reserve_exact(1);
+            footprint.reads.push(mark);
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use crate::key::Value;
 use crate::thunk::build::{REVISED_SWITCH, is_switch};
 use crate::thunk::job::{MAINTENANCE_PREFIX, Run};
 use crate::thunk::{Guarded, RESERVED_PREFIX};
-use crate::transaction::{Content, ThunkId};
+use crate::transaction::{Content, ThunkId, ThunkName};
 
 /// What the outer thunk of a record is. That takes no look at the arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +79,12 @@ impl<'a> Submitted<'a> {
             };
         }
         Self::parse_other(outer, encoded)
+    }
+
+    /// The thunk inside a short wrapper, for those who only look it up; `None` for any other call.
+    #[inline]
+    pub(crate) fn short_thunk(outer: &ThunkId, encoded: &'a Value) -> Option<ThunkName<'a>> {
+        Some(Plain::parse(encoded).filter(|_| Wrapped::is(outer))?.borrowed_thunk())
     }
 
     /// Parses a call that is not in a short wrapper.

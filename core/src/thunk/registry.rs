@@ -36,7 +36,7 @@ use crate::key::{Key, Value};
 use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::record::{Header, Kind, Rules, Submitted};
 use crate::time::Timestamp;
-use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction, hash_of_name};
+use crate::transaction::{Abort, Footprint, Outcome, ThunkId, ThunkName, Transaction, hash_of_name};
 use arguments::Arguments;
 
 /// The prefix of the names of Plimsoll's own thunks. No other thunk may use it.
@@ -365,6 +365,7 @@ impl Registry {
         let code = self.code(thunk)?;
         let thunk = || thunk.clone();
         match catch(|| code.footprint(arguments)) {
+            Ok(Ok(footprint)) if footprint.is_empty() => Ok(footprint),
             Ok(Ok(footprint)) => Ok(footprint.in_order()),
             Ok(Err(error)) => Err(FootprintError::Arguments { thunk: thunk(), error }),
             Err(message) => Err(FootprintError::Panicked {
@@ -419,7 +420,9 @@ impl Registry {
             now: now.hlc,
             rules,
         };
-        if let Some(wrapped) = call.wrapped() {
+        if call.is_short() && codec::takes_shortcuts() {
+            Wrapped::evaluate_short(self, header, now, view)
+        } else if let Some(wrapped) = call.wrapped() {
             wrapped.evaluate_in(self, header, now, view)
         } else if let Some(guarded) = call.guarded() {
             guarded.evaluate_in(self, header, now, view)
@@ -555,8 +558,13 @@ impl Registry {
 
     #[inline]
     fn find(&self, thunk: &ThunkId) -> Option<&Arc<dyn Code>> {
-        let (entries, hash) = (self.thunks.raw_entry_v1(), hash_of_name(thunk.name.as_bytes()));
-        Some(entries.from_hash(hash, |known| known == thunk)?.1)
+        self.find_named(thunk.borrowed())
+    }
+
+    #[inline]
+    fn find_named(&self, thunk: ThunkName<'_>) -> Option<&Arc<dyn Code>> {
+        let (entries, hash) = (self.thunks.raw_entry_v1(), hash_of_name(thunk.name));
+        Some(entries.from_hash(hash, move |known| thunk.is(known))?.1)
     }
 
     #[cold]

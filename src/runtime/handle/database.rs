@@ -303,7 +303,20 @@ impl Plimsoll {
             transaction.footprint = Footprint::default();
         }
         let (id, bytes) = (transaction.id, transaction.arguments.as_bytes().len());
-        let submit = |replica: &Calls| self.scoped(replica).submit(|| transaction.clone());
+        // The first replica gets the ranges of an open transaction themselves, which saves a copy.
+        let all = || vec![KeyRange::from(Key::default())];
+        let ranges = &mut transaction.footprint.ranges;
+        let is_open = matches!(&ranges[..], [range] if *range == KeyRange::from(Key::default()));
+        let mut spare = is_open.then(|| std::mem::take(ranges));
+        let submit = |replica: &Calls| {
+            self.scoped(replica).submit(|| {
+                let mut copy = transaction.clone();
+                if is_open {
+                    copy.footprint.ranges = spare.take().unwrap_or_else(all);
+                }
+                copy
+            })
+        };
         let settled = |_: &Calls, answer| match answer {
             Answer::Settled(settlement, _) => Ok(settlement),
             _ => Err(Miss::Unknown(None)),

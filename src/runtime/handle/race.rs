@@ -67,7 +67,7 @@ impl<'a> Running<'a> {
     /// result out of an answer that is no refusal.
     pub(super) async fn run<A>(
         &mut self,
-        hand_over: impl Fn(&Calls) -> Result<oneshot::Receiver<Answer>, NotTaken>,
+        mut hand_over: impl FnMut(&Calls) -> Result<oneshot::Receiver<Answer>, NotTaken>,
         take: impl Fn(&Calls, Answer) -> Result<A, Miss>,
     ) -> Result<A, Failure> {
         let Self {

@@ -108,6 +108,9 @@ impl<C> Resources<C> {
         let Call::Submit { transaction, .. } = call else {
             return None;
         };
+        if !self.reported.is_pressed && cx.host.lacks_nothing(&cx.root) {
+            return None;
+        }
         let mut short = self.short_of_memory(cx).into_iter();
         short.find(|group| !self.is_full() && touches(cx, transaction, *group))
     }

@@ -248,7 +248,8 @@ impl Account {
     /// There are few thunks, and names are tested for equality much faster than they are ordered.
     fn usual_of(&mut self, thunk: &ThunkId) -> Option<&mut u64> {
         let mut all = self.usual.iter_mut();
-        all.find_map(|(known, usual)| (known == thunk).then_some(usual))
+        let name = thunk.borrowed();
+        all.find_map(|(known, usual)| name.is(known).then_some(usual))
     }
 }
 
@@ -363,7 +364,7 @@ mod tests {
     fn a_long_transaction_waits_for_its_turn_beside_others_and_a_shorter_one_does_not() {
         let share = ClientShare::default();
         for (price, waits) in [(GREATEST, true), (LONG_FROM / 2, false)] {
-            share.account().usual.insert(ThunkId::of::<Merge>(), price);
+            share.account().usual = vec![(ThunkId::of::<Merge>(), price)];
             let merge = of::<Merge>(100);
             let entered = share.enter(&merge, others(at(9)), at(8));
             assert_eq!(entered.as_ref().err(), waits.then_some(&at(9)));

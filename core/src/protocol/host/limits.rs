@@ -80,6 +80,13 @@ impl Host {
         large.map(|(group, _)| group).collect()
     }
 
+    /// A quick test that holds as a rule: few records are kept here, and no member has a shortage.
+    #[inline]
+    pub(crate) fn lacks_nothing(&self, root: &Node) -> bool {
+        let (limits, is_alone) = (&self.limits, self.groups.is_empty());
+        is_alone && limits.noticed.is_empty() && root.records_bytes_kept() < limits.unflushed_bytes
+    }
+
     /// The groups in which no majority is free of this shortage, with the members that have it.
     pub(crate) fn short_of(&self, shortage: Shortage) -> impl Iterator<Item = (GroupId, NodeId)> {
         let noticed = &self.limits.noticed;

@@ -12,6 +12,7 @@ use super::super::{Change, ChangeError, Doubt, Effect, Refusal, Reply};
 use super::{GroupState, Links, Node, Process, Stop};
 use crate::id::NodeId;
 use crate::names::tracing;
+use crate::record::Submitted;
 use crate::thunk::build::{Build, is_switch};
 use crate::thunk::{Wrapped, required};
 use crate::time::{Monotonic, Now, Timestamp};
@@ -122,7 +123,7 @@ impl GroupState {
         // Handles can do without the wrapper, so members that are away count for it too: one that
         // returns with the same release could evaluate nothing.
         let (code, thunk) = (&process.declarations, &transaction.thunk);
-        let is_common = code.is_common(thunk);
+        let is_common = code.is_common(thunk.borrowed());
         let may_lack = Wrapped::is(thunk) && !is_common;
         let lacking = may_lack.then(|| code.lacking(thunk, members.iter().copied()));
         let build = Build::of(transaction);
@@ -131,7 +132,11 @@ impl GroupState {
             return Err(Refusal::Behind { node: self.config.id });
         }
         // As a rule all members have declared the code, so it does not matter which of them count.
-        if is_common && !code.awaits(members.iter().copied()) && code.is_common(&transaction.submitted_thunk()) {
+        let has_submitted = || match Submitted::short_thunk(thunk, &transaction.arguments) {
+            Some(submitted) => code.is_common(submitted),
+            None => code.is_common(transaction.submitted_thunk().borrowed()),
+        };
+        if is_common && !code.awaits(members.iter().copied()) && has_submitted() {
             return Ok(false);
         }
         // Until the first switch every member needs the code, even if the call names a build.

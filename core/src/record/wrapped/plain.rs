@@ -7,7 +7,7 @@
 use super::{Keys, Wrapped};
 use crate::encoding::text_of;
 use crate::key::Value;
-use crate::transaction::{Content, ThunkId};
+use crate::transaction::{Content, ThunkId, ThunkName};
 
 /// The kinds. The general encoding begins with 0.
 const DECLARED: u8 = 1;
@@ -80,6 +80,12 @@ impl<'a> Plain<'a> {
     pub(in crate::record) fn thunk(self) -> Option<ThunkId> {
         let (name, version) = (text_of(self.name).ok()?.into(), self.version);
         Some(ThunkId { name, version })
+    }
+
+    #[inline]
+    pub(in crate::record) fn borrowed_thunk(self) -> ThunkName<'a> {
+        let Self { name, version, .. } = self;
+        ThunkName { name, version }
     }
 
     pub(in crate::record) fn content(self) -> Content {

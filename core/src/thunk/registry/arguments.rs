@@ -95,6 +95,9 @@ impl Registry {
 
     /// `None` unless this is a call of the program's, and `Some(None)` if its type is opaque.
     pub(crate) fn signature(&self, thunk: &ThunkId, arguments: &Value) -> Option<Option<u64>> {
+        if let Some(code) = Submitted::short_thunk(thunk, arguments).and_then(|thunk| self.find_named(thunk)) {
+            return Some(code.arguments()?.sampled().signature);
+        }
         let call = Some(Submitted::parse(thunk, arguments)).filter(|call| call.kind != Kind::Guarded)?;
         Some(self.arguments(&call.thunk)?.sampled().signature)
     }

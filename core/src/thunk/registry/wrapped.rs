@@ -9,7 +9,7 @@ use crate::thunk::evaluation::system_key;
 use crate::thunk::invocation::Invocation;
 use crate::thunk::{Keys, Reservations, Stages, View, Wrapped};
 use crate::time::Timestamp;
-use crate::transaction::{Abort, Footprint, Outcome};
+use crate::transaction::{Abort, Footprint, Outcome, Transaction};
 
 impl Stages {
     /// Checks that the state just below `now` is as the stages saw it.
@@ -92,7 +92,35 @@ impl Wrapped {
             cost: guarded.cost(),
             ..Invocation::of(header, &self.arguments, now)
         };
-        let mut effects = registry.invoke(&invocation, &access, view)?;
+        let effects = registry.invoke(&invocation, &access, view)?;
+        Ok(self.concluded(effects, transaction, now, view))
+    }
+
+    /// Does the same for a short wrapper, which is put together only if reservations may matter.
+    #[inline]
+    pub(super) fn evaluate_short(
+        registry: &Registry,
+        header: &Header<'_>,
+        now: Timestamp,
+        view: &dyn View,
+    ) -> Result<Effects, UnknownThunk> {
+        let Header { transaction, call, .. } = header;
+        let access = match call.is_open() {
+            true => Access::Within(&[KeyRange::from(Key::default())], None),
+            false => Access::Declared(&transaction.footprint),
+        };
+        let effects = registry.invoke(&Invocation::of(header, &call.arguments(), now), &access, view)?;
+        let may_meet = call.is_open()
+            && !effects.writes.is_empty()
+            && (view.has_groups() || view.get(&Reservations::key()).is_some());
+        if may_meet && let Some(wrapped) = call.wrapped() {
+            return Ok(wrapped.concluded(effects, transaction, now, view));
+        }
+        Ok(effects)
+    }
+
+    /// The effects of the record, given those of its thunk.
+    fn concluded(&self, mut effects: Effects, transaction: &Transaction, now: Timestamp, view: &dyn View) -> Effects {
         let abort = match &effects.outcome {
             Outcome::Committed(_) if !self.yields() || effects.writes.is_empty() && self.holder.is_none() => None,
             Outcome::Committed(_) if !view.has_groups() => {
@@ -106,7 +134,7 @@ impl Wrapped {
             Outcome::Aborted(abort) => self.restated(abort),
         };
         let cost = effects.cost;
-        Ok(abort.map_or(effects, |abort| Effects::aborted(abort, cost)))
+        abort.map_or(effects, |abort| Effects::aborted(abort, cost))
     }
 
     /// Fails if a senior reservation under `list` covers one of the writes, and ends the own one

@@ -66,7 +66,9 @@ struct Parcel {
 /// Appends a request or an answer. Its bytes must be within a limit below 4 GiB.
 fn write_parcel((number, kind): (u64, Kind), bytes: &[u8], out: &mut Vec<u8>) {
     let length = u32::try_from(bytes.len()).expect("the bounds of requests and answers lie below 4 GiB");
-    out.reserve(HEADER_BYTES + bytes.len());
+    // Others follow as a rule, so the first one makes room for them.
+    let room = if out.is_empty() { 1_024 } else { 0 };
+    out.reserve(room.max(HEADER_BYTES + bytes.len()));
     out.extend_from_slice(&length.to_le_bytes());
     out.extend_from_slice(&number.to_le_bytes());
     out.push(kind as u8);

@@ -399,7 +399,8 @@ impl Remote {
             Some((request, call))
         });
         if let Some(connection) = connection {
-            let (mut bytes, mut encoded) = (Vec::new(), Vec::with_capacity(count));
+            // Most requests are shorter than this.
+            let (mut bytes, mut encoded) = (Vec::with_capacity(count * 96), Vec::with_capacity(count));
             requests.for_each(|(request, call)| {
                 let (start, is_read) = (bytes.len(), request.is_read());
                 encode_plain(&request, &mut bytes);

@@ -401,9 +401,12 @@ impl Thunk for Touch {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_leaves_the_footprint_to_its_node_reports_a_bad_one_as_the_node_does() {
-    let cluster = Cluster::new("bad-footprint", 1);
-    let node = cluster.node(1, cluster.credentials(Some(1))).thunk::<Touch>();
-    let node = node.deadline(PATIENCE).open().await.unwrap();
+    let cluster = Cluster::new("bad-footprint", 3);
+    let mut nodes = Vec::new();
+    for node in 1..=3 {
+        let node = cluster.node(node, cluster.credentials(Some(node))).thunk::<Touch>();
+        nodes.push(node.deadline(PATIENCE).open().await.unwrap());
+    }
     let client = Plimsoll::remote(cluster.credentials(None)).node(1, cluster.address(1));
     let client = client.thunk::<Touch>().deadline(PATIENCE).open().await.unwrap();
     // After this call the client knows that there are no groups.
@@ -411,6 +414,8 @@ async fn a_client_that_leaves_the_footprint_to_its_node_reports_a_bad_one_as_the
     let too_long = Touch(plimsoll::limits::KEY_BYTES_MAX + 1);
     let error = client.submit(&too_long).await.unwrap_err();
     assert!(matches!(error, SubmitError::Invalid(_)), "{error}");
-    assert_eq!(error, node.submit(&too_long).await.unwrap_err());
-    node.shutdown().await;
+    assert_eq!(error, nodes[0].submit(&too_long).await.unwrap_err());
+    for node in nodes {
+        node.shutdown().await;
+    }
 }

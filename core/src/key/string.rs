@@ -50,7 +50,7 @@ impl ByteString {
             let length = length as u8;
             return Ok(Self::Short { length, bytes });
         }
-        let mut shared: Arc<[u8]> = std::iter::repeat_n(0, length).collect();
+        let mut shared = zeros(length);
         fill(Arc::get_mut(&mut shared).expect("nobody else has it yet"))?;
         Ok(Self::Long(shared))
     }
@@ -138,6 +138,13 @@ impl Hash for ByteString {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.as_bytes().hash(state);
     }
+}
+
+/// It is not generic, so it is compiled here. In a caller's crate that is not optimised, the loop
+/// would take most of the time of decoding a large value.
+#[inline(never)]
+fn zeros(length: usize) -> Arc<[u8]> {
+    std::iter::repeat_n(0, length).collect()
 }
 
 #[cfg(test)]

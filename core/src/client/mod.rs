@@ -152,11 +152,13 @@ pub fn admit_wrapped(
 }
 
 /// Like [`admit_wrapped`] without the footprint, for a node elsewhere, which computes and checks
-/// that anyway. Returns `None` unless it is an ordinary call of the program's.
+/// that anyway. A call that [`is_plainly_open`] gets its footprint, so any node can take it. Returns
+/// `None` unless it is an ordinary call of the program's.
 pub(crate) fn wrap_unchecked(
     registry: &Registry,
     id: TransactionId,
     (thunk, arguments): (&ThunkId, &Value),
+    is_plainly_open: bool,
 ) -> Option<Transaction> {
     let is_ordinary =
         registry.wraps() && !thunk.name.starts_with(RESERVED_PREFIX) && arguments.len() <= RECORD_BYTES_MAX / 2;
@@ -168,7 +170,11 @@ pub(crate) fn wrap_unchecked(
         id,
         thunk: Wrapped::id(),
         arguments: Wrapped::new(thunk.clone(), arguments.clone(), keys).encode(),
-        footprint: Footprint::new(),
+        footprint: if is_plainly_open {
+            Footprint::of_all_keys()
+        } else {
+            Footprint::new()
+        },
     })
 }
 

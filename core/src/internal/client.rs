@@ -12,10 +12,15 @@ use crate::key::Value;
 use crate::thunk::{Registry, Thunk};
 use crate::transaction::{ThunkId, Transaction};
 
-/// A call in the wrapper, whose footprint is left to the node that takes it; `None` if the handle
-/// must admit it itself.
-pub fn wrap_unchecked(registry: &Registry, id: TransactionId, called: (&ThunkId, &Value)) -> Option<Transaction> {
-    crate::client::wrap_unchecked(registry, id, called)
+/// A call in the wrapper, whose footprint is left to the node that takes it unless the call
+/// [`is_plainly_open`]; `None` if the handle must admit it itself.
+pub fn wrap_unchecked(
+    registry: &Registry,
+    id: TransactionId,
+    called: (&ThunkId, &Value),
+    is_plainly_open: bool,
+) -> Option<Transaction> {
+    crate::client::wrap_unchecked(registry, id, called, is_plainly_open)
 }
 
 /// Whether a thunk is an open transaction that needs no check. Its footprint is then all keys.

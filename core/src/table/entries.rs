@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::thread::LocalKey;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -292,7 +291,10 @@ thread_local! {
 }
 
 impl Reusable for EntryList {
-    const SPARES: &'static LocalKey<Spares<Self>> = &SPARES;
+    #[inline]
+    fn with_spares<R>(work: impl FnOnce(&Spares<Self>) -> R) -> Option<R> {
+        SPARES.try_with(work).ok()
+    }
 
     fn is_small(&self) -> bool {
         self.keys.len().max(size_of_val(&*self.entries)) <= KEPT_BYTES_MAX

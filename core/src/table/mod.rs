@@ -489,3 +489,39 @@ impl<K, V, I> fmt::Debug for Table<K, V, I> {
         f.debug_tuple("Table").field(&self.name).finish()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::Index;
+    use serde::{Deserialize, Serialize};
+
+    use super::*;
+
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Account {
+        name: String,
+        limit: Option<u32>,
+        lines: Vec<(bool, i64)>,
+    }
+
+    proptest! {
+        #[test]
+        fn sound_and_damaged_rows_read_alike_without_shortcuts(
+            (name, limit, lines) in any::<(String, Option<u32>, Vec<(bool, i64)>)>(),
+            (written, read) in (1..3_u32, 1..3_u32),
+            damage in any::<Option<(Index, u8)>>(),
+        ) {
+            let table = |version| Table::<u64, Account>::new("accounts").version(version);
+            let mut bytes = table(written).encode_value(&Account { name, limit, lines }).unwrap().as_bytes().to_vec();
+            if let Some((position, byte)) = damage {
+                *position.get_mut(&mut bytes) = byte;
+            }
+            let (table, stored) = (table(read), Value::new(bytes));
+            let decode = || format!("{:?}", table.decode_value(&table.key(1), &stored));
+            let with_shortcuts = decode();
+            let _general = codec::without_shortcuts();
+            prop_assert_eq!(with_shortcuts, decode());
+        }
+    }
+}

@@ -3,6 +3,8 @@
 //! A thunk can touch declared keys only, and sees its own writes. Time and randomness come from the
 //! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
 
+mod checks;
+
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -209,8 +211,10 @@ impl<'a> Evaluation<'a> {
             }
             None => {
                 let found = self.stored(key)?.map(|versioned| versioned.value);
-                self.last_read.swap(0, 1);
-                self.last_read[0] = Some((key.clone(), found.clone()));
+                if codec::takes_shortcuts() {
+                    self.last_read.swap(0, 1);
+                    self.last_read[0] = Some((key.clone(), found.clone()));
+                }
                 Ok(found)
             }
         }
@@ -584,65 +588,6 @@ impl<'a> Evaluation<'a> {
 
     fn stored(&mut self, key: &Key) -> Result<Option<Versioned>, Abort> {
         self.view.get(key).map_err(|abort| self.fail(abort))
-    }
-
-    /// Fails if the thunk may not make this access.
-    #[inline(always)]
-    fn check(&mut self, touch: Touch<'_>) -> Result<(), Abort> {
-        let key = touch.key();
-        self.near.get_or_init(|| self.view.view.owner(key));
-        let is_plainly_allowed = key.len() <= KEY_BYTES_MAX
-            && match &self.access {
-                Access::Declared(footprint) => touch.is_declared_by(footprint),
-                Access::Within([allowed], None) => allowed.is_everything() && !key.is_system(),
-                _ => false,
-            };
-        match is_plainly_allowed {
-            true => Ok(()),
-            false => self.check_closely(touch),
-        }
-    }
-
-    fn check_closely(&mut self, touch: Touch<'_>) -> Result<(), Abort> {
-        let key = touch.key();
-        let is_allowed = match &mut self.access {
-            Access::Declared(footprint) | Access::Discovered(footprint) => touch.is_declared_by(footprint),
-            _ if key.is_system() => return Err(self.fail(system_key(&self.thunk, key))),
-            Access::Reading if matches!(touch, Touch::Writes(_)) => {
-                let text = format!("query {} writes the key {key}, which only a thunk can", self.thunk.name);
-                return Err(self.fail(Abort::Malformed(text)));
-            }
-            Access::Reading => true,
-            Access::Within(ranges, _) => match touch {
-                Touch::Scans(range) => range.is_empty() || ranges.iter().any(|allowed| allowed.covers(range)),
-                Touch::Reads(_) | Touch::Writes(_) => ranges.iter().any(|allowed| allowed.contains(key)),
-            },
-            Access::Noted(found) => {
-                if !touch.is_declared_by(found) {
-                    *found = touch.added_to(std::mem::take(found));
-                }
-                true
-            }
-        };
-        let bytes = key.as_bytes().len();
-        if !is_allowed {
-            Err(self.fail(Abort::Undeclared {
-                thunk: self.thunk.clone(),
-                access: touch.verb().into(),
-                key: key.clone(),
-            }))
-        } else if self.group().is_some_and(|group| !touch.is_in(group, self.view.view)) {
-            Err(self.fail(Abort::KeyMissed { key: key.clone() }))
-        } else if bytes > KEY_BYTES_MAX && matches!(touch, Touch::Writes(_)) {
-            // Declared keys were measured before the transaction was submitted.
-            Err(self.fail(Abort::TooLarge {
-                what: format!("a key that thunk {} writes", self.thunk),
-                bytes: bytes as u64,
-                limit: KEY_BYTES_MAX as u64,
-            }))
-        } else {
-            Ok(())
-        }
     }
 
     fn write(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {

@@ -72,10 +72,13 @@ impl Footprint {
     /// Sorts every list and removes duplicates. The lists are public, so a thunk may fill them in
     /// any order, but peers refuse a record whose footprint is out of order.
     #[must_use]
+    #[inline]
     pub fn in_order(mut self) -> Self {
-        put_in_order(&mut self.reads);
-        put_in_order(&mut self.ranges);
-        put_in_order(&mut self.writes);
+        if !self.is_empty() {
+            put_in_order(&mut self.reads);
+            put_in_order(&mut self.ranges);
+            put_in_order(&mut self.writes);
+        }
         self
     }
 

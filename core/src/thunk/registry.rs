@@ -1,6 +1,7 @@
 //! The thunks that a node knows, by name and version.
 
 mod arguments;
+mod code;
 mod destination;
 mod list;
 mod queries;
@@ -16,7 +17,6 @@ use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{BuildHasherDefault, Hasher};
-use std::marker::PhantomData;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
@@ -27,17 +27,17 @@ use super::build::Build;
 use super::cost::{Effects, Metered};
 use super::invocation::Invocation;
 use super::live::Live;
-use super::partitions::Partitions;
 use super::twice;
 use super::unwind::catch;
 use super::{Evaluation, Level, Order, Reserve, Resolve, RunFailed, Thunk, View, Wrapped, register_builtins};
-use crate::codec::{self, DecodeError, Dialect, EncodeError};
+use crate::codec::{self, DecodeError, Dialect};
 use crate::key::{Key, Value};
-use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, THUNK_NAME_BYTES_MAX, THUNKS_MAX};
+use crate::limits::{THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::record::{Header, Kind, Rules, Submitted};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, ThunkName, Transaction, hash_of_name};
 use arguments::Arguments;
+use code::{Code, CodeOf};
 
 /// The prefix of the names of Plimsoll's own thunks. No other thunk may use it.
 pub const RESERVED_PREFIX: &str = "plimsoll.";
@@ -211,7 +211,7 @@ impl Registry {
 
     fn add_with<T: Thunk>(&mut self, arguments: Option<Box<dyn Arguments>>) -> Result<&mut Self, RegistryError> {
         check_name(T::NAME)?;
-        self.add_code(ThunkId::of::<T>(), Arc::new(CodeOf::<T>(arguments, PhantomData)))
+        self.add_code(ThunkId::of::<T>(), Arc::new(CodeOf::<T>::new(arguments)))
     }
 
     fn add_code(&mut self, id: ThunkId, code: Arc<dyn Code>) -> Result<&mut Self, RegistryError> {
@@ -298,7 +298,7 @@ impl Registry {
         let kind = Kind::of(thunk);
         if kind == Kind::Guarded || kind == Kind::Wrapped && self.wraps {
             let call = Submitted::parse(thunk, arguments);
-            if call.is_short() && !call.thunk.name.starts_with(RESERVED_PREFIX) {
+            if call.is_short() && codec::takes_shortcuts() && !call.thunk.name.starts_with(RESERVED_PREFIX) {
                 // The usual call, for which the wrapper adds nothing.
                 let declared = self.checked_footprint(&call.thunk, &call.arguments())?;
                 return Ok(if call.is_open() {
@@ -365,7 +365,6 @@ impl Registry {
         let code = self.code(thunk)?;
         let thunk = || thunk.clone();
         match catch(|| code.footprint(arguments)) {
-            Ok(Ok(footprint)) if footprint.is_empty() => Ok(footprint),
             Ok(Ok(footprint)) => Ok(footprint.in_order()),
             Ok(Err(error)) => Err(FootprintError::Arguments { thunk: thunk(), error }),
             Err(message) => Err(FootprintError::Panicked {
@@ -641,107 +640,6 @@ fn run_once(
         Err(abort) => Effects::aborted(abort, cost),
     };
     (effects, found)
-}
-
-/// The code of a thunk, without its type.
-pub(super) trait Code: Send + Sync {
-    fn finds_keys(&self) -> bool;
-
-    fn body_hash(&self) -> Option<u64>;
-
-    /// The type of the thunk, if it has one of its own.
-    fn thunk_type(&self) -> Option<TypeId> {
-        None
-    }
-
-    fn partitions(&self, _: &Value) -> Option<Partitions> {
-        None
-    }
-    /// `None` for Plimsoll's own thunks.
-    fn arguments(&self) -> Option<&dyn Arguments> {
-        None
-    }
-    /// Decodes arguments, and encodes them in the dialect of this thread.
-    fn encoded_again(&self, arguments: &Value) -> Option<Value>;
-    fn footprint(&self, arguments: &Value) -> Result<Footprint, DecodeError>;
-    fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort>;
-    /// Encodes the arguments. The error says what is wrong with them.
-    fn arguments_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String>;
-    /// Writes the output. The error says what is wrong with it.
-    fn output_into(&self, output: &Value, into: &mut dyn erased_serde::Serializer) -> Result<(), String>;
-    /// Encodes an output. The error says what is wrong with it.
-    fn output_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String>;
-}
-
-/// Stands for the code of `T`, and holds no value of it.
-struct CodeOf<T>(Option<Box<dyn Arguments>>, PhantomData<fn() -> T>);
-
-impl<T: Thunk> Code for CodeOf<T> {
-    fn finds_keys(&self) -> bool {
-        T::FINDS_KEYS
-    }
-
-    fn body_hash(&self) -> Option<u64> {
-        T::BODY_HASH
-    }
-
-    fn thunk_type(&self) -> Option<TypeId> {
-        Some(TypeId::of::<T>())
-    }
-
-    fn partitions(&self, arguments: &Value) -> Option<Partitions> {
-        Some(codec::decode_strictly::<T>(arguments).ok()?.named_partitions())
-    }
-
-    fn arguments(&self) -> Option<&dyn Arguments> {
-        self.0.as_deref()
-    }
-
-    fn encoded_again(&self, arguments: &Value) -> Option<Value> {
-        codec::encode_trusted(&codec::decode_strictly::<T>(arguments).ok()?, RECORD_BYTES_MAX).ok()
-    }
-
-    fn footprint(&self, arguments: &Value) -> Result<Footprint, DecodeError> {
-        Ok(codec::decode_strictly::<T>(arguments)?.footprint())
-    }
-
-    fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort> {
-        let thunk =
-            codec::decode_strictly::<T>(arguments).map_err(|error| Abort::Malformed(format!("arguments: {error}")))?;
-        let typed = thunk.evaluate(evaluation)?;
-        if evaluation.is_query()
-            && let Some(named) = codec::call::by_name(&typed)
-        {
-            return Ok(named);
-        }
-        // Its caller may run another build.
-        let is_named = evaluation.is_marked && codec::is_exact() && self.0.is_some();
-        let output = codec::call::Output::of(&typed, OUTPUT_BYTES_MAX, is_named).map_err(|error| match error {
-            EncodeError::Oversized { bytes, limit } => Abort::TooLarge {
-                what: "the output".into(),
-                bytes: bytes as u64,
-                limit: limit as u64,
-            },
-            error => Abort::Malformed(format!("output: {error}")),
-        })?;
-        evaluation.charge(output.plain.as_bytes().len())?;
-        Ok(output.finish(&typed))
-    }
-
-    fn arguments_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {
-        let thunk: T = erased_serde::deserialize(from).map_err(|error| error.to_string())?;
-        codec::encode_value(&thunk).map_err(|error| error.to_string())
-    }
-
-    fn output_into(&self, output: &Value, into: &mut dyn erased_serde::Serializer) -> Result<(), String> {
-        let output: T::Output = codec::call::decode_output(output).map_err(|error| error.to_string())?;
-        erased_serde::Serialize::erased_serialize(&output, into).map_err(|error| error.to_string())
-    }
-
-    fn output_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {
-        let output: T::Output = erased_serde::deserialize(from).map_err(|error| error.to_string())?;
-        codec::encode_value(&output).map_err(|error| error.to_string())
-    }
 }
 
 impl ThunkId {

@@ -229,12 +229,9 @@ impl Plimsoll {
             let id = given.or(at_home).unwrap_or(id);
             let admit = || client::admit_wrapped(&registry, id, thunk, arguments);
             let may_skip = is_plainly_open || self.needs_no_footprint();
-            let mut unchecked = may_skip
-                .then(|| wrap_unchecked(&registry, id, (thunk, arguments)))
+            let unchecked = may_skip
+                .then(|| wrap_unchecked(&registry, id, (thunk, arguments), is_plainly_open))
                 .flatten();
-            if let Some(transaction) = unchecked.as_mut().filter(|_| is_plainly_open) {
-                transaction.footprint.ranges = vec![KeyRange::from(Key::default())];
-            }
             let (is_unchecked, may_wrap) = (unchecked.is_some(), self.shared.may_wrap());
             if may_wrap && let Some(transaction) = unchecked.map_or_else(admit, |one| Ok(Some(one)))? {
                 match self.race_for(transaction, group).await {
@@ -304,15 +301,15 @@ impl Plimsoll {
         }
         let (id, bytes) = (transaction.id, transaction.arguments.as_bytes().len());
         // The first replica gets the ranges of an open transaction themselves, which saves a copy.
-        let all = || vec![KeyRange::from(Key::default())];
+        let everything = || KeyRange::from(Key::default());
         let ranges = &mut transaction.footprint.ranges;
-        let is_open = matches!(&ranges[..], [range] if *range == KeyRange::from(Key::default()));
+        let is_open = matches!(&ranges[..], [range] if *range == everything());
         let mut spare = is_open.then(|| std::mem::take(ranges));
         let submit = |replica: &Calls| {
             self.scoped(replica).submit(|| {
                 let mut copy = transaction.clone();
                 if is_open {
-                    copy.footprint.ranges = spare.take().unwrap_or_else(all);
+                    copy.footprint.ranges = spare.take().unwrap_or_else(|| vec![everything()]);
                 }
                 copy
             })

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
-use std::thread::LocalKey;
 
 /// A thread's unused values of one type. A write has up to two in use at once: the old and the new
 /// entries of a row, or the writers of a row and of an entry.
@@ -15,7 +14,8 @@ impl<T> Spares<T> {
 }
 
 pub(crate) trait Reusable: Default + 'static {
-    const SPARES: &'static LocalKey<Spares<Self>>;
+    /// Uses this thread's spares. Returns `None` while the thread exits.
+    fn with_spares<R>(work: impl FnOnce(&Spares<Self>) -> R) -> Option<R>;
 
     /// Whether its buffers are small enough to be kept.
     fn is_small(&self) -> bool;
@@ -31,8 +31,8 @@ pub(crate) struct Lent<T: Reusable>(Option<Box<T>>);
 impl<T: Reusable> Default for Lent<T> {
     #[inline]
     fn default() -> Self {
-        let spare = T::SPARES.try_with(|Spares([first, second])| first.take().or_else(|| second.take()));
-        Self(Some(spare.ok().flatten().unwrap_or_else(allocate)))
+        let spare = T::with_spares(|Spares([first, second])| first.take().or_else(|| second.take()));
+        Self(Some(spare.flatten().unwrap_or_else(allocate)))
     }
 }
 
@@ -63,8 +63,7 @@ impl<T: Reusable> Drop for Lent<T> {
             return;
         };
         used.clear();
-        // This fails while the thread exits.
-        let _ = T::SPARES.try_with(|Spares([first, second])| {
+        T::with_spares(|Spares([first, second])| {
             if let spare @ Some(_) = first.replace(Some(used)) {
                 second.set(spare);
             }

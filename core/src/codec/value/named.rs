@@ -5,16 +5,18 @@
 
 pub(super) mod flat_hash;
 mod hash;
+mod parts;
 mod tree;
+mod variant;
 
 use std::collections::BTreeSet;
 
-use serde::de::value::{BorrowedStrDeserializer, MapAccessDeserializer, SeqDeserializer};
-use serde::de::{Deserialize, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
+use serde::de::value::SeqDeserializer;
+use serde::de::{Deserialize, Deserializer, Visitor};
 
 use super::super::DecodeError;
 use super::annex::Annexed;
-use super::counted::{is_same_name, take_number};
+use super::counted::take_number;
 use super::description::Tag;
 use super::details::Details;
 use super::dialect::is_exact;
@@ -24,6 +26,8 @@ use super::shortcuts::takes_shortcuts;
 use super::spelled::name_at;
 use crate::encoding::text_of;
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
+use parts::{FieldValues, Parts};
+use variant::Variant;
 
 /// How many tags a value may have for each of its bytes, when its runs are spelled out.
 const TAGS_PER_BYTE_MAX: usize = 4 * VALUE_NESTING_MAX;
@@ -211,16 +215,7 @@ impl<'de> NamedReader<'de> {
             return Err(Fault::too_deep());
         }
         self.depth += 1;
-        let mut parts = Parts {
-            last: self.rest,
-            reader: self,
-            length,
-            again: None,
-            field: "",
-            expected: &[],
-            count: 0,
-            rare: None,
-        };
+        let mut parts = Parts::new(self, length);
         // The value may be large, so it stays where it was made.
         let mut value = read(&mut parts);
         if value.is_ok()
@@ -411,10 +406,7 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
             return Err(Fault::new(format!("it has no named fields, as {name} does")));
         };
         self.container(tag, |parts| {
-            let reader = &parts.reader;
-            if reader.shortcuts_above == 0 && !reader.is_compact && reader.unknown != Unknown::Survey {
-                parts.expected = fields;
-            }
+            parts.expect(fields);
             let value = visitor.visit_map(&mut *parts);
             if value.is_ok() {
                 parts.compare_with(fields);
@@ -452,317 +444,5 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
         deserialize_i64() 8, Signed try_signed => visit_i64;
         deserialize_i8() 1; deserialize_u128() 16; deserialize_i128() 16; deserialize_char(); deserialize_identifier();
         deserialize_unit(); deserialize_unit_struct(&'static str); deserialize_map();
-    }
-}
-
-/// The elements, entries or fields that are left of a container.
-struct Parts<'a, 'de> {
-    reader: &'a mut NamedReader<'de>,
-    length: Option<usize>,
-    /// The description from the last element on that is spelled out.
-    last: &'de [u8],
-    /// In a run: how many more elements it has, and the description behind it.
-    again: Option<(u32, &'de [u8])>,
-    /// The name of the present field.
-    field: &'de str,
-    /// The fields of the type that have not come yet, which nearly every row has in this order.
-    /// Empty wherever a field needs more than to be taken: in a run, a survey or a compact
-    /// description.
-    expected: &'static [&'static str],
-    count: usize,
-    rare: Option<Box<RareParts<'de>>>,
-}
-
-#[derive(Default)]
-struct RareParts<'de> {
-    /// In a survey: the names of the fields so far.
-    seen: Vec<&'de str>,
-    /// In a compact description: the elements that are spelled out, and where to go on after one of
-    /// them was read again.
-    spelled: Vec<&'de [u8]>,
-    resume: Option<&'de [u8]>,
-}
-
-/// What follows a reference to this name, if `rest` begins with one.
-fn strip_reference<'de>(mut rest: &'de [u8], description: &[u8], name: &str) -> Option<&'de [u8]> {
-    let number = take_number(&mut rest).filter(|number| number % 2 == 1)?;
-    is_same_name(name_at(description, number / 2)?, name.as_bytes()).then_some(rest)
-}
-
-enum NextKey {
-    None,
-    Field,
-    /// The key of a map, which is not read yet.
-    Value,
-}
-
-impl Parts<'_, '_> {
-    /// Whether the next tag is to be read where the reader is.
-    #[inline]
-    fn is_in_place(&self) -> bool {
-        self.again.is_none() && !self.reader.is_compact
-    }
-
-    /// Moves the reader to the next part, or to the end of the container.
-    #[inline]
-    fn has_next(&mut self) -> Result<bool, Fault> {
-        match self.reader.peek_tag() {
-            Some(tag) if tag != Tag::Again && self.is_in_place() && self.reader.shortcuts_above == 0 => {
-                let has_next = tag != Tag::End;
-                (self.last, self.count) = (self.reader.rest, self.count.wrapping_add(has_next.into()));
-                Ok(has_next)
-            }
-            _ => self.has_next_of_any_kind(),
-        }
-    }
-
-    /// Leaves the container, of which the type must have read all.
-    #[inline]
-    fn close(&mut self) -> Result<(), Fault> {
-        if !self.is_in_place() || self.reader.shortcut(Tag::End, |_| Some(())).is_none() {
-            self.take_end()?;
-        }
-        self.reader.depth -= 1;
-        Ok(())
-    }
-
-    fn take_end(&mut self) -> Result<(), Fault> {
-        let count = self.count;
-        if self.has_next()? {
-            return Err(Fault::new(format!("it has more than the {count} parts of the type")));
-        }
-        self.reader.tag().map(drop)
-    }
-
-    fn has_next_of_any_kind(&mut self) -> Result<bool, Fault> {
-        if let Some(behind) = self.rare.as_mut().and_then(|rare| rare.resume.take()) {
-            self.reader.rest = behind;
-        }
-        if self.again.is_none() && self.reader.peek()? == Tag::Again && self.count > 0 {
-            let (count, behind) = self.reader.rest[1..].split_first_chunk().ok_or_else(damaged)?;
-            (self.again, self.expected) = (Some((u32::from_le_bytes(*count), behind)), &[]);
-        }
-        match self.again.take() {
-            Some((0, behind)) => self.reader.rest = behind,
-            Some((left, behind)) => {
-                (self.again, self.reader.rest) = (Some((left - 1, behind)), self.last);
-                self.count += 1;
-                return self.follow_reference().map(|_| true);
-            }
-            None => {}
-        }
-        let has_next = self.reader.peek()? != Tag::End;
-        (self.last, self.count) = (self.reader.rest, self.count + usize::from(has_next));
-        if self.reader.is_compact && !self.follow_reference()? {
-            self.rare.get_or_insert_default().spelled.push(self.last);
-        }
-        Ok(has_next)
-    }
-
-    /// Moves the reader to the element that the next one looks like, if it says so.
-    #[inline]
-    fn follow_reference(&mut self) -> Result<bool, Fault> {
-        if !self.reader.is_compact || self.reader.peek()? != Tag::Like {
-            return Ok(false);
-        }
-        let mut behind = &self.reader.rest[1..];
-        let rare = self.rare.get_or_insert_default();
-        let earlier = take_number(&mut behind).and_then(|number| rare.spelled.get(number));
-        (self.reader.rest, rare.resume) = (earlier.ok_or_else(damaged)?, Some(behind));
-        Ok(true)
-    }
-
-    /// Moves the reader to the value of the next field, if that is the expected one. Otherwise it
-    /// changes nothing.
-    #[inline(always)]
-    fn take_expected(&mut self) -> Option<()> {
-        let (reader, (&name, later)) = (&mut *self.reader, self.expected.split_first()?);
-        let (&[tag, number], rest) = reader.rest.split_first_chunk()?;
-        if tag != Tag::Field as u8 {
-            return None;
-        }
-        let rest = if number & 0x81 == 0 {
-            let (stored, rest) = rest.split_at_checked(usize::from(number / 2))?;
-            is_same_name(stored, name.as_bytes()).then_some(rest)?
-        } else {
-            strip_reference(&reader.rest[1..], reader.description, name)?
-        };
-        reader.tags_left = reader.tags_left.checked_sub(1)?;
-        (self.last, reader.rest) = (reader.rest, rest);
-        (self.field, self.expected, self.count) = (name, later, self.count.wrapping_add(1));
-        Some(())
-    }
-
-    /// Moves the reader to the next key, and past it if it is the name of a field.
-    fn take_key(&mut self) -> Result<NextKey, Fault> {
-        if !self.has_next()? {
-            return Ok(NextKey::None);
-        }
-        if self.reader.peek()? != Tag::Field {
-            return Ok(NextKey::Value);
-        }
-        self.reader.tag()?;
-        let name = self.reader.name_bytes()?;
-        // The type also lists aliases, and fields that were left out.
-        let mut later = self.expected.iter();
-        match later.find(|expected| is_same_name(name, expected.as_bytes())) {
-            Some(expected) => (self.field, self.expected) = (expected, later.as_slice()),
-            None => self.field = str::from_utf8(name).map_err(|_| damaged())?,
-        }
-        if self.reader.unknown == Unknown::Survey {
-            self.rare.get_or_insert_default().seen.push(self.field);
-        }
-        Ok(NextKey::Field)
-    }
-
-    /// Notes how the fields that were read differ from those of the type.
-    #[inline]
-    fn compare_with(&mut self, fields: &'static [&'static str]) {
-        self.reader.survey.is_uneven |= self.count != fields.len();
-        if self.reader.unknown == Unknown::Survey {
-            self.compare_names(fields);
-        }
-    }
-
-    fn compare_names(&mut self, fields: &'static [&'static str]) {
-        let seen = self.rare.as_ref().map_or(&[][..], |rare| &rare.seen);
-        if seen.len() < self.count {
-            return;
-        }
-        let survey = self.reader.survey.names.get_or_insert_default();
-        let absent = || fields.iter().copied().filter(|field| !seen.contains(field));
-        survey.absent.extend(absent());
-        for unknown in seen.iter().filter(|seen| !fields.contains(seen)) {
-            survey.unknown.insert((*unknown).to_owned());
-            survey
-                .suspects
-                .extend(absent().map(|absent| ((*unknown).to_owned(), absent)));
-        }
-    }
-}
-
-impl<'de> SeqAccess<'de> for &mut Parts<'_, 'de> {
-    type Error = Fault;
-
-    #[inline]
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Fault> {
-        match self.has_next()? {
-            true => seed.deserialize(&mut *self.reader).map(Some),
-            false => Ok(None),
-        }
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        self.length
-    }
-}
-
-impl<'de> MapAccess<'de> for &mut Parts<'_, 'de> {
-    type Error = Fault;
-
-    #[inline]
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Fault> {
-        if self.take_expected().is_none() {
-            if self.is_in_place() && self.reader.rest.first() == Some(&(Tag::End as u8)) {
-                return Ok(None);
-            }
-            match self.take_key()? {
-                NextKey::None => return Ok(None),
-                NextKey::Field => {}
-                NextKey::Value => return seed.deserialize(&mut *self.reader).map(Some),
-            }
-        }
-        seed.deserialize(BorrowedStrDeserializer::new(self.field)).map(Some)
-    }
-
-    #[inline]
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Fault> {
-        seed.deserialize(&mut *self.reader)
-            .map_err(|fault| fault.in_field(self.field))
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        self.length
-    }
-}
-
-/// The fields that are left of a struct, without their names.
-struct FieldValues<'p, 'a, 'de>(&'p mut Parts<'a, 'de>);
-
-impl<'de> SeqAccess<'de> for FieldValues<'_, '_, 'de> {
-    type Error = Fault;
-
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Fault> {
-        self.0
-            .next_key::<&str>()?
-            .map(|_| self.0.next_value_seed(seed))
-            .transpose()
-    }
-}
-
-/// A variant whose name was read, and whose content comes next.
-struct Variant<'a, 'de> {
-    reader: &'a mut NamedReader<'de>,
-    name: Option<&'de str>,
-}
-
-impl<'a, 'de> Variant<'a, 'de> {
-    fn next(reader: &'a mut NamedReader<'de>) -> Result<Self, Fault> {
-        reader.tag()?;
-        let name = Some(reader.name()?);
-        // The plain encoding has the variant's position, which counts for nothing here.
-        u32::deserialize(&mut reader.plain)?;
-        Ok(Self { reader, name })
-    }
-
-    /// Shows the variant as JSON has it: its name, or a map from its name to its content.
-    fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
-        if self.reader.peek()? != Tag::Unit {
-            return MapAccessDeserializer::new(self).deserialize_any(visitor);
-        }
-        self.reader.tag()?;
-        visitor.visit_borrowed_str(self.name.unwrap_or_default())
-    }
-}
-
-impl<'de> MapAccess<'de> for Variant<'_, 'de> {
-    type Error = Fault;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Fault> {
-        let name = self.name.take().map(BorrowedStrDeserializer::new);
-        name.map(|name| seed.deserialize(name)).transpose()
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Fault> {
-        self.reader.within(|reader| seed.deserialize(reader))
-    }
-}
-
-impl<'de> EnumAccess<'de> for Variant<'_, 'de> {
-    type Error = Fault;
-    type Variant = Self;
-
-    fn variant_seed<V: DeserializeSeed<'de>>(mut self, seed: V) -> Result<(V::Value, Self), Fault> {
-        Ok((self.next_key_seed(seed)?.ok_or_else(damaged)?, self))
-    }
-}
-
-impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
-    type Error = Fault;
-
-    fn unit_variant(self) -> Result<(), Fault> {
-        <()>::deserialize(self.reader)
-    }
-
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(mut self, seed: T) -> Result<T::Value, Fault> {
-        self.next_value_seed(seed)
-    }
-
-    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Fault> {
-        self.reader.visit(visitor)
-    }
-
-    fn struct_variant<V: Visitor<'de>>(self, fields: &'static [&'static str], visitor: V) -> Result<V::Value, Fault> {
-        self.reader.deserialize_struct("the variant", fields, visitor)
     }
 }

@@ -189,9 +189,9 @@ proptest! {
 
     #[test]
     fn outputs_and_hashes_are_those_of_the_long_way(order in order()) {
-        if let Ok(output) = Output::of(&order, usize::MAX, true) {
-            prop_assert_eq!(Some(output.finish(&order)), by_name(&order));
-        }
+        let output = Output::of(&order, usize::MAX, true).ok().map(|output| output.finish(&order));
+        // An output needs a plain encoding.
+        prop_assert_eq!(output, encode_value(&order).ok().and(by_name(&order)));
         let draft = Draft::write(None, &|writer| order.serialize(writer)).unwrap();
         prop_assert_eq!(hash_by_name(&order), Some(hash(&draft.reader(None).tree().unwrap())));
     }

@@ -1,7 +1,6 @@
 //! Writes a value of any type: the half of the format that is serde's `Serializer`.
 
 use std::fmt::{Display, Write as _};
-use std::thread::LocalKey;
 
 use serde::ser::{
     Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
@@ -87,7 +86,10 @@ thread_local! {
 }
 
 impl Reusable for ValueWriter {
-    const SPARES: &'static LocalKey<Spares<Self>> = &SPARES;
+    #[inline]
+    fn with_spares<R>(work: impl FnOnce(&Spares<Self>) -> R) -> Option<R> {
+        SPARES.try_with(work).ok()
+    }
 
     #[inline]
     fn is_small(&self) -> bool {

@@ -538,7 +538,7 @@ impl Versions for DiskVersions {
         direction: Direction,
     ) -> Vec<(Key, Versioned)> {
         let erasures: Vec<_> = self.erasures().filter(|erasure| erasure.at <= at).collect();
-        if erasures.is_empty() {
+        if erasures.is_empty() && crate::codec::takes_shortcuts() {
             let seek = |range: &KeyRange| self.slots(&self.reader.versions, (range, at, direction));
             let scan = (range, at, portion, direction);
             return self.read(|_| self.gaps.scan_in_stretches(scan, seek, read::Slots::take_stretch));

@@ -1,6 +1,5 @@
 //! The query functions of a registry. Nodes do not declare them, and no record can name one.
 
-use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::{CodeOf, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
@@ -27,7 +26,7 @@ impl Registry {
         }
         self.queries.insert(
             id,
-            Arc::new(CodeOf::<AsThunk<Q>>(Some(arguments::of::<AsThunk<Q>>()), PhantomData)),
+            Arc::new(CodeOf::<AsThunk<Q>>::new(Some(arguments::of::<AsThunk<Q>>()))),
         );
         Ok(self)
     }

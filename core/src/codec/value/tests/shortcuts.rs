@@ -23,7 +23,6 @@ use super::super::{decode_value, encode_value};
 use super::{Line, Order, Status, order};
 use crate::key::Value;
 use crate::limits::VALUE_BYTES_MAX;
-use crate::table::Table;
 use crate::time::Hlc;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -67,7 +66,7 @@ enum Loose {
 #[serde(tag = "t", content = "c")]
 enum Adjacent {
     Empty,
-    Address(std::net::IpAddr),
+    Address(core::net::IpAddr),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -195,7 +194,6 @@ impl Case {
         note(&linked(value, self.version));
         note(&[40, VALUE_BYTES_MAX].map(|limit| output(value, limit)));
 
-        let table = Table::<u64, T>::new("rows").version(self.version);
         for whole in [row.ok(), plain.ok(), compact(value)].iter().flatten() {
             let mut all = vec![whole.clone()];
             for (position, byte) in self.damage.iter().filter(|_| !whole.as_bytes().is_empty()) {
@@ -204,7 +202,6 @@ impl Case {
                 all.push(Value::new(bytes));
             }
             for stored in &all {
-                note(&table.decode_value(&table.key(1), stored));
                 note(&decode_value::<T>(stored));
                 note(&read::<T>(stored));
                 note(&read::<Lenient>(stored));

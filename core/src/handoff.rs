@@ -12,9 +12,10 @@ use crate::groups::{Contribution, Given, GroupSet};
 use crate::id::Epoch;
 use crate::id::NodeId;
 use crate::lattice::Digest;
+use crate::record::Trust;
 use crate::thunk::build::Build;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Record, Settlement, ThunkId};
+use crate::transaction::{Record, Settlement, ThunkId, Transaction};
 
 /// Records to evaluate, in timestamp order.
 #[derive(Clone, Debug, PartialEq)]
@@ -135,13 +136,19 @@ impl Gift {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Voiding {
     Record(Timestamp),
-    /// All records from this time to the end of the epoch, of the build with this tag.
+    /// All records from this time to the end of the epoch that have this [tag](Voiding::tag).
     From(Hlc, NodeId),
 }
 
 impl Voiding {
-    pub(crate) fn tag(build: Build) -> NodeId {
-        NodeId::new(build.bits() as u32 >> 2 | 1 << 31)
+    /// Names the records of a build that have this trust. With [`Trust::All`] it names all records
+    /// of the build, because every member is asked then.
+    pub(crate) fn tag(build: Build, trust: Trust<'_>) -> NodeId {
+        let bits = match trust {
+            Trust::All => build.bits(),
+            _ => xxhash_rust::xxh3::xxh3_64_with_seed(&trust.to_bytes(), build.bits()),
+        };
+        NodeId::new(bits as u32 >> 2 | 1 << 31)
     }
 
     pub(crate) fn to_skip(self) -> Timestamp {
@@ -163,10 +170,11 @@ impl Voiding {
         })
     }
 
-    pub(crate) fn covers(self, at: Timestamp, build: Build) -> bool {
-        match self {
+    pub(crate) fn covers(self, at: Timestamp, transaction: &Transaction) -> bool {
+        let trusts = [Trust::All, Trust::of(&transaction.footprint)];
+        Build::of(transaction).is_some_and(|build| match self {
             Self::Record(record) => record == at,
-            Self::From(from, tag) => from <= at.hlc && tag == Self::tag(build),
-        }
+            Self::From(from, tag) => from <= at.hlc && trusts.iter().any(|trust| tag == Self::tag(build, *trust)),
+        })
     }
 }

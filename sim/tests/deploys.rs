@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS};
+use plimsoll_sim::internal::{KitFeatures, with_features};
 use plimsoll_sim::kit::{Passed, State, sometimes};
 use plimsoll_sim::scenario::{ClientKind, FaultClass};
 use plimsoll_sim::{Kit, bundled};
@@ -218,8 +219,16 @@ fn shop() -> Kit {
         .clients(4)
 }
 
-/// The shop in the world of a bundled swarm, with or without its faults.
-fn sweep(name: &str, seeds: Range<u64>) -> Passed {
+/// The shop in the world of a bundled swarm. Before the swarm's name, `separate-` has each node
+/// compile the second build itself, `losing-` has a node of the active build lost, and `calm-` leaves
+/// out the swarm's crashes and partitions.
+fn sweep(title: &str, seeds: Range<u64>) -> Passed {
+    let name = title.trim_start_matches("separate-").trim_start_matches("losing-");
+    let features = KitFeatures {
+        is_compiled_separately: title.starts_with("separate-"),
+        loses_evaluator: title.contains("losing-"),
+        ..KitFeatures::default()
+    };
     let world = name.strip_prefix("calm-");
     let (mut swarm, is_calm) = (bundled::load(world.unwrap_or(name), &[]).unwrap(), world.is_some());
     // A run costs by its ticks, so these are few and long.
@@ -232,21 +241,26 @@ fn sweep(name: &str, seeds: Range<u64>) -> Passed {
     if is_calm {
         config.classes = vec![FaultClass::Loss, FaultClass::SlowCpu];
     }
-    let kit = shop().scenario(move |scenario| {
+    let (kit, load_s) = match features.loses_evaluator {
+        // A stall takes ten seconds.
+        true => (shop().fail_on_stall(), 18.0),
+        false => (shop(), 12.0),
+    };
+    let kit = with_features(kit, features).scenario(move |scenario| {
         swarm.world.clone_into(&mut scenario.world);
-        (scenario.world.load_s, scenario.world.client) = (12.0, ClientKind::Library);
+        (scenario.world.load_s, scenario.world.client) = (load_s, ClientKind::Library);
         (scenario.swarm, scenario.workload.retry_wait_ms) = (swarm.swarm.clone(), 100.0);
     });
     let passed = kit.seeds(seeds).run();
     println!(
-        "{name}: {} commits, {:?} under {:?}; {} undecided",
+        "{title}: {} commits, {:?} under {:?}; {} undecided",
         passed.committed,
         passed.reached,
         passed.faults,
         passed.undecided.len()
     );
     // with all members and whole journals, no earlier build is ever needed.
-    assert!(!is_calm || !passed.faults.contains_key("build-recalled"));
+    assert!(!is_calm || features.loses_evaluator || !passed.faults.contains_key("build-recalled"));
     passed
 }
 
@@ -272,10 +286,21 @@ fn builds_take_turns_in_the_swarms() {
 }
 
 #[test]
+fn a_majority_goes_on_without_the_last_node_of_a_build() {
+    for (name, seeds) in chosen_seeds("separate-losing-calm-swarm:1..4,losing-calm-swarm:1..3") {
+        let passed = sweep(&name, seeds);
+        assert_eq!(passed.faults["evaluator-lost"], passed.seeds);
+    }
+}
+
+#[test]
 #[ignore = "a sweep of the long tier"]
 fn builds_take_turns_in_two_thousand_swarms() {
     for (name, end) in [
-        ("swarm", 1_401),
+        ("swarm", 1_001),
+        ("separate-swarm", 201),
+        ("separate-losing-calm-swarm", 101),
+        ("losing-calm-swarm", 101),
         ("calm-swarm", 301),
         ("groups-swarm", 201),
         ("calm-groups-swarm", 101),

@@ -33,7 +33,7 @@ impl Draw {
             has_live_queries,
             damage: is_damaged.then_some(Spread::AllButOne),
             is_compiled_separately: deploys && is_separate,
-            is_pinned: false,
+            ..KitFeatures::default()
         };
         Self {
             seed,
@@ -45,7 +45,7 @@ impl Draw {
 
     /// Leaves out what provokes the known fault at the end of this file.
     fn avoiding_known_faults(mut self) -> Self {
-        self.features.is_compiled_separately = false;
+        self.features.is_compiled_separately &= !self.has_groups;
         self
     }
 
@@ -163,7 +163,7 @@ fn all_features_hold_together_in_many_seeds() {
 /// Runs those seeds with deploys that may provoke a fault. Any change of the product changes the
 /// trace of a seed, so a single one would soon miss it.
 fn sweep_until_one_fails(may_provoke: fn(&Draw) -> bool) {
-    let plain = |draw: &Draw| draw.deploys && !draw.has_groups && draw.features.damage.is_none();
+    let plain = |draw: &Draw| draw.deploys && draw.has_groups && draw.features.damage.is_none();
     for draw in (1..500).map(Draw::of).filter(plain).filter(may_provoke) {
         sweep([draw]);
     }
@@ -177,11 +177,11 @@ fn a_query_runs_only_in_the_build_that_is_active_in_its_snapshot() {
     sweep(some_of(1..101).map(default_draw).filter(has_both));
 }
 
-/// One of the separately compiled builds becomes active, and then its only node is lost.
-/// Seed 61 shows it.
+/// One of the separately compiled builds becomes active, and then its only node is lost. With groups
+/// no result is held, so the others wait for that node.
 #[test]
 #[ignore = "a known fault of the product"]
 #[should_panic(expected = "progress: nothing was committed")]
-fn separately_compiled_nodes_go_on_without_any_one_of_them() {
+fn separately_compiled_nodes_with_groups_go_on_without_any_one_of_them() {
     sweep_until_one_fails(|draw| draw.features.is_compiled_separately && !draw.features.has_live_queries);
 }

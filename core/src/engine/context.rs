@@ -126,6 +126,17 @@ impl Context {
         self.active.as_ref().map(|active| active.build)
     }
 
+    /// How many switches this node knows of.
+    pub(crate) fn switches(&self) -> u32 {
+        self.active.as_ref().map_or(0, |active| active.switches)
+    }
+
+    /// When this process started, in the cluster's time.
+    pub(crate) fn started(&self, now: Now) -> Hlc {
+        let uptime_ms = now.monotonic.since(self.start.at).as_millis() as u64;
+        Hlc::from_unix_millis(self.root.time(now).unix_millis().saturating_sub(uptime_ms))
+    }
+
     /// Whether a node runs another build than the active one.
     pub(crate) fn follows(&self, node: NodeId) -> bool {
         self.root.follows(node, self.active_build())

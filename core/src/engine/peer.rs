@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use crate::encoding::{Decode, Encode};
 use crate::executor::JournalCursor;
-use crate::id::{GroupId, NodeId};
+use crate::id::{Epoch, GroupId, NodeId};
 use crate::protocol::host::Notice;
 use crate::protocol::message::{Append, Fetch, Message};
 use crate::store::versions::mending::{RowsFound, RowsWanted};
 use crate::thunk::build::Active;
-use crate::time::Hlc;
+use crate::time::{Hlc, Timestamp};
 
 /// What one process sends to another at once. Transports convert it from and to a `Vec<Message>`.
 #[derive(Debug, Default)]
@@ -49,6 +49,24 @@ pub(crate) enum PeerMessage {
     /// The last switch that the sender knows of.
     Active(Arc<Active>),
     Repair(GroupId, RepairMessage),
+    /// The sender has the results of all records up to this one, and consents to no voiding of them.
+    ResultBound(Epoch, Timestamp),
+    /// The sender is about to stop, so new calls should not trust it.
+    Leaving,
+    /// The answer: no record of the sender above this time trusts the receiver.
+    TrustEnded(Hlc),
+    Vacancy(Vacancy),
+}
+
+/// The sender hears no member of the active build.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(crate) struct Vacancy {
+    /// How many switches it knows of.
+    pub(crate) switches: u32,
+    /// Whether that has lasted long enough for a takeover.
+    pub(crate) has_lasted: bool,
+    /// When its process started.
+    pub(crate) started: Hlc,
 }
 
 #[derive(Clone, Copy, Debug, Encode, Decode)]

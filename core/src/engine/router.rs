@@ -352,6 +352,10 @@ impl<C: Caller> Engine<C> {
             }
             PeerMessage::EndOfResults(asked, exposure) => following.on_end(cx, (source, asked), exposure, at),
             PeerMessage::Active(active) => self.deploys.builds.on_announced(cx, from, active),
+            PeerMessage::ResultBound(epoch, bound) => self.deploys.holding.on_bound(from, (epoch, bound)),
+            PeerMessage::Leaving => self.deploys.builds.trusting.on_leaving(cx, from, now, step.effects),
+            PeerMessage::TrustEnded(last) => self.deploys.handover.on_trust_ended(from, last),
+            PeerMessage::Vacancy(vacancy) => self.deploys.builds.takeover.on_report(from, vacancy, at),
             PeerMessage::Repair(group, message) => {
                 let (resources, message) = (&self.admission.resources, (from, group, message));
                 self.repair.on_message(cx, resources, message, now, step.effects)
@@ -630,7 +634,7 @@ impl<C: Caller> Engine<C> {
                 Some(waiting) => step.emit(self.reads.on_snapshot(waiting, at, query, now)),
                 None => self.halt(step, format!("the node reads for {request:?}, which is no open read")),
             },
-            protocol::Effect::Resigned => self.deploys.handover.on_resigned(&self.cx, now, step.effects),
+            protocol::Effect::Resigned => self.deploys.handover.on_resigned(&self.cx, step.now, step.effects),
             protocol::Effect::Halt { why } => self.halt(step, why),
             task => self.hand_out(step, [(GroupId::ROOT, host::Task::Node(task))]),
         }

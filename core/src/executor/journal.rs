@@ -181,7 +181,7 @@ impl Journal {
         }
     }
 
-    pub(crate) fn is_voided(&self, at: Timestamp, build: Build) -> bool {
+    pub(crate) fn is_voided(&self, at: Timestamp, transaction: &Transaction) -> bool {
         let shared = self
             .0
             .as_ref()
@@ -191,7 +191,7 @@ impl Journal {
                 .iter()
                 .rev()
                 .take_while(|(_, start)| at.hlc <= *start)
-                .any(|(voiding, _)| voiding.covers(at, build))
+                .any(|(voiding, _)| voiding.covers(at, transaction))
         })
     }
 

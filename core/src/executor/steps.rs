@@ -485,7 +485,7 @@ impl<V: Versions> SerialExecutor<V> {
 
     /// The effects of a record that is void, or whose result is in the journal.
     pub(crate) fn recall(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> Option<Effects> {
-        match self.is_void(header) || header.build().is_some_and(|build| journal.is_voided(at, build)) {
+        match self.is_void(header) || journal.is_voided(at, header.transaction) {
             true => Some(Effects::void()),
             false => journal.recall(at, header.transaction),
         }
@@ -493,6 +493,14 @@ impl<V: Versions> SerialExecutor<V> {
 
     fn is_void(&self, header: &Header<'_>) -> bool {
         header.is_void(self.active.as_ref().map(|active| active.build)) || self.is_fenced && header.is_fenced_out()
+    }
+
+    /// Whether a record gets its outcome from its thunk, and neither is void nor repeats an id.
+    pub(crate) fn needs_result(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> bool {
+        header.build().is_some()
+            && !self.is_void(header)
+            && !journal.is_voided(at, header.transaction)
+            && self.compute_without_thunk(at, header).is_none()
     }
 
     /// The other build for whose result a record has to wait, if its thunk is to run.

@@ -89,7 +89,7 @@ pub fn void<'a>(
         .flat_map(Recovered::decrees)
         .filter(|decree| at.hlc <= decree.start);
     let mut voidings = decrees.filter_map(|decree| Voiding::of_skip(decree.skipped?, |node| node == at.node));
-    let is_voided = Build::of(transaction).is_some_and(|build| voidings.any(|voiding| voiding.covers(at, build)));
+    let is_voided = voidings.any(|voiding| voiding.covers(at, transaction));
     (is_voided || Header::of(transaction).is_void(active_in(view).map(|active| active.build))).then(Effects::void)
 }
 

@@ -297,6 +297,12 @@ impl Declarations {
         present.filter(lacks).collect()
     }
 
+    /// The thunks that stand for the definitions of a node's tables.
+    pub(crate) fn tables_of(&self, node: NodeId) -> Option<impl Iterator<Item = &ThunkId>> {
+        let thunks = self.known.get(&node)?.thunks.iter();
+        Some(thunks.filter(|thunk| thunk.name.starts_with(MAINTENANCE_PREFIX)))
+    }
+
     /// Whether `node` has declared `thunk`.
     pub(crate) fn is_declared_by(&self, node: NodeId, thunk: &ThunkId) -> bool {
         self.known

@@ -24,6 +24,8 @@ pub(crate) struct Goal {
     pub(crate) placement: Placement,
     /// A record that all replicas should skip from then on.
     pub(crate) skip: Option<Timestamp>,
+    /// The members that need not agree to that, because they cannot have applied its result alone.
+    pub(crate) unasked: Vec<NodeId>,
 }
 
 /// The attempts of one node to end one epoch.
@@ -158,11 +160,13 @@ impl Proposer {
         answers.insert(member, answer);
         // A member that does not answer may have evaluated the record to skip, and may have told a
         // client of the outcome.
-        let needed = match goal.skip {
-            Some(_) if !self.planted.is(Bug::SkipAboveEvaluatedIgnored) => ending.members.len(),
-            _ => majority(ending.members.len()),
+        let is_awaited = |member| !answers.contains_key(member) && !goal.unasked.contains(member);
+        let lacks_consent = match goal.skip {
+            Some(_) if !self.planted.is(Bug::SkipAboveEvaluatedIgnored) => ending.members.iter().any(is_awaited),
+            _ => false,
         };
-        if answers.len() < needed {
+        let needed = majority(ending.members.len());
+        if lacks_consent || answers.len() < needed {
             return;
         }
         let accepted = answers
@@ -304,6 +308,7 @@ mod tests {
             coordinators: vec![node(1), node(2)],
             placement: Placement::default(),
             skip: None,
+            unasked: Vec::new(),
         }
     }
 

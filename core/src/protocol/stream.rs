@@ -283,6 +283,13 @@ impl Stream {
         self.pending.len() < before
     }
 
+    /// The records that are kept from this time on, ascending.
+    pub(crate) fn records_from(&self, first: Hlc) -> impl Iterator<Item = &Arc<Record>> {
+        self.records
+            .range(self.first_above(first.prev())..)
+            .map(|held| &held.record)
+    }
+
     /// The records in `after < hlc <= upto`, ascending. It panics if `after` lies in the part that
     /// was dropped and records are left.
     pub(crate) fn records_between(&self, after: Hlc, upto: Hlc) -> impl Iterator<Item = &Arc<Record>> {

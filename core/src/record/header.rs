@@ -2,6 +2,7 @@
 
 use super::marks::Marked;
 use super::submitted::{Kind, Submitted};
+use super::trust::Trust;
 use crate::thunk::build::Build;
 use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::thunk::restore::is_data;
@@ -30,6 +31,10 @@ impl<'a> Header<'a> {
     #[inline]
     pub(crate) fn build(&self) -> Option<Build> {
         self.mark?.build.filter(|_| self.call.kind != Kind::Skipped)
+    }
+
+    pub(crate) fn trust(&self) -> Trust<'a> {
+        Trust::of(&self.transaction.footprint)
     }
 
     /// What is kept with its outcome, to recognise a repetition in any build.

@@ -4,6 +4,7 @@
 //! footprint, as reads of keys that never have a value. A group's copies of keys lie beside them.
 
 use super::skipped::Skipped;
+use super::trust::Trust;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX};
 use crate::thunk::build::{BUILD_BYTES, Build};
@@ -32,16 +33,25 @@ pub(crate) struct Marked {
 impl Marked {
     #[inline]
     pub(crate) fn of(footprint: &Footprint) -> Option<Self> {
-        let (build, content) = footprint
+        let (build, rest) = footprint
             .reads
             .last()?
             .as_bytes()
             .strip_prefix(&MARK)?
             .split_first_chunk()?;
-        Some(Self {
+        let (content, tail) = rest.split_first_chunk()?;
+        (tail.is_empty() || Trust::parse(tail).is_some()).then(|| Self {
             build: Some(Build(*build)).filter(|build| *build != NO_BUILD),
-            content: Content::from_bits(u32::from_be_bytes(content.try_into().ok()?)),
+            content: Content::from_bits(u32::from_be_bytes(*content)),
         })
+    }
+
+    /// What follows the build and the content, if anything does.
+    #[inline]
+    pub(super) fn tail_of(footprint: &Footprint) -> Option<&[u8]> {
+        let mark = footprint.reads.last()?.as_bytes();
+        let tail = mark.get(MARK.len() + BUILD_BYTES + size_of::<u32>()..)?;
+        (!tail.is_empty() && mark.starts_with(&MARK)).then_some(tail)
     }
 
     /// Takes the mark off, and whatever a client's guards have put in its place.

@@ -12,6 +12,7 @@ mod rules;
 mod skipped;
 mod stamp;
 mod submitted;
+mod trust;
 mod wrapped;
 
 pub(crate) use header::Header;
@@ -22,5 +23,6 @@ pub use skipped::Skipped;
 pub use stamp::stamp;
 pub(crate) use submitted::{Kind, Submitted};
 pub use submitted::{content_of, unwrapped};
+pub(crate) use trust::Trust;
 pub use wrapped::Wrapped;
 pub(crate) use wrapped::{Declaration, Keys, Retry, Stages};

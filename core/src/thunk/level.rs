@@ -59,6 +59,9 @@ impl Level {
     /// Records with the second stamp, and deletions of the failures of jobs.
     pub(crate) const SECOND_STAMP: Self = Self(5);
 
+    /// Records that say which members they trust, held results, and takeovers.
+    pub(crate) const TRUST: Self = Self(5);
+
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

@@ -8,4 +8,5 @@ mod machines;
 mod scenes;
 mod search;
 mod states;
+mod trust;
 mod walks;

@@ -18,9 +18,11 @@ pub struct KitFeatures {
     pub has_live_queries: bool,
     /// The stores are damaged again and again.
     pub damage: Option<Spread>,
-    /// Every node compiles the deployed program itself, so that each has a build of its own. That
-    /// program is deployed once, and stays.
+    /// Every node compiles the deployed program itself, so that each has a build of its own. With
+    /// groups, that program is deployed once, and stays.
     pub is_compiled_separately: bool,
+    /// At some step of a deploy, a node of the active build is lost, for seconds or for good.
+    pub loses_evaluator: bool,
     /// Nodes have no build unless they deploy, for seeds that tests have pinned for their trace.
     pub is_pinned: bool,
 }

@@ -196,6 +196,9 @@ impl Kit {
                 Seed(seed).stream("kit.deploys"),
                 Box::new(move || seen.borrow().replies.len() >= count),
             );
+            if self.features.loses_evaluator {
+                world.lose_an_evaluator(Seed(seed).stream("kit.loss"));
+            }
         }
         if let Some(spread) = self.features.damage {
             world.let_rot(spread, Seed(seed).stream("rot"));

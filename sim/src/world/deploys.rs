@@ -6,7 +6,7 @@ use std::sync::Arc;
 use plimsoll::id::GroupId;
 use plimsoll::protocol::node::Standing;
 use plimsoll::thunk::Registry;
-use plimsoll_core::internal::builds;
+use plimsoll_core::internal::builds::{self, Rollout};
 use plimsoll_workload::random::Stream;
 
 use super::faults::{Fault, Trigger};
@@ -36,7 +36,7 @@ enum Manner {
 pub(crate) enum Release {
     /// One executable for all nodes.
     Shared(Arc<Registry>),
-    /// Each node has compiled its own. The operator stays with such a release.
+    /// Each node has compiled its own. With groups, the operator stays with such a release.
     PerNode(Vec<Arc<Registry>>),
 }
 
@@ -47,6 +47,13 @@ impl Release {
             Self::PerNode(builds) => &builds[node],
         }
     }
+}
+
+/// When a node of the active build is lost, and for how long if it returns.
+#[derive(Clone, Copy)]
+struct Loss {
+    at_us: u64,
+    down_us: Option<u64>,
 }
 
 pub(super) struct Operator {
@@ -60,6 +67,7 @@ pub(super) struct Operator {
     manner: Manner,
     next_us: u64,
     blocked_since_us: Option<u64>,
+    loss: Option<Loss>,
 }
 
 impl<C: Clients> World<C> {
@@ -81,6 +89,16 @@ impl<C: Clients> World<C> {
             manner: Manner::Clean,
             next_us: FIRST_US,
             blocked_since_us: None,
+            loss: None,
+        });
+    }
+
+    /// Has a node of the active build lost during the first deploys.
+    pub(crate) fn lose_an_evaluator(&mut self, mut random: Stream) {
+        let operator = self.operator.as_mut().expect("there are deploys");
+        operator.loss = Some(Loss {
+            at_us: FIRST_US + HOLD_US + random.below(3_000_000),
+            down_us: random.chance(0.5).then(|| 500_000 + random.below(4_000_000)),
         });
     }
 
@@ -96,6 +114,26 @@ impl<C: Clients> World<C> {
         {
             let switches = self.outside.faults.entry("switch").or_default();
             *switches = u64::from(last).max(*switches);
+        }
+        let is_active = |rollout: &Rollout| {
+            rollout
+                .active
+                .as_ref()
+                .is_some_and(|one| Some(one.build) == rollout.own)
+        };
+        if let Some((node, _)) = answers().filter(|(_, (_, rollout))| is_active(rollout)).last()
+            && let Some(Loss { down_us, .. }) = operator.loss.take_if(|loss| loss.at_us <= time_us)
+        {
+            *self.outside.faults.entry("evaluator-lost").or_default() += 1;
+            let (trigger, restart_after_us) = (Trigger::Now, down_us);
+            self.on_fault(
+                time_us,
+                Fault::Crash {
+                    node,
+                    trigger,
+                    restart_after_us,
+                },
+            );
         }
         let blocked = answers().filter_map(|(node, (standing, _))| match standing {
             Standing::Blocked(stop) => Some((stop.at, node, builds::awaited(stop)?)),
@@ -151,7 +189,7 @@ impl<C: Clients> World<C> {
         } else if (self.phase == Phase::Load || !operator.left.is_empty() && !self.clients.is_idle())
             && time_us >= operator.next_us
             && (operator.is_set_up)()
-            && !(operator.left.is_empty() && matches!(operator.releases[operator.deploys % 2], Release::PerNode(_)))
+            && !(operator.left.is_empty() && self.outside.topology.layout().is_some() && matches!(operator.releases[operator.deploys % 2], Release::PerNode(_)))
             // Among mixed builds of which none is active, every replica would run its own code.
             && (self.outside.faults.contains_key("switch") || !builds::has_program(operator.releases[0].build_for(0)))
         {

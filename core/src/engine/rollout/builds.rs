@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
+use super::holding::{Trusting, names_trust};
+use super::takeover::{Takeover, may_declare_tables};
 use crate::codec::plain_value;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
@@ -69,6 +71,8 @@ pub(crate) struct Builds {
     refusal: Option<String>,
     /// When this node last had others issue its calls.
     forwarded_at: Option<Monotonic>,
+    pub(crate) trusting: Trusting,
+    pub(crate) takeover: Takeover,
     /// The copy of the rollout that other threads read.
     pub(crate) shown: Arc<Mutex<Rollout>>,
 }
@@ -96,10 +100,13 @@ impl Builds {
             && let call = Submitted::parse(&transaction.thunk, &transaction.arguments)
             && (is_switch || call.is_of_program())
         {
-            // Separately compiled members never switch, and must not depend on one of them.
-            let build = (is_bound || self.switch_at.is_some() || !cx.root.has_mixed_builds()).then_some(build);
+            // Where no result is held, separately compiled members never switch, because they would
+            // depend on one of them.
+            let is_named = is_bound || self.switch_at.is_some() || names_trust(cx) || !cx.root.has_mixed_builds();
+            let build = is_named.then_some(build);
             let content = cx.registry.content_by_name(&call).unwrap_or_else(|| call.content());
             Marked { build, content }.put(&mut transaction.footprint);
+            self.trusting.trust().put(&mut transaction.footprint);
         }
     }
 
@@ -151,7 +158,7 @@ impl Builds {
     }
 
     fn learn(&mut self, cx: &mut Context, active: Arc<Active>) {
-        if active.switches > switches(cx) {
+        if active.switches > cx.switches() {
             tracing::info!(build = %active.build, switches = active.switches, "this build is active");
             (cx.active, self.refusal, self.look_at) = (Some(active), None, Monotonic(0));
         }
@@ -192,7 +199,7 @@ impl Builds {
     pub(super) fn declare_applied(&mut self, cx: &mut Context) {
         let applied = |(group, _)| cx.applied.active.get(&group).map_or(0, |active| active.switches);
         let applied = cx.owners().filter(|(_, node)| node.is_member()).map(applied).min();
-        let applied = applied.unwrap_or(switches(cx));
+        let applied = applied.unwrap_or(cx.switches());
         if std::mem::replace(&mut self.declared, applied) != applied {
             cx.inputs.push(self.declaration(cx));
         }
@@ -200,13 +207,14 @@ impl Builds {
 
     /// The switch to `own`, if it is this node's turn to submit one.
     pub(super) fn next_switch(&mut self, cx: &Context, own: Build, now: Now) -> Option<Transaction> {
-        if !should_take_over(cx, own, now.monotonic) {
+        if !should_take_over(cx, &self.takeover, own, now.monotonic) {
             self.switch_at = None;
             return None;
         }
         let peers = cx.running(own, &cx.root.membership().members, now.monotonic);
         let rank = peers.filter(|node| *node < cx.id()).count();
         let due_at = *self.switch_at.get_or_insert(now.monotonic.plus(STAGGER * rank as u32));
+        let due_at = due_at.plus(STAGGER * self.takeover.rank(cx, own) as u32);
         let due_at = if may_be_outdated(cx, own) {
             due_at.plus(DECLARATIONS_WITHIN)
         } else {
@@ -222,7 +230,7 @@ impl Builds {
             thunk: build::switch(),
             arguments: plain_value(&Active {
                 build: own,
-                switches: switches(cx) + 1,
+                switches: cx.switches() + 1,
                 thunks: cx.registry.described(cx.active.as_deref()),
             }),
             footprint: Footprint::new().write(Active::key()),
@@ -255,7 +263,7 @@ impl Builds {
         let is_switching = match own == active.build {
             // The first switch replaces no build.
             true => active.switches > 1 && cx.owners().any(is_unconfirmed),
-            false => should_take_over(cx, own, now) || cx.root.awaits_builds(now),
+            false => should_take_over(cx, &self.takeover, own, now) || cx.root.awaits_builds(now),
         };
         is_switching.then(|| Standing::Switching {
             refusal: self.refusal.clone(),
@@ -302,13 +310,9 @@ impl Rollout {
     }
 }
 
-fn switches(cx: &Context) -> u32 {
-    cx.active.as_ref().map_or(0, |active| active.switches)
-}
-
 /// Whether `own` should become the active build. A member of which nothing is known counts for the
 /// one that is active.
-fn should_take_over(cx: &Context, own: Build, now: Monotonic) -> bool {
+fn should_take_over(cx: &Context, takeover: &Takeover, own: Build, now: Monotonic) -> bool {
     let active = cx.active_build();
     if active == Some(own) || !cx.root.is_member() || cx.level() < Level::SCHEMAS {
         return false;
@@ -323,7 +327,10 @@ fn should_take_over(cx: &Context, own: Build, now: Monotonic) -> bool {
         None => count(own) >= majority(members.len()) && cx.registry.has_program(),
     };
     let has_evaluator = |(_, node): (_, &Node)| cx.running(own, &node.membership().members, now).next().is_some();
-    outnumbers && cx.owners().all(has_evaluator)
+    let fills_vacancy = takeover.is_due(cx) && (active.is_some() || cx.registry.has_program());
+    (outnumbers || fills_vacancy)
+        && cx.owners().all(has_evaluator)
+        && (!names_trust(cx) || may_declare_tables(cx, cx.id()))
 }
 
 /// Whether the count for `own` may rest on declarations that members have replaced. A node that was

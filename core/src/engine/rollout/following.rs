@@ -84,6 +84,10 @@ impl Following {
         (start, bytes): (JournalCursor, &[u8]),
         now: Monotonic,
     ) -> Option<Work> {
+        // A member that has consented to a voiding must not get a result from one that was not asked.
+        if cx.root.may_skip().is_some() {
+            return None;
+        }
         let (source, above) = (self.source(cx, from, asked)?, results_needed_above(cx));
         source.ask_at = now;
         let results = source.copied.add(start, bytes).into_iter();
@@ -146,7 +150,14 @@ impl Following {
     fn note_wanted(&mut self, cx: &Context, now: Monotonic) {
         let (before, journal) = (std::mem::take(&mut self.wanted), cx.journal());
         for (&group, &(at, build)) in &cx.applied.awaited {
-            if journal.has(at) || journal.is_voided(at, build) || journal.stands_in(at, build) {
+            let record = cx
+                .nodes()
+                .find(|(of, _)| *of == group)
+                .and_then(|(_, node)| node.transaction_at(at));
+            if journal.has(at)
+                || record.is_some_and(|record| journal.is_voided(at, record))
+                || journal.stands_in(at, build)
+            {
                 continue;
             }
             let known = before.get(&group).copied().filter(|known| known.at == at);

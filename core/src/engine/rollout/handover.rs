@@ -1,16 +1,22 @@
-//! Keeps a node that has resigned running until no group depends on results that only it has.
+//! Keeps a node that has resigned running until no group depends on results that only it has, and
+//! until it has run the records that trust it, if too few members of their build stay.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::builds::LOOK_EVERY;
+use super::holding::names_trust;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
+use crate::engine::peer::PeerMessage;
 use crate::id::NodeId;
 use crate::protocol::node::Node;
-use crate::time::{Hlc, Monotonic};
+use crate::quorum::majority;
+use crate::time::{Hlc, Monotonic, Now};
 
 /// How long it waits for another node to get its last results.
-const HANDOVER_MAX: Duration = Duration::from_secs(2);
+pub(super) const HANDOVER_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct Handover<C> {
@@ -18,6 +24,9 @@ pub(crate) struct Handover<C> {
     callers: Option<Vec<C>>,
     /// After the host has resigned: how far each group was handed out then, and the deadline.
     awaited: Option<(Vec<Hlc>, Monotonic)>,
+    /// The last record that may trust this node, according to each member that has answered.
+    trusted_upto: BTreeMap<NodeId, Hlc>,
+    ask_at: Monotonic,
 }
 
 impl<C> Handover<C> {
@@ -25,6 +34,8 @@ impl<C> Handover<C> {
         Self {
             callers: Some(Vec::new()),
             awaited: None,
+            trusted_upto: BTreeMap::new(),
+            ask_at: Monotonic(0),
         }
     }
 
@@ -37,18 +48,50 @@ impl<C> Handover<C> {
         None
     }
 
-    pub(crate) fn on_resigned(&mut self, cx: &Context, now: Monotonic, effects: &mut Vec<Effect<C>>) {
+    pub(crate) fn on_resigned(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) {
         let bounds = cx.owners().map(|(_, node)| node.handed().unwrap_or_default());
-        self.awaited = Some((bounds.collect(), now.plus(HANDOVER_MAX)));
+        self.awaited = Some((bounds.collect(), now.monotonic.plus(HANDOVER_MAX)));
         self.tend(cx, now, effects);
+    }
+
+    pub(crate) fn on_trust_ended(&mut self, from: NodeId, last: Hlc) {
+        self.trusted_upto.entry(from).or_insert(last);
+    }
+
+    /// Asks the members of its build to trust it no longer, if they are no majority without it.
+    /// Returns whether it has run all records that they would otherwise run alone.
+    fn gives_up_trust(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) -> bool {
+        let (Some(own), true) = (cx.registry.build(), names_trust(cx) && !cx.follows(cx.id())) else {
+            return true;
+        };
+        let members = &cx.root.membership().members;
+        let others = members.iter().copied().filter(|member| *member != cx.id());
+        let live = Vec::from_iter(others.filter(|member| cx.root.hears_at(*member, now.monotonic)));
+        let staying = Vec::from_iter(cx.running(own, &live, now.monotonic));
+        if !(staying.len() + 1..=live.len()).contains(&majority(members.len())) {
+            return true;
+        }
+        if now.monotonic >= self.ask_at {
+            self.ask_at = now.monotonic.plus(LOOK_EVERY);
+            for member in &staying {
+                cx.send(*member, PeerMessage::Leaving, now, effects);
+            }
+        }
+        let has_run = |member| {
+            self.trusted_upto
+                .get(member)
+                .is_some_and(|last| *last <= cx.root.evaluated())
+        };
+        staying.iter().all(has_run)
     }
 
     pub(super) fn is_under_way(&self) -> bool {
         self.awaited.is_some()
     }
 
-    pub(super) fn tend(&mut self, cx: &Context, now: Monotonic, effects: &mut Vec<Effect<C>>) {
-        let Some((bounds, deadline)) = &self.awaited else {
+    pub(super) fn tend(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) {
+        let is_trusted = self.is_under_way() && !self.gives_up_trust(cx, now, effects);
+        let (Some((bounds, deadline)), now) = (&self.awaited, now.monotonic) else {
             return;
         };
         let own = cx.registry.build().filter(|_| cx.active.is_some());
@@ -56,7 +99,7 @@ impl<C> Handover<C> {
         let is_needed = |((_, node), bound): ((_, &Node), &Hlc)| {
             node.is_member() && node.membership().members.iter().any(is_other) && node.others_evaluated() < Some(*bound)
         };
-        if now >= *deadline || !cx.owners().zip(bounds).any(is_needed) {
+        if now >= *deadline || !is_trusted && !cx.owners().zip(bounds).any(is_needed) {
             self.awaited = None;
             let callers = self.callers.take().into_iter().flatten();
             effects.extend(callers.map(|caller| Effect::Answer(caller, Answer::Resigned)));

@@ -1,12 +1,14 @@
 //! Changes of the code while the cluster runs: of the program's build, and of Plimsoll's level.
 //!
-//! `docs/internals/protocol.md` states the rules.
+//! `docs/internals/protocol.md` states the rules.
 
 pub(crate) mod builds;
 pub(crate) mod code;
 pub(crate) mod following;
 mod handover;
+mod holding;
 pub(crate) mod levels;
+mod takeover;
 mod voiding;
 
 use super::context::Context;
@@ -19,6 +21,7 @@ use crate::transaction::Transaction;
 use builds::{Builds, LOOK_EVERY};
 use following::Following;
 use handover::Handover;
+use holding::Holding;
 use voiding::Voids;
 
 /// The parts that together let builds take turns.
@@ -26,6 +29,7 @@ use voiding::Voids;
 pub(crate) struct Deploys<C> {
     pub(crate) builds: Builds,
     pub(crate) following: Following,
+    pub(crate) holding: Holding,
     pub(crate) voids: Voids,
     pub(crate) handover: Handover<C>,
     /// When to look again while a result or a handover is awaited.
@@ -44,6 +48,7 @@ impl<C> Deploys<C> {
         Self {
             builds: Builds::new(first_level),
             following: Following::default(),
+            holding: Holding::default(),
             voids: Voids::default(),
             handover: Handover::new(),
             poll_at: None,
@@ -58,14 +63,17 @@ impl<C> Deploys<C> {
     pub(crate) fn tend(&mut self, cx: &mut Context, now: Now, effects: &mut Vec<Effect<C>>) -> Option<Proposals> {
         let own = cx.registry.build()?;
         self.following.tend(cx, now, effects);
-        self.handover.tend(cx, now.monotonic, effects);
-        let waits = !self.following.wanted.is_empty() || self.handover.is_under_way();
+        self.holding.tend(cx, now, effects);
+        self.handover.tend(cx, now, effects);
+        let waits = !self.following.wanted.is_empty() || cx.applied.held.is_some() || self.handover.is_under_way();
         let planned = self.poll_at.filter(|at| *at > now.monotonic);
         self.poll_at = waits.then(|| planned.unwrap_or(now.monotonic.plus(LOOK_EVERY)));
         if !self.builds.on_step(cx, now.monotonic) {
             return None;
         }
         self.builds.declare_applied(cx);
+        self.builds.trusting.review(cx, now.monotonic);
+        self.builds.takeover.tend(cx, now, effects);
         let switch = self.builds.next_switch(cx, own, now);
         let voiding = self.voids.tend(cx, &self.following, now, effects);
         self.builds.announce(cx, now, effects);

@@ -13,6 +13,8 @@ use crate::id::{GroupId, NodeId};
 use crate::names::tracing;
 use crate::protocol::node::{Standing, Stop};
 use crate::protocol::{Change, Reply};
+use crate::quorum::majority;
+use crate::record::Trust;
 use crate::thunk::build::Build;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 
@@ -36,6 +38,8 @@ pub(crate) struct Voids {
     /// The proposal that was judged last in that epoch.
     judged: Option<Timestamp>,
     is_proposing: bool,
+    /// The members without which the last proposal was made.
+    unasked: Vec<NodeId>,
     backoff: Duration,
     paused_until: Monotonic,
 }
@@ -68,12 +72,17 @@ impl Voids {
             return false;
         };
         let may_run = match voiding {
-            Voiding::From(_, tag) => tag == Voiding::tag(own) || own_exposure(cx).highest >= from,
+            Voiding::From(_, tag) => {
+                let is_own = |(at, one)| voiding.covers(at, one) && cx.registry.foreign(one).is_none();
+                tag == Voiding::tag(own, Trust::All)
+                    || cx.root.handed_out().any(is_own)
+                    || own_exposure(cx).highest >= from
+            }
             Voiding::Record(at) => {
                 runs_here(cx, at) || cx.journal().may_hold(at) || own_exposure(cx).doubtful_upto >= from
             }
         };
-        !may_run && self.stood_in_upto < from && asks_all_since(cx, from)
+        !may_run && self.stood_in_upto < from
     }
 
     /// Deals with the first record that waits for a result. Returns the change to propose, if any.
@@ -84,10 +93,10 @@ impl Voids {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) -> Option<Change> {
-        let members = cx.root.all_members();
-        if !members.iter().all(|member| cx.root.hears_at(*member, now.monotonic)) {
+        let is_settled = |member: &NodeId| self.unasked.contains(member) || cx.root.hears_at(*member, now.monotonic);
+        if !cx.root.all_members().iter().all(is_settled) {
             // The epoch must be able to end without that member.
-            cx.root.propose_voiding(None);
+            cx.root.propose_voiding(None, &[]);
         }
         let (&group, &wanted) = following.wanted.iter().min_by_key(|(_, wanted)| wanted.at)?;
         let node = cx.node_of(group);
@@ -103,7 +112,9 @@ impl Voids {
             let due_at = wanted.since.max(self.paused_until).plus(STAGGER * rank as u32);
             if due_at <= now.monotonic && !self.is_proposing && cx.root.may_skip().is_none() {
                 tracing::info!(node = %cx.id(), ?voiding, "voiding transactions that never ran, and whose build is gone");
-                cx.root.propose_voiding(Some(voiding));
+                self.unasked = cx.root.all_members();
+                self.unasked.retain(|member| !cx.root.hears_at(*member, now.monotonic));
+                cx.root.propose_voiding(Some(voiding), &self.unasked);
                 self.is_proposing = true;
                 return Some(Change::Skip(voiding.to_skip()));
             }
@@ -137,9 +148,7 @@ impl Voids {
         (group, Wanted { at, build, since, .. }): (GroupId, Wanted),
         now: Now,
     ) -> Option<Hlc> {
-        let uptime_ms = now.monotonic.since(cx.start.at).as_millis() as u64;
-        let started = Hlc::from_unix_millis(cx.root.time(now).unix_millis().saturating_sub(uptime_ms));
-        let upto = started.max(cx.start.highest_record).min(cx.root.watermark());
+        let upto = cx.started(now).max(cx.start.highest_record).min(cx.root.watermark());
         let (now, waited) = (now.monotonic, now.monotonic.since(since));
         let has_answered = |member: &NodeId| *member == cx.id() || following.exposure_of(*member, since).is_some();
         let timeout = match cx.root.all_members().iter().all(has_answered) && !cx.root.awaits_builds(now) {
@@ -153,7 +162,7 @@ impl Voids {
         (is_allowed && at.hlc <= upto && cx.root.may_skip().is_none()).then_some(upto)
     }
 
-    /// What to void so that evaluation goes on, if every member is likely to consent.
+    /// What to void so that evaluation goes on, if the live members suffice and are likely to consent.
     fn voiding_of(
         &self,
         cx: &Context,
@@ -161,16 +170,24 @@ impl Voids {
         (group, Wanted { at, build, since, .. }): (GroupId, Wanted),
         now: Monotonic,
     ) -> Option<Voiding> {
-        if has_evaluator(cx, group, build, now) || !cx.root.is_member() || !asks_all_since(cx, at.hlc) {
+        if has_evaluator(cx, group, build, now) || !cx.root.is_member() {
             return None;
         }
+        let mut members = cx.root.all_members();
+        members.retain(|member| cx.host.is_divided || cx.root.hears_at(*member, now));
+        let of_record = cx
+            .node_of(group)
+            .transaction_at(at)
+            .map(|one| Trust::of(&one.footprint));
+        // The voiding may cover only records for which these members suffice.
+        let mut trusts = [Trust::All].into_iter().chain(of_record);
+        let trust = trusts.find(|trust| may_void(cx, &members, (at.hlc, *trust)))?;
         let exposure = |member: &NodeId| match *member == cx.id() {
             true => Some(own_exposure(cx)),
             false => following
                 .exposure_of(*member, since)
                 .filter(|_| cx.root.hears_at(*member, now)),
         };
-        let members = cx.root.all_members();
         let exposures: Vec<Exposure> = members.iter().map(exposure).collect::<Option<_>>()?;
         if exposures.iter().any(|exposure| exposure.doubtful_upto >= at.hlc) {
             return None;
@@ -178,7 +195,11 @@ impl Voids {
         // One decree takes all records after the last result. Gaps between results go one at a
         // time.
         let after_results = exposures.iter().map(|exposure| exposure.highest.next());
-        let (from, tag) = (after_results.fold(at.hlc, Hlc::max), Voiding::tag(build));
+        let (from, tag) = (after_results.fold(at.hlc, Hlc::max), Voiding::tag(build, trust));
+        if trust == Trust::Nobody {
+            // An absent member may hold results that rest on this one, so all of those must go.
+            return (from == at.hlc).then_some(Voiding::From(from, tag));
+        }
         let is_tail = |(voiding, _)| matches!(voiding, Voiding::From(_, of) if of == tag);
         let has_tail = cx.root.voidings(at.hlc).any(is_tail);
         let is_gone = cx.running(build, &members, now).next().is_none();
@@ -220,13 +241,19 @@ fn runs_here(cx: &Context, at: Timestamp) -> bool {
     })
 }
 
-/// Whether a decree needs the consent of every node that may have run a record since this time.
-fn asks_all_since(cx: &Context, time: Hlc) -> bool {
-    let is_asked = |member: &NodeId| cx.root.membership().is_member(*member);
-    !cx.root.has_lost_member_since(time)
-        && cx
-            .owners()
-            .all(|(_, node)| node.membership().members.iter().all(is_asked))
+/// Whether the consent of the `asked` members suffices for records with this trust from `time` on
+/// . They must include every node that may have applied a result at once, and one of every
+/// majority that may have released a held one.
+fn may_void(cx: &Context, asked: &[NodeId], (time, trust): (Hlc, Trust<'_>)) -> bool {
+    // Only the members of the root group answer a prepare.
+    let is_asked = |node: &NodeId| asked.contains(node) && cx.root.membership().is_member(*node);
+    let suffice_for = |members: &[NodeId]| {
+        members
+            .iter()
+            .all(|member| is_asked(member) || !trust.includes(*member))
+            && members.iter().filter(|member| is_asked(member)).count() >= majority(members.len())
+    };
+    cx.root.members_since(time).all(suffice_for) && cx.owners().all(|(_, node)| suffice_for(&node.membership().members))
 }
 
 #[cfg(test)]

@@ -31,6 +31,9 @@ pub(crate) struct Applied {
     pub(crate) active: BTreeMap<GroupId, Arc<Active>>,
     /// The record of each group that waits for the result of another build.
     pub(crate) awaited: BTreeMap<GroupId, (Timestamp, Build)>,
+    /// The record in turn if its result is held, and the last one up to which the journal has all
+    /// results.
+    pub(crate) held: Option<(Timestamp, Option<Timestamp>)>,
     /// Whether a restore has fenced any group.
     pub(crate) is_fenced: bool,
 }

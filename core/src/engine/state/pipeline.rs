@@ -22,10 +22,11 @@ use crate::handoff::{Batch, Reach};
 use crate::id::{GroupId, NodeId};
 use crate::protocol::host::News;
 use crate::query::Query;
+use crate::record::Trust;
 use crate::replica::Notes;
 use crate::thunk::Registry;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Record, Settlement};
+use crate::transaction::{Record, Settlement, Transaction};
 use lane::{Halt, Lane, Stamped, count_of};
 
 /// If a record takes more processor time than this, it is worth the effort to evaluate some records
@@ -50,6 +51,8 @@ pub struct Pipeline {
     notes: Mutex<Notes>,
     /// The journal of the notes, which is used without their lock.
     journal: Journal,
+    /// The node of this process, once it has a worker.
+    pub(crate) node: Option<NodeId>,
     pub(crate) damage: Damage,
 }
 
@@ -59,6 +62,8 @@ struct Line {
     layout: Option<Arc<Layout>>,
     /// The last generation that a lane was given.
     generations: u64,
+    /// No decree can void a record up to here, unless this process knows that decree.
+    released: Option<Timestamp>,
     /// The record that holds the worker before its turn.
     aside: Option<Timestamp>,
     /// That of each lane.
@@ -177,6 +182,29 @@ impl Pipeline {
 
     pub(crate) fn journal(&self) -> &Journal {
         &self.journal
+    }
+
+    /// Whether the result of a record must not be applied or told yet.
+    #[inline]
+    pub(crate) fn holds_back(&self, at: Timestamp, transaction: &Transaction) -> bool {
+        let trust = Trust::of(&transaction.footprint);
+        self.node.is_some_and(|node| !trust.includes(node)) && self.line().released < Some(at)
+    }
+
+    /// Lets the results up to this record be applied. Returns whether that is news.
+    pub(crate) fn release(&self, upto: Timestamp) -> bool {
+        let released = &mut self.line().released;
+        std::mem::replace(released, Some(upto).max(*released)) < Some(upto)
+    }
+
+    /// Shows that the worker runs a record whose result it will hold.
+    pub(crate) fn go_aside(&self, at: Timestamp) {
+        self.line().aside = Some(at);
+    }
+
+    /// How many bytes of results may wait to be applied.
+    pub(crate) fn ahead_bytes(&self) -> usize {
+        self.line().budget.ahead_bytes()
     }
 
     /// Sets the thunks with which all later records are evaluated.

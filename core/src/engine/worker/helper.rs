@@ -60,6 +60,9 @@ impl<S: ReplicaState> Helper<S> {
 /// Evaluates a record before its turn, and calls `announce` before its thunk. If it turns out that
 /// the record needs its turn, it is left to the worker.
 pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, announce: impl FnOnce()) {
+    if shared.pipeline().holds_back(task.at, &task.record.transaction) {
+        return;
+    }
     if task.unfetched.len() > 1 {
         shared.read().executor().fetch(task.unfetched.iter());
     }

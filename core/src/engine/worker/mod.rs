@@ -10,6 +10,7 @@ mod churn;
 mod credit;
 mod flushes;
 mod healing;
+mod held;
 pub(super) mod helper;
 mod moves;
 mod pressure;
@@ -78,7 +79,8 @@ impl<S: ReplicaState> Worker<S> {
     pub fn noting(node: NodeId, state: S, policy: Policy, notes: Notes) -> Self {
         let findings = Arc::<Findings>::default();
         findings.raise_to(notes.level());
-        let pipeline = Pipeline::new(state.executor().shared_registry(), notes);
+        let mut pipeline = Pipeline::new(state.executor().shared_registry(), notes);
+        pipeline.node = Some(node);
         let shared = Shared::new(GroupId::ROOT, state, Arc::new(pipeline));
         let mut worker = Self {
             replicas: [(GroupId::ROOT, Replica::start(node, Arc::clone(&shared)))].into(),
@@ -134,10 +136,11 @@ impl<S: ReplicaState> Worker<S> {
         let awaited = self
             .replicas
             .iter()
-            .filter_map(|(group, replica)| Some((*group, replica.awaited?)));
+            .filter_map(|(group, replica)| Some((*group, replica.awaited()?)));
         let found = Applied {
             active: active.collect(),
             awaited: awaited.collect(),
+            held: self.replicas[&GroupId::ROOT].held(),
             is_fenced: self.states().any(|(_, state)| state.executor().is_fenced),
         };
         if found == self.applied {

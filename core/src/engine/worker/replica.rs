@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::held::Held;
 use super::helper;
 use crate::engine::state::pages::part_of;
 use crate::engine::state::pieces::Pieces;
@@ -12,7 +13,7 @@ use crate::engine::state::shared::Shared;
 
 use super::credit::Credit;
 use crate::engine::messages::{Dump, Prices, Task};
-use crate::executor::{BatchRun, Computed, Pager, Partners, Turn};
+use crate::executor::{BatchRun, Computed, Pager, Partners, Turn, lacking};
 use crate::groups::{Given, GroupBug, Route};
 use crate::handoff::{Batch, Evaluated};
 use crate::id::{GroupId, NodeId};
@@ -45,8 +46,9 @@ pub(super) struct Replica<S> {
     pub(super) awaits_credit: bool,
     /// The time before which evaluation has stopped, and the thunk that is missing there.
     stands_before: Option<(Hlc, ThunkId)>,
-    /// The record in turn, if it waits for the result of another build.
-    pub(super) awaited: Option<(Timestamp, Build)>,
+    /// What the record in turn waits for, if that is up to the engine.
+    wait: Option<(Timestamp, Wait)>,
+    held: Held,
     is_quarantined: bool,
     /// Reads that wait for a record, each with the time by which its rows must not have expired.
     reads: BTreeMap<ReadId, (Query, Option<Hlc>)>,
@@ -64,6 +66,14 @@ pub(super) struct Replica<S> {
     pub(super) has_records: bool,
     pieces: Pieces,
     pub(super) healing: Healing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wait {
+    /// The result of another build.
+    Result(Build),
+    /// A majority that has its result.
+    Majority,
 }
 
 /// How a replica stands with damage.
@@ -91,7 +101,8 @@ impl<S: ReplicaState> Replica<S> {
             backlog: VecDeque::new(),
             awaits_credit: false,
             stands_before: None,
-            awaited: None,
+            wait: None,
+            held: Held::default(),
             is_quarantined: false,
             reads: BTreeMap::new(),
             news: Vec::new(),
@@ -103,6 +114,20 @@ impl<S: ReplicaState> Replica<S> {
             pieces: Pieces::default(),
             healing: Healing::default(),
         }
+    }
+
+    /// The record in turn, if it waits for the result of another build.
+    pub(super) fn awaited(&self) -> Option<(Timestamp, Build)> {
+        match self.wait? {
+            (at, Wait::Result(build)) => Some((at, build)),
+            (_, Wait::Majority) => None,
+        }
+    }
+
+    /// See [`Applied::held`](crate::engine::state::findings::Applied::held).
+    pub(super) fn held(&self) -> Option<(Timestamp, Option<Timestamp>)> {
+        let (at, _) = self.wait.filter(|(_, wait)| *wait == Wait::Majority)?;
+        Some((at, self.held.last()))
     }
 
     pub(super) fn flushed(&self) -> Hlc {
@@ -222,6 +247,9 @@ impl<S: ReplicaState> Replica<S> {
             }
             if let Some(at) = run.upcoming() {
                 pipeline.leave(group, at, &mut run);
+                if self.wait == Some((at, Wait::Majority)) {
+                    self.hold_from(at);
+                }
                 return self.check();
             }
             if self.is_unusable() {
@@ -239,6 +267,21 @@ impl<S: ReplicaState> Replica<S> {
         Ok(())
     }
 
+    /// Gets results for the record in turn, and for those that can follow before it is applied.
+    fn hold_from(&mut self, turn: Timestamp) {
+        self.held.pass_below(turn);
+        let last = self.held.last();
+        let records = self.backlog.iter().flat_map(|(batch, _)| {
+            let first = batch.records.partition_point(|(at, _)| *at < turn || Some(*at) <= last);
+            batch.records[first..].iter().map(|record| (record, batch.upto))
+        });
+        self.held.extend(&self.shared, records);
+        if self.shared.read().executor().versions().failure().is_some() {
+            self.healing.blocked = Some(turn);
+            self.shared.pipeline().suspend(self.shared.id, turn, false);
+        }
+    }
+
     fn is_unusable(&self) -> bool {
         self.shared.read().on_disk().is_some_and(|state| state.is_unusable())
     }
@@ -252,7 +295,7 @@ impl<S: ReplicaState> Replica<S> {
                 run.pass();
                 Some(computed)
             }
-            None => next_of(shared, run, upto, (&mut self.awaited, &mut healing.blocked)),
+            None => next_of(shared, run, upto, (&mut self.wait, &mut healing.blocked)),
         };
         if let Some(computed) = next {
             let mut state = shared.write();
@@ -298,6 +341,7 @@ impl<S: ReplicaState> Replica<S> {
             pipeline.stop(group);
         }
         pipeline.finish(group, *upto, evaluated.ends(batch.upto));
+        self.held.pass_below(Timestamp::last_at(*upto));
         self.backlog.pop_front_if(|_| evaluated.ends(batch.upto));
         self.recent.note(batch, *upto);
         self.news.push(News::Node(Input::Evaluated(evaluated)));
@@ -381,9 +425,9 @@ fn next_of<S: ReplicaState>(
     shared: &Shared<S>,
     run: &mut BatchRun<'_>,
     upto: Hlc,
-    (awaited, blocked): (&mut Option<(Timestamp, Build)>, &mut Option<Timestamp>),
+    (wait, blocked): (&mut Option<(Timestamp, Wait)>, &mut Option<Timestamp>),
 ) -> Option<Computed> {
-    *awaited = None;
+    *wait = None;
     let (group, pipeline, at) = (shared.id, shared.pipeline(), run.upcoming()?);
     // The node of any other group does not hand out a poison transaction (I-31).
     if group == GroupId::ROOT {
@@ -392,7 +436,16 @@ fn next_of<S: ReplicaState>(
             && state.executor().compute_unevaluated(at, transaction).is_none()
             && state.executor().versions().failure().is_none()
         {
-            *awaited = Some((at, build));
+            *wait = Some((at, Wait::Result(build)));
+            return None;
+        }
+        let is_held = pipeline.holds_back(at, transaction)
+            && state
+                .executor()
+                .needs_result((at, &Header::of(transaction)), pipeline.journal());
+        let lacks = || lacking(state.executor().registry(), transaction).filter(|_| !pipeline.journal().has(at));
+        if let Some(thunk) = is_held.then(lacks).flatten() {
+            run.block(at, thunk);
             return None;
         }
         let mut notes = pipeline.notes();
@@ -403,6 +456,10 @@ fn next_of<S: ReplicaState>(
         };
         let deadly = notes.deadly().find(is_own);
         if deadly.is_some_and(|deadly| run.stop_before(deadly)) {
+            return None;
+        }
+        if is_held {
+            *wait = Some((at, Wait::Majority));
             return None;
         }
         notes.begin_record((at, group), upto);
@@ -442,7 +499,7 @@ fn next_of<S: ReplicaState>(
             case.look_up(transaction, executor);
             let result = case.attempt(transaction, &own, |view| {
                 if let Some(build) = executor.awaited((at, transaction), pipeline.journal()) {
-                    *awaited = Some((at, build));
+                    *wait = Some((at, Wait::Result(build)));
                     return None;
                 }
                 pipeline.notes().begin_record((at, group), upto);

@@ -58,9 +58,34 @@ impl Node {
         later.filter_map(|decree| Some((self.state.voiding(decree.skipped?)?, decree.start)))
     }
 
-    /// Whether a node has left the members since this time. It may have run what none of them has.
-    pub(crate) fn has_lost_member_since(&self, time: Hlc) -> bool {
-        self.state.epochs.history.last_leave >= time
+    /// The present members, and every set of members that there has been since this time.
+    pub(crate) fn members_since(&self, time: Hlc) -> impl Iterator<Item = &[NodeId]> {
+        let earlier = self.state.epochs.history.earlier_members.iter();
+        let since = earlier.filter(move |(_, until)| *until >= time);
+        since
+            .map(|(members, _)| &members[..])
+            .chain([&self.membership().members[..]])
+    }
+
+    /// The records that the worker has been given, and is not known to have applied.
+    pub(crate) fn handed_out(&self) -> impl Iterator<Item = (Timestamp, &Transaction)> {
+        let (first, upto) = (self.evaluated().next(), self.state.replica.evaluation.bound_out());
+        let streams = self.state.epochs.periods().flat_map(|period| period.streams().iter());
+        streams.flat_map(move |(&node, stream)| {
+            let records = stream.records_from(first).take_while(move |record| record.hlc <= upto);
+            records.map(move |record| (Timestamp { hlc: record.hlc, node }, &record.transaction))
+        })
+    }
+
+    /// The time of the last record that this node has of the present epoch.
+    pub(crate) fn last_record(&self) -> Hlc {
+        self.state.epochs.period.last_record()
+    }
+
+    /// Whether two nodes have declared the same definitions of tables.
+    pub(crate) fn have_same_tables(&self, one: NodeId, other: NodeId) -> bool {
+        let tables = |node| self.process.declarations.tables_of(node);
+        tables(one).zip(tables(other)).is_some_and(|(one, other)| one.eq(other))
     }
 
     pub(crate) fn follows(&self, node: NodeId, build: Option<Build>) -> bool {
@@ -76,8 +101,10 @@ impl Node {
         )
     }
 
-    /// Lets the skip that stands for a voiding be requested, or ends that request.
-    pub(crate) fn propose_voiding(&mut self, voiding: Option<Voiding>) {
+    /// Lets the skip that stands for a voiding be requested, or ends that request. Its proposer does
+    /// not wait for the `unasked` members.
+    pub(crate) fn propose_voiding(&mut self, voiding: Option<Voiding>, unasked: &[NodeId]) {
+        self.state.replica.stops.unasked = unasked.to_vec();
         self.state.replica.stops.proposed = voiding.map(|voiding| (voiding.to_skip(), self.membership().epoch));
     }
 

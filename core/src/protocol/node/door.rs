@@ -28,8 +28,8 @@ pub(super) struct History {
     chains: Vec<Chain>,
     /// The nodes of earlier epochs.
     former: BTreeSet<NodeId>,
-    /// The start of the last epoch that lacks a member of the one before.
-    pub(super) last_leave: Hlc,
+    /// The members before each change of them, with the start of the epoch that has changed them.
+    pub(super) earlier_members: Vec<(Vec<NodeId>, Hlc)>,
     /// A decree that was reported only by nodes outside all epochs known here, and these nodes.
     hearsay: Option<(Decree, BTreeSet<NodeId>)>,
 }
@@ -40,7 +40,7 @@ impl History {
         let mut history = Self {
             chains: vec![Chain::of_genesis(config.genesis, genesis)],
             former: BTreeSet::new(),
-            last_leave: Hlc::ZERO,
+            earlier_members: Vec::new(),
             hearsay: None,
         };
         let mut membership = genesis.clone();
@@ -66,8 +66,8 @@ impl History {
     pub(super) fn on_installed(&mut self, ended: &Membership, decree: &Decree) {
         self.chains.push(self.chain().followed_by(decree));
         self.former.extend(ended.members.iter().chain(&ended.coordinators));
-        if ended.members.iter().any(|member| !decree.members.contains(member)) {
-            self.last_leave = decree.start;
+        if ended.members != decree.members {
+            self.earlier_members.push((ended.members.clone(), decree.start));
         }
         self.hearsay = None;
     }

@@ -307,6 +307,7 @@ impl GroupState {
                     members,
                     placement,
                     skip: None,
+                    unasked: Vec::new(),
                 };
                 (Some(aim), None)
             }
@@ -316,6 +317,10 @@ impl GroupState {
                     members: membership.members.clone(),
                     placement: membership.placement.clone(),
                     skip: Some(record),
+                    unasked: match self.proposes_to_void(record) {
+                        true => self.replica.stops.unasked.clone(),
+                        false => Vec::new(),
+                    },
                 };
                 (Some(aim), None)
             }

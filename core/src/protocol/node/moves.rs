@@ -173,6 +173,7 @@ impl GroupState {
             members,
             placement: plan.fronts.clone(),
             skip: None,
+            unasked: Vec::new(),
         })
     }
 

@@ -96,6 +96,9 @@ impl GroupState {
         if self.may_send(process) {
             let mut messages = Vec::with_capacity(2);
             messages.extend(self.introduction(process, to, raw));
+            // The state may rest on a decree that was installed since the request, and the receiver
+            // must not pass a voided record without knowing that.
+            let epoch = epoch.max(self.membership().epoch);
             messages.push(Message::SnapshotChunk(SnapshotChunk { epoch, bytes }));
             effects.push(Effect::Send { to, messages });
         }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::super::declared::Declarations;
 use super::{GroupState, Node, Process, Stop};
 use crate::groups::Forget;
-use crate::id::Epoch;
+use crate::id::{Epoch, NodeId};
 use crate::thunk::build::{Build, is_switch};
 use crate::thunk::{Resolve, required};
 use crate::time::{Hlc, Timestamp};
@@ -28,6 +28,8 @@ pub(crate) struct Stops {
     /// to which it consents.
     pub(crate) proposed: Option<(Timestamp, Epoch)>,
     pub(crate) consent: Option<Timestamp>,
+    /// The members whose consent the proposed voiding does not need.
+    pub(crate) unasked: Vec<NodeId>,
 }
 
 impl Stops {

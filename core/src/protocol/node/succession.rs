@@ -80,6 +80,8 @@ pub(super) struct Aim {
     pub(super) placement: Placement,
     /// A record that all replicas skip from then on.
     pub(super) skip: Option<Timestamp>,
+    /// The members that need not agree to that.
+    pub(super) unasked: Vec<NodeId>,
 }
 
 /// An answer or a vote that is not durable yet.
@@ -578,6 +580,7 @@ impl Succession {
             members,
             placement,
             skip,
+            unasked,
         }) = self.aim.clone()
         {
             // A coordinator has rested already, if it had to.
@@ -601,6 +604,7 @@ impl Succession {
                 coordinators: coordinators.into_iter().collect(),
                 placement,
                 skip,
+                unasked,
             });
         }
         let must_end = self.is_fenced() || self.has_stranded || self.is_resumed && self.ending.is_coordinator(self.own);
@@ -611,6 +615,7 @@ impl Succession {
             coordinators,
             placement: self.ending.placement.clone(),
             skip: None,
+            unasked: Vec::new(),
         })
     }
 

@@ -57,7 +57,7 @@ fn three() -> Membership {
 }
 
 fn from(time: u64) -> Voiding {
-    Voiding::From(at(time).hlc, Voiding::tag(Build::of_hash(7)))
+    Voiding::From(at(time).hlc, Voiding::tag(Build::of_hash(7), Trust::All))
 }
 
 fn tidy(cx: &Context) {
@@ -87,7 +87,29 @@ fn nothing_is_voided_that_a_removed_member_may_have_run() {
         skipped: None,
     };
     let cx = context(Shape::Whole(first), vec![LogEntry::Decree(removal)]);
-    assert!(!consents(&cx, from(25)) && consents(&cx, from(41)));
+    let may_void = |time, trust| may_void(&cx, &[1, 2].map(node), (at(time).hlc, trust));
+    assert!(!may_void(25, Trust::All) && may_void(41, Trust::All));
+    assert!(may_void(25, Trust::Nobody) && may_void(25, Trust::AllBut(&[3_u32.to_be_bytes()])));
+}
+
+#[test]
+fn voiding_takes_the_trusted_and_a_majority_of_each_membership() {
+    let (first, members) = (three(), [1, 3, 4].map(node).to_vec());
+    let replacement = Decree {
+        epoch: Epoch::FIRST.next(),
+        cut: first.members.iter().map(|member| (*member, at(30).hlc)).collect(),
+        start: at(40).hlc,
+        coordinators: members.clone(),
+        members,
+        placement: first.placement.clone(),
+        skipped: None,
+    };
+    let cx = context(Shape::Whole(first), vec![LogEntry::Decree(replacement)]);
+    let may_void = |asked: [u32; 2], time, trust| may_void(&cx, &asked.map(node), (at(time).hlc, trust));
+    assert!(!may_void([1, 4], 25, Trust::Nobody) && may_void([1, 4], 41, Trust::Nobody));
+    assert!(may_void([1, 3], 25, Trust::Nobody));
+    let third = [3_u32.to_be_bytes()];
+    assert!(may_void([1, 4], 41, Trust::AllBut(&third)) && !may_void([1, 3], 41, Trust::AllBut(&third)));
 }
 
 #[test]

@@ -55,6 +55,7 @@ fn others_hear_of_a_ballot_once_the_own_promise_is_durable() {
             hlc: Hlc::from_bits(9),
             node: own,
         }),
+        unasked: Vec::new(),
     };
     succession.aim(Some(aim), Monotonic(0));
     let (mut said, mut ms) = (Vec::new(), 0);

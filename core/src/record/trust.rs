@@ -1,0 +1,95 @@
+//! Which members may apply the result of a record as soon as they have it.
+//!
+//! Any other member *holds* the result until a majority has it. So a record can be voided without
+//! the members that it does not trust. The node that admits a call chooses, and writes its choice
+//! behind the [mark](super::marks::Marked) of the build. Safety does not depend on that choice.
+
+use super::marks::Marked;
+use crate::id::NodeId;
+use crate::key::Key;
+use crate::transaction::Footprint;
+
+const NOBODY: u8 = 0;
+const ALL_BUT: u8 = 1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trust<'a> {
+    /// The usual case, which takes no bytes.
+    All,
+    /// All except the nodes with these big-endian numbers, which were down or about to stop.
+    AllBut(&'a [[u8; 4]]),
+    /// No majority was live with the record's build.
+    Nobody,
+}
+
+impl<'a> Trust<'a> {
+    #[inline]
+    pub(crate) fn of(footprint: &'a Footprint) -> Self {
+        Marked::tail_of(footprint).and_then(Self::parse).unwrap_or(Self::All)
+    }
+
+    #[inline]
+    pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
+        match bytes {
+            [] => Some(Self::All),
+            [NOBODY] => Some(Self::Nobody),
+            [ALL_BUT, nodes @ ..] => match nodes.as_chunks() {
+                (nodes, []) => Some(Self::AllBut(nodes)),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        match self {
+            Self::All => Vec::new(),
+            Self::AllBut(nodes) => [&[ALL_BUT], nodes.as_flattened()].concat(),
+            Self::Nobody => vec![NOBODY],
+        }
+    }
+
+    /// Adds this to a mark that was just [put](Marked::put).
+    #[inline]
+    pub(crate) fn put(self, footprint: &mut Footprint) {
+        if self != Self::All {
+            let mark = footprint.reads.last_mut().expect("the record is marked");
+            *mark = Key::new([mark.as_bytes(), &self.to_bytes()].concat());
+        }
+    }
+
+    #[inline]
+    pub(crate) fn includes(self, node: NodeId) -> bool {
+        match self {
+            Self::All => true,
+            Self::AllBut(nodes) => !nodes.contains(&node.number().to_be_bytes()),
+            Self::Nobody => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::thunk::build::Build;
+    use crate::transaction::Content;
+
+    #[test]
+    fn a_mark_keeps_its_build_and_its_trust() {
+        let (build, absent) = (Some(Build::of_hash(7)), [2_u32, 300].map(u32::to_be_bytes));
+        for (trust, included) in [
+            (Trust::All, [true; 3]),
+            (Trust::AllBut(&absent), [true, false, false]),
+            (Trust::Nobody, [false; 3]),
+        ] {
+            let (mut footprint, content) = (Footprint::new().read(Key::new("row")), Content::from_bits(9));
+            Marked { build, content }.put(&mut footprint);
+            trust.put(&mut footprint);
+            assert_eq!(Trust::of(&footprint), trust);
+            assert_eq!([1, 2, 300].map(|node| trust.includes(NodeId::new(node))), included);
+            let mark = Marked::take(&mut footprint).unwrap();
+            assert_eq!((mark.build, mark.content), (build, content));
+            assert_eq!(footprint.reads, [Key::new("row")]);
+        }
+    }
+}

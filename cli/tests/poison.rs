@@ -1,6 +1,5 @@
 //! A thunk that ends every process which evaluates it, in a cluster of three: the nodes are started
-//! again, stand still before its transaction, say so, and go on once `plimsoll skip` has passed it
-//! over.
+//! again, stand still before its transaction, say so, and skip it by themselves.
 //!
 //! The nodes are this program, started again: `a_node` is what they do.
 
@@ -101,10 +100,10 @@ impl Supervised {
         command.env(FOLDER, &self.folder).spawn().unwrap()
     }
 
-    fn restart_ended(&mut self) {
+    fn restart_ended(&mut self, which: &[u32]) {
         for place in 0..self.nodes.len() {
             let (node, child) = &mut self.nodes[place];
-            if child.try_wait().unwrap().is_some() {
+            if which.contains(node) && child.try_wait().unwrap().is_some() {
                 let node = *node;
                 self.nodes[place].1 = self.spawn(node);
                 self.starts += 1;
@@ -143,24 +142,31 @@ async fn a_cluster_gets_over_a_thunk_that_ends_every_node() {
 
     let since = Instant::now();
     let place = loop {
-        nodes.restart_ended();
-        assert!(
-            nodes.starts <= 9,
-            "three ends of each node are enough: {}",
-            nodes.starts
-        );
+        // The last node stays down, so that the others wait for it however slow this test is.
+        nodes.restart_ended(&[1, 2]);
         let status = cluster.ask(&all, &["status", "--json"]).await;
         let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
-        let stands = |node: &serde_json::Value| node["state"] == "blocked";
-        let all_stand = status["nodes"].as_array().filter(|nodes| nodes.iter().all(stands));
-        if let Some(stopped) = all_stand.and_then(|nodes| nodes[0]["reason"].as_str()) {
+        let mut members = status["nodes"].as_array().into_iter().flatten();
+        if let Some(stopped) = members
+            .find(|node| node["state"] == "blocked")
+            .and_then(|node| node["reason"].as_str())
+        {
             let (_, command) = stopped.split_once("`plimsoll skip ").unwrap();
             break command.split('`').next().unwrap().to_owned();
         }
         assert!(since.elapsed() < 4 * PATIENCE, "{status}");
         sleep(Duration::from_millis(100)).await;
     };
+    while !matches!(
+        timeout(Duration::from_millis(500), client.submit(&put("after"))).await,
+        Ok(Ok(_))
+    ) {
+        nodes.restart_ended(&all);
+        assert!(nodes.starts <= 9, "three ends of each node are enough");
+        assert!(since.elapsed() < 8 * PATIENCE, "the transaction is not skipped");
+        sleep(Duration::from_millis(100)).await;
+    }
+    // An operator who comes too late is told that it is done.
     cluster.asked(&all, &["skip", &place]).await;
-    client.submit(&put("after")).await.unwrap();
     assert!(client.get("before").await.unwrap().is_some());
 }

@@ -212,7 +212,9 @@ pub(crate) fn world(
     })?;
     let registry = Arc::new(node_registry(scenario, has_old_records));
     let mut fleet = Fleet::new(settings(scenario, topology, seed), scripts);
-    fleet.wrapping = (!has_old_records).then(|| Arc::clone(&registry));
+    let mut of_clients = (*registry).clone();
+    topology.layout().inspect(|layout| layout.divide(&mut of_clients));
+    fleet.wrapping = (!has_old_records).then(|| Arc::new(of_clients));
     let mut world = World::new(scenario, seed, fleet, &registry)?;
     if !has_old_records {
         world.use_current_paths();

@@ -37,7 +37,8 @@ fn stock(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
     (0..8).try_for_each(|item| PRICES.put(tx, item, &1))
 }
 
-/// Counts in so many counters, which it declares.
+/// Counts in so many counters, which it declares. The least of them differs by the width, and so
+/// may its group.
 #[derive(Serialize, Deserialize)]
 struct Count<const WIDTH: u64> {
     first: u64,
@@ -49,11 +50,11 @@ impl<const WIDTH: u64> Thunk for Count<WIDTH> {
     type Output = ();
 
     fn footprint(&self) -> Footprint {
-        Footprint::new().write_all((self.first..self.first + WIDTH).map(|counter| COUNTERS.key(counter)))
+        Footprint::new().write_all((self.first + 2 - WIDTH..self.first + 2).map(|counter| COUNTERS.key(counter)))
     }
 
     fn evaluate(&self, tx: &mut Evaluation<'_>) -> Result<(), Abort> {
-        (self.first..self.first + WIDTH).try_for_each(|counter| add(tx, counter))
+        (self.first + 2 - WIDTH..self.first + 2).try_for_each(|counter| add(tx, counter))
     }
 }
 
@@ -189,16 +190,21 @@ fn check_books(state: &State<'_>) -> Result<(), String> {
 }
 
 fn shop() -> Kit {
+    shop_with_coupons(0.3)
+}
+
+/// The first build refuses the payments that have a coupon.
+fn shop_with_coupons(share: f64) -> Kit {
     let second = Kit::new()
         .registered(b::Account::TABLE)
         .registered(PRICES.migrating([("to-cents", b::to_cents)]))
         .thunk::<Stock>()
         .thunk::<b::Remind>()
         .thunk::<b::Thank>()
-        .workload(|random| {
+        .workload(move |random| {
             b::pay(
                 random.bits(),
-                random.chance(0.3).then(|| "spring".to_owned()),
+                random.chance(share).then(|| "spring".to_owned()),
                 random.below(8),
             )
         })
@@ -220,13 +226,16 @@ fn shop() -> Kit {
 }
 
 /// The shop in the world of a bundled swarm. Before the swarm's name, `separate-` has each node
-/// compile the second build itself, `losing-` has a node of the active build lost, and `calm-` leaves
-/// out the swarm's crashes and partitions.
+/// compile the second build itself, `losing-` has a node of the active build lost, `poisoned-` has a
+/// call crash its build, and `calm-` leaves out the swarm's crashes and partitions.
 fn sweep(title: &str, seeds: Range<u64>) -> Passed {
-    let name = title.trim_start_matches("separate-").trim_start_matches("losing-");
+    let name = ["separate-", "losing-", "poisoned-"]
+        .iter()
+        .fold(title, |name, prefix| name.trim_start_matches(prefix));
     let features = KitFeatures {
         is_compiled_separately: title.starts_with("separate-"),
         loses_evaluator: title.contains("losing-"),
+        has_poison_call: title.contains("poisoned-"),
         ..KitFeatures::default()
     };
     let world = name.strip_prefix("calm-");
@@ -241,9 +250,9 @@ fn sweep(title: &str, seeds: Range<u64>) -> Passed {
     if is_calm {
         config.classes = vec![FaultClass::Loss, FaultClass::SlowCpu];
     }
-    let (kit, load_s) = match features.loses_evaluator {
-        // A stall takes ten seconds.
-        true => (shop().fail_on_stall(), 18.0),
+    let (kit, load_s) = match features.loses_evaluator || features.has_poison_call {
+        // A stall takes ten seconds, and a last client that is refused for good would look like one.
+        true => (shop_with_coupons(0.0).fail_on_stall(), 18.0),
         false => (shop(), 12.0),
     };
     let kit = with_features(kit, features).scenario(move |scenario| {
@@ -294,6 +303,13 @@ fn a_majority_goes_on_without_the_last_node_of_a_build() {
 }
 
 #[test]
+fn a_call_that_crashes_its_build_needs_no_operator() {
+    let sweeps = chosen_seeds("poisoned-calm-swarm:1..4").into_iter();
+    let skips = sweeps.filter_map(|(name, seeds)| sweep(&name, seeds).faults.get("call-skipped").copied());
+    assert!(skips.sum::<u64>() > 0);
+}
+
+#[test]
 #[ignore = "a sweep of the long tier"]
 fn builds_take_turns_in_two_thousand_swarms() {
     for (name, end) in [
@@ -301,6 +317,7 @@ fn builds_take_turns_in_two_thousand_swarms() {
         ("separate-swarm", 201),
         ("separate-losing-calm-swarm", 101),
         ("losing-calm-swarm", 101),
+        ("poisoned-calm-swarm", 51),
         ("calm-swarm", 301),
         ("groups-swarm", 201),
         ("calm-groups-swarm", 101),

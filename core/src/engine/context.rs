@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::call::Answer;
 use super::messages::Effect;
 use super::observer::Observer;
-use super::peer::{Envelope, Frame, PeerMessage};
+use super::peer::{DeployMessage, Envelope, Frame, PeerMessage};
 use super::state::damage::Damage;
 use super::state::findings::{Applied, Findings};
 use super::state::pipeline::Pipeline;
@@ -35,6 +35,8 @@ pub(crate) struct Context {
     /// The last switch that was applied here, or that a peer has announced.
     pub(crate) active: Option<Arc<Active>>,
     pub(crate) start: Start,
+    /// The level with which the cluster began.
+    pub(crate) first_level: Level,
     /// The number of the last request to the host.
     requests: u64,
 }
@@ -79,6 +81,7 @@ impl Context {
                 is_alone: root.all_members() == [root.id()],
                 has_doubt: false,
             },
+            first_level: Level::OLDEST,
             host,
             root,
             inputs: Vec::new(),
@@ -167,14 +170,27 @@ impl Context {
     }
 
     /// Sends a message to the engine of a peer, unless the node does not trust that peer.
-    pub(crate) fn send<C>(&self, to: NodeId, message: PeerMessage, now: Now, effects: &mut Vec<Effect<C>>) {
+    pub(crate) fn send<C>(&self, to: NodeId, message: impl Into<PeerMessage>, now: Now, effects: &mut Vec<Effect<C>>) {
         let (sender, incarnation) = (self.id(), self.root.run());
         let envelope = Some(Box::new(Envelope {
             sender,
             incarnation,
-            message,
+            message: message.into(),
         }));
         self.send_frame(to, |frame| frame.envelope = envelope, now, effects);
+    }
+
+    /// Sends a message to each of the other members.
+    pub(crate) fn tell_members<C>(&self, message: DeployMessage, now: Now, effects: &mut Vec<Effect<C>>) {
+        for member in self
+            .root
+            .membership()
+            .members
+            .iter()
+            .filter(|member| **member != self.id())
+        {
+            self.send(*member, message, now, effects);
+        }
     }
 
     /// Tells the fronts what the replicas here lack.

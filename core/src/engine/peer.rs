@@ -49,6 +49,15 @@ pub(crate) enum PeerMessage {
     /// The last switch that the sender knows of.
     Active(Arc<Active>),
     Repair(GroupId, RepairMessage),
+    Deploy(DeployMessage),
+    /// Asks since when the cluster has the level at which homes follow from ids.
+    WantHomesSince,
+    HomesSince(Hlc),
+}
+
+/// What lets a majority go on during a deploy.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(crate) enum DeployMessage {
     /// The sender has the results of all records up to this one, and consents to no voiding of them.
     ResultBound(Epoch, Timestamp),
     /// The sender is about to stop, so new calls should not trust it.
@@ -56,6 +65,14 @@ pub(crate) enum PeerMessage {
     /// The answer: no record of the sender above this time trusts the receiver.
     TrustEnded(Hlc),
     Vacancy(Vacancy),
+    /// This call has crashed the sender, which has never answered it.
+    Poisoned(Timestamp),
+}
+
+impl From<DeployMessage> for PeerMessage {
+    fn from(message: DeployMessage) -> Self {
+        Self::Deploy(message)
+    }
 }
 
 /// The sender hears no member of the active build.

@@ -3,6 +3,8 @@
 //! It fulfils the contract at the head of [`protocol`](crate::protocol). Each step takes one input,
 //! lets every part do what is due, and publishes the result.
 
+mod frames;
+
 use std::sync::{Arc, Mutex};
 
 use super::admission::Admission;
@@ -19,7 +21,7 @@ use super::jobs::{JobStep, Jobs};
 use super::log::durability::Durability;
 use super::messages::{Effect, Input, Prices, Question, Report, Task, Work};
 use super::observer::{Observer, show};
-use super::peer::{Frame, PeerMessage};
+use super::peer::Frame;
 use super::policy::Policy;
 use super::quota::gate::Gate;
 use super::reader::dry_run_answer;
@@ -35,7 +37,7 @@ use super::rollout::levels::Levels;
 use super::rollout::{Deploys, release_journal};
 use super::shape::Shape;
 use super::worker::Worker;
-use crate::id::{GroupId, NodeId, RequestId};
+use crate::id::{GroupId, RequestId};
 use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{self, Host, HostEffects, HostInput, News, Restart};
 use crate::protocol::node::{Node, Standing};
@@ -81,7 +83,8 @@ impl<C: Caller> Engine<C> {
             Shape::Whole(first) => (Host::undivided(config, first, restart), first_level),
             Shape::Groups(layout) => (Host::new(&config, layout, restart), first_level.max(Level::GROUPS)),
         };
-        let cx = Context::new(host, root, started_at, highest_record);
+        let mut cx = Context::new(host, root, started_at, highest_record);
+        cx.first_level = first_level;
         cx.findings.raise_to(level);
         Self {
             cx,
@@ -92,7 +95,7 @@ impl<C: Caller> Engine<C> {
             evaluation: Evaluation::default(),
             reads: Reads::new(),
             jobs: Jobs::default(),
-            deploys: Deploys::new(first_level),
+            deploys: Deploys::new(),
             levels: Levels::default(),
             code: CodeWatch::default(),
             repair: Repair::default(),
@@ -322,44 +325,6 @@ impl<C: Caller> Engine<C> {
             Input::SyncTook(lasted) => self.meters.syncs.note(lasted),
             Input::FlushTook(lasted) => self.meters.flushes.note(lasted),
             Input::Failed(why) => self.halt(step, why),
-        }
-    }
-
-    fn on_frame(&mut self, step: &mut Step<'_, C>, from: NodeId, mut frame: Frame) {
-        let (now, at) = (step.now, step.now.monotonic);
-        self.repair.catch_up.on_frame(&self.cx, from, &mut frame, at);
-        let Frame {
-            messages,
-            envelope,
-            notices,
-        } = frame;
-        self.step_node(step, protocol::Input::Receive { from, messages });
-        // The node has validated the sender by now.
-        for notice in notices {
-            if self.cx.root.trusts(from) {
-                self.cx.host.on_notice(from, notice, at);
-            }
-        }
-        let Some(envelope) = envelope.filter(|_| self.cx.root.trusts(from)) else {
-            return;
-        };
-        let (cx, following, source) = (&mut self.cx, &mut self.deploys.following, (from, envelope.incarnation));
-        match envelope.message {
-            PeerMessage::WantResults(wanted) => following.on_wanted(cx, (from, wanted), now, step.effects),
-            PeerMessage::Results { asked, start, bytes } => {
-                let work = following.on_results(cx, (source, asked), (start, &bytes), at);
-                step.emit(work.map(Effect::Work));
-            }
-            PeerMessage::EndOfResults(asked, exposure) => following.on_end(cx, (source, asked), exposure, at),
-            PeerMessage::Active(active) => self.deploys.builds.on_announced(cx, from, active),
-            PeerMessage::ResultBound(epoch, bound) => self.deploys.holding.on_bound(from, (epoch, bound)),
-            PeerMessage::Leaving => self.deploys.builds.trusting.on_leaving(cx, from, now, step.effects),
-            PeerMessage::TrustEnded(last) => self.deploys.handover.on_trust_ended(from, last),
-            PeerMessage::Vacancy(vacancy) => self.deploys.builds.takeover.on_report(from, vacancy, at),
-            PeerMessage::Repair(group, message) => {
-                let (resources, message) = (&self.admission.resources, (from, group, message));
-                self.repair.on_message(cx, resources, message, now, step.effects)
-            }
         }
     }
 

@@ -21,7 +21,7 @@ use crate::store::disk::Disk;
 use crate::thunk::build::Build;
 use crate::thunk::{Effects, RESERVED_PREFIX};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::Transaction;
+use crate::transaction::{Abort, Transaction};
 pub(crate) use files::Copied;
 use files::{Files, Stored};
 pub use files::{JournalCursor, JournalPage};
@@ -46,6 +46,8 @@ struct Shared {
     /// What decrees have voided, each with the start of its epoch, and the bits of the last start.
     voided: Mutex<Vec<(Voiding, Hlc)>>,
     voided_upto: AtomicU64,
+    /// The records that decrees have skipped. They lie below that start too.
+    skipped: Mutex<BTreeSet<Timestamp>>,
     /// The other builds whose records this process runs, each up to a time.
     stands_in: Mutex<BTreeMap<Build, Hlc>>,
 }
@@ -72,6 +74,7 @@ impl Journal {
             floor: AtomicU64::new(0),
             voided: Mutex::default(),
             voided_upto: AtomicU64::new(0),
+            skipped: Mutex::default(),
             stands_in: Mutex::default(),
         }))))
     }
@@ -181,18 +184,29 @@ impl Journal {
         }
     }
 
-    pub(crate) fn is_voided(&self, at: Timestamp, transaction: &Transaction) -> bool {
-        let shared = self
-            .0
-            .as_ref()
-            .filter(|shared| at.hlc.bits() <= shared.voided_upto.load(Ordering::Relaxed));
-        shared.is_some_and(|shared| {
-            lock(&shared.voided)
-                .iter()
-                .rev()
-                .take_while(|(_, start)| at.hlc <= *start)
-                .any(|(voiding, _)| voiding.covers(at, transaction))
-        })
+    /// The same for a decree that skips a record, which may have been handed out before.
+    pub(crate) fn skip(&self, record: Timestamp, start: Hlc) {
+        if let Some(shared) = &self.0 {
+            lock(&shared.skipped).insert(record);
+            shared.voided_upto.fetch_max(start.bits(), Ordering::Relaxed);
+        }
+    }
+
+    /// The effects that a decree has given a record, in place of those of its thunk.
+    #[inline]
+    pub(crate) fn decreed(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
+        let shared = self.0.as_ref()?;
+        if at.hlc.bits() > shared.voided_upto.load(Ordering::Relaxed) {
+            return None;
+        }
+        if lock(&shared.skipped).contains(&at) {
+            return Some(Effects::aborted(Abort::Skipped, 0));
+        }
+        let voided = lock(&shared.voided);
+        let mut since = voided.iter().rev().take_while(|(_, start)| at.hlc <= *start);
+        since
+            .any(|(voiding, _)| voiding.covers(at, transaction))
+            .then(Effects::void)
     }
 
     pub(crate) fn stand_in(&self, build: Build, upto: Hlc) {

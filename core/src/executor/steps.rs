@@ -483,12 +483,13 @@ impl<V: Versions> SerialExecutor<V> {
         Ok(effects)
     }
 
-    /// The effects of a record that is void, or whose result is in the journal.
+    /// The effects of a record that is void or skipped, or whose result is in the journal.
     pub(crate) fn recall(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> Option<Effects> {
-        match self.is_void(header) || journal.is_voided(at, header.transaction) {
-            true => Some(Effects::void()),
-            false => journal.recall(at, header.transaction),
+        if self.is_void(header) {
+            return Some(Effects::void());
         }
+        let decreed = journal.decreed(at, header.transaction);
+        decreed.or_else(|| journal.recall(at, header.transaction))
     }
 
     fn is_void(&self, header: &Header<'_>) -> bool {
@@ -499,7 +500,7 @@ impl<V: Versions> SerialExecutor<V> {
     pub(crate) fn needs_result(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> bool {
         header.build().is_some()
             && !self.is_void(header)
-            && !journal.is_voided(at, header.transaction)
+            && journal.decreed(at, header.transaction).is_none()
             && self.compute_without_thunk(at, header).is_none()
     }
 

@@ -49,7 +49,7 @@ impl Layout {
             .unwrap_or(id)
     }
 
-    /// The group at whose members a thunk without declared keys is best submitted.
+    /// The group at whose members a thunk of the program is best submitted.
     pub(crate) fn destination(
         &self,
         registry: &Registry,
@@ -83,6 +83,16 @@ impl Layout {
             if Self::fits(transaction) || !claims.shorten(map) {
                 return;
             }
+        }
+    }
+
+    /// Gives a transaction with declared keys its home by its id. Handles choose ids whose home is
+    /// that of the keys, and those need no mark.
+    pub(crate) fn mark_home(&self, transaction: &mut Transaction) {
+        self.mark(transaction);
+        let home = self.home_of(transaction.id);
+        if Route::of(transaction, self.map()).home != home {
+            transaction.footprint = std::mem::take(&mut transaction.footprint).read(Mark::Home(home).key());
         }
     }
 
@@ -127,6 +137,7 @@ impl Layout {
         if wrapped.is_none() && is_plain && !is_guarded && !Order::is_given_by(thunk) {
             return false;
         }
+        let has_home = Mark::Home(self.home_of(*id)).is_in(footprint);
         let build = Marked::take(footprint);
         let mut marked = std::mem::take(footprint);
         if let Some(wrapped) = wrapped.as_ref().filter(|wrapped| wrapped.group().is_some()) {
@@ -148,6 +159,8 @@ impl Layout {
             // Its ranges are deleted without being read.
             marked.ranges.clear();
             marks.push(Mark::Everywhere);
+        } else if has_home {
+            marks.push(Mark::Home(home));
         }
         *footprint = marked.read_all(marks.into_iter().map(Mark::key));
         build.inspect(|build| build.put(footprint));

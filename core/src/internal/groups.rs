@@ -4,12 +4,13 @@ pub use crate::groups::implied::{implied_rules, rule_mistake};
 use crate::groups::{Claims, Given, Layout, Note};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, Value};
+use crate::record::Header;
 use crate::replica::DiskState;
 pub use crate::replica::partition::{load_groups, save_groups};
 use crate::thunk::Registry;
 use crate::transaction::{Footprint, ThunkId, Transaction};
 
-/// The group at whose members a thunk without declared keys is best submitted, and an id near `id`
+/// The group at whose members a thunk of the program is best submitted, and an id near `id`
 /// whose home is that group.
 pub fn destination(
     registry: &Registry,
@@ -20,6 +21,13 @@ pub fn destination(
     layout
         .destination(registry, id, called)
         .map(|group| (group, layout.id_at_home(id, group)))
+}
+
+/// Gives a transaction the home that a front gives it in a cluster that began at the current level.
+pub fn mark_home(layout: &Layout, transaction: &mut Transaction) {
+    if !layout.is_uniform() && Header::of(transaction).call.is_declared_by_program() {
+        layout.mark_home(transaction);
+    }
 }
 
 /// Marks a transaction as a front does after a dry run that has `touched` this, and these misses.

@@ -203,6 +203,14 @@ impl<'a> Submitted<'a> {
         !self.thunk.name.starts_with(RESERVED_PREFIX) || self.thunk.name.starts_with(MAINTENANCE_PREFIX)
     }
 
+    /// Whether it is a wrapped call of the program's, with only the keys that its thunk declares.
+    pub(crate) fn is_declared_by_program(&self) -> bool {
+        self.kind == Kind::Wrapped
+            && !self.is_open()
+            && self.long().is_none_or(|one| one.keys == super::Keys::Declared)
+            && !self.thunk.name.starts_with(RESERVED_PREFIX)
+    }
+
     /// See [`required`](super::required).
     pub(crate) fn required(&self) -> impl Iterator<Item = ThunkId> + use<> {
         let inner = (self.thunk != *self.outer).then(|| self.thunk.clone());

@@ -251,6 +251,12 @@ impl Notes {
         deadly.map(|((at, _), _)| *at).filter(|at| !self.journal.has(*at))
     }
 
+    /// Whether evaluation stops before a record because of crashes, and not because it was slow when
+    /// the process was stopped.
+    pub(crate) fn has_crashed_in(&self, at: Timestamp) -> bool {
+        self.is_careful_at(at.hlc) && self.deadly().any(|deadly| deadly == at)
+    }
+
     /// Notes a record whose evaluation does not end, so that the next process does not evaluate it
     /// either. `evaluated` is the evaluated bound.
     pub fn condemn(&mut self, at: Timestamp, evaluated: Hlc) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use plimsoll::client::admit_wrapped;
 use plimsoll::protocol::ReadMode;
 use plimsoll::thunk::Wrapped;
+use plimsoll_core::internal::groups::destination;
 use plimsoll_workload::history::function;
 
 use super::doubt::{Request, Told, told};
@@ -180,6 +181,10 @@ impl Fleet {
                 let later = wrapped.as_ref().and_then(|wrapped| wrapped.attempt_id());
                 let id = later.unwrap_or_else(|| self.slots[client].transaction_id(made_us));
                 let registry = self.wrapping.as_ref().filter(|_| wrapped.is_none());
+                // As a handle does, so that a call with declared keys needs no further group.
+                let declaring = registry.filter(|registry| !registry.finds_keys(&thunk));
+                let steered = declaring.and_then(|registry| destination(registry, id, (&thunk, &arguments)));
+                let id = steered.map_or(id, |(_, id)| id);
                 // An invalid call stays as it is, and its node refuses it.
                 let (thunk, arguments) = registry
                     .and_then(|registry| admit_wrapped(registry, id, &thunk, &arguments).ok()?)

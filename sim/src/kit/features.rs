@@ -23,6 +23,8 @@ pub struct KitFeatures {
     pub is_compiled_separately: bool,
     /// At some step of a deploy, a node of the active build is lost, for seconds or for good.
     pub loses_evaluator: bool,
+    /// One call crashes every node of its build. The world must have no groups.
+    pub has_poison_call: bool,
     /// Nodes have no build unless they deploy, for seeds that tests have pinned for their trace.
     pub is_pinned: bool,
 }

@@ -219,7 +219,10 @@ impl Replay<'_> {
         let mut transaction =
             admit(&self.registries[0], id, thunk.clone(), arguments.clone()).map_err(|error| error.to_string())?;
         stamp(&mut transaction, plimsoll::thunk::Level::CURRENT);
-        self.layout.inspect(|layout| _ = layout.mark(&mut transaction));
+        if let Some(layout) = self.layout {
+            layout.mark(&mut transaction);
+            plimsoll_core::internal::groups::mark_home(layout, &mut transaction);
+        }
         Ok(transaction)
     }
 
@@ -282,6 +285,11 @@ impl Replay<'_> {
                 // transaction.
                 return;
             }
+            Some(_) if self.seen.skipped == Some(at) => Effects {
+                outcome: Outcome::Aborted(Abort::Skipped),
+                writes: BTreeMap::new(),
+                cost: 0,
+            },
             Some(Submitted::Thunk { thunk, arguments }) => {
                 let evaluated = self.admitted((at, id), thunk, arguments).and_then(|transaction| {
                     let build = Build::of(&transaction);

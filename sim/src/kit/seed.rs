@@ -205,17 +205,21 @@ impl Kit {
         }
         let queries =
             (self.features.has_live_queries).then(|| world.add_reading_subscriber(Seed(seed).stream("subscriber")));
+        let poisoned_us = 2_000_000 + Seed(seed).stream("kit.poison").below(4_000_000);
+        let poison = self.features.has_poison_call.then(|| world.poison_a_call(poisoned_us));
         let (jobs, stalls) = (world.note_jobs(), world.note_stalls());
         let mut ends = Vec::new();
         let mut on_end = |node, content: &Content| ends.push(sight_of(node, content));
         let mut virtual_us = 0;
-        let (run, clients) = world.run(&mut |progress| virtual_us = progress.time_us, &mut on_end);
+        let (mut run, clients) = world.run(&mut |progress| virtual_us = progress.time_us, &mut on_end);
 
         let (fleet, unprepared) = clients.into_fleet();
         let unanswered = fleet.final_reads_unanswered();
         let recorder = fleet.into_recorder();
         let mut seen = seen.borrow_mut();
         seen.records = jobs.take();
+        seen.skipped = poison.and_then(|call| call.skipped());
+        run.faults.extend(seen.skipped.map(|_| ("call-skipped", 1)));
         let own = seen.records.values().filter(|one| is_of_nodes(one)).cloned();
         let own = BTreeMap::from_iter(own.map(
             |Transaction {
@@ -233,6 +237,16 @@ impl Kit {
             judge_by(checks, scenario, &run, &recorder, unanswered, &[]),
             stalls.take(),
         );
+        // The replay checks that only the poison call was skipped.
+        let skipped = seen.skipped.map(|_| Abort::Skipped.to_string());
+        if skipped.is_some_and(|text| {
+            verdicts["answers"]
+                .violations()
+                .iter()
+                .all(|one| one.message.ends_with(&text))
+        }) {
+            verdicts.remove("answers");
+        }
         if self.fails_on_stall {
             require_progress(&mut verdicts, scenario, &recorder, &stalls);
         }

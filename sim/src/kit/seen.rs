@@ -17,6 +17,8 @@ use crate::port::{Action, Answer, RequestBody, ResponseBody};
 /// The observations of one run.
 #[derive(Default)]
 pub(super) struct Seen {
+    /// The poison call, if it was skipped.
+    pub(super) skipped: Option<Timestamp>,
     /// Every transaction that was sent, by its id.
     pub(super) submitted: BTreeMap<TransactionId, Submitted>,
     /// For each of them, the latest commit that had been answered when it was first sent. It cannot

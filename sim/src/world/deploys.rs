@@ -157,11 +157,11 @@ impl<C: Clients> World<C> {
                 operator.releases[1 - operator.deploys % 2].build_for(node),
                 (trigger, 1_000),
             );
-        } else if let Some((_, node, build)) = blocked
+        } else if let Some((_, first, build)) = blocked
             // A machine can be given only its own build of a release that each one compiles.
-            && let Some(awaited) = (operator.releases.iter())
-                .map(|release| release.build_for(node))
-                .find(|registry| builds::build_of(registry) == Some(build))
+            && let Some((node, awaited)) = ([first].into_iter().chain(0..self.outside.topology.node_count()))
+                .flat_map(|node| operator.releases.iter().map(move |release| (node, release.build_for(node))))
+                .find(|(_, registry)| builds::build_of(registry) == Some(build))
         {
             // Each new epoch may have voided a record.
             let epoch_us = self

@@ -26,6 +26,7 @@ mod observed;
 mod outcome;
 mod outside;
 mod planted;
+mod poison_call;
 mod reads;
 mod relays;
 mod requests;

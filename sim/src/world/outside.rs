@@ -27,6 +27,7 @@ use super::faults::FaultCounts;
 use super::library::Library;
 use super::machines::Machines;
 use super::outcome::MessageCounts;
+use super::poison_call::PoisonCall;
 use super::relays::Relays;
 use super::stranger::STRANGER;
 use super::tape::Tape;
@@ -83,6 +84,7 @@ pub(super) struct Outside {
     pub(super) distort: Option<Distort>,
     /// Where to note the transactions that nodes submit by themselves, or mark with a build.
     pub(super) of_schedule: Option<Noted>,
+    pub(super) poison_call: Option<Rc<PoisonCall>>,
     /// How many times each kind of fault has happened to a machine.
     pub(super) faults: FaultCounts,
     /// Nodes that have crashed by their own trigger, each with the time after which it starts
@@ -157,6 +159,7 @@ impl Outside {
             #[cfg(test)]
             distort: None,
             of_schedule: None,
+            poison_call: None,
             for_subscriber: Vec::new(),
             topology,
             cluster: ClusterId::new(u128::from(cluster.bits()) << u64::BITS | u128::from(cluster.bits())),

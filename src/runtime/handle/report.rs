@@ -67,7 +67,8 @@ impl BuildStatus {
                  refused; start one with it, or give most members one other build"
             )),
             Some(build) if rollout.is_minority => Some(format!(
-                "only a minority has the active build {build}, so one failure can stop evaluation; give all nodes the \
+                "only a minority has the active build {build}, so calls take a further round trip or, with groups, \
+                 one failure can stop them; give all nodes the \
                  same executable or, if they are compiled separately, the same `--build-name`"
             )),
             _ => None,

@@ -1,16 +1,19 @@
 //! The reasons for which the engine refuses a call that the host would take.
 
 use super::claims::needs_claims;
+use super::homes::is_by_id;
 use super::resources::Resources;
 use super::vitals::Vitals;
 use crate::engine::call::Call;
 use crate::engine::context::Context;
 use crate::engine::state::snapshot::is_of_data;
+use crate::limits::ID_AHEAD_MAX;
 use crate::protocol::{ReadMode, Refusal};
 use crate::record::{Header, Submitted};
 use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::thunk::{Level, Order, Resolve, Wrapped, needs_stamp};
 use crate::time::Now;
+use crate::transaction::Transaction;
 
 const RESTORING: &str = "it serves no data until a restore has finished; if that was interrupted, run it again";
 
@@ -42,6 +45,9 @@ pub(crate) fn check<C>(
             // Its handle then discovers the keys.
             false => not_with_groups("a transaction that is open in all groups"),
         },
+        Call::Submit { transaction, .. } if cx.host.is_divided && lacks_home(cx, transaction, now) => {
+            Err(Refusal::Behind { node: cx.id() })
+        }
         Call::Submit { transaction, .. } => resources.check_disks(cx, transaction),
         // If the node serves at all, changes that are evaluated are reported without it.
         Call::Changes(query) => {
@@ -54,6 +60,14 @@ pub(crate) fn check<C>(
         }
         _ => Ok(()),
     }
+}
+
+/// Whether this node cannot tell the home of a call yet. An id from the future needs none, since any
+/// group refuses it.
+fn lacks_home(cx: &Context, transaction: &Transaction, now: Now) -> bool {
+    is_by_id(cx, transaction.id).is_none()
+        && transaction.id.unix_millis() <= cx.root.time(now).unix_millis() + ID_AHEAD_MAX.as_millis() as u64
+        && Header::of(transaction).call.is_declared_by_program()
 }
 
 /// Refuses what the cluster's level does not have yet. Handles then submit the transaction as the

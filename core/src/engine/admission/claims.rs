@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::homes::is_by_id;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
 use crate::groups::{Claim, Claims, Lesson};
@@ -14,7 +15,7 @@ use crate::protocol::{Refusal, Reply};
 use crate::record::{Header, Kind, Submitted, stamp};
 use crate::table::range_of;
 use crate::thunk::job::MAINTENANCE_PREFIX;
-use crate::thunk::{Keys, Level, RESERVED_PREFIX, Wrapped};
+use crate::thunk::{Level, Wrapped};
 use crate::time::Hlc;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 
@@ -110,10 +111,10 @@ impl Claiming {
             return None;
         }
         // Built-in thunks are alike in all builds, and their records hold what they write.
-        let is_declared = submitted.kind == Kind::Wrapped
-            && !submitted.is_open()
-            && submitted.long().is_none_or(|one| one.keys == Keys::Declared);
-        if cx.level() >= Level::CLAIMS && is_declared && !submitted.thunk.name.starts_with(RESERVED_PREFIX) {
+        if cx.level() >= Level::CLAIMS && submitted.is_declared_by_program() {
+            if is_by_id(cx, transaction.id) == Some(true) {
+                cx.host.layout().mark_home(&mut transaction);
+            }
             cx.host.layout().mark_runner(&mut transaction);
         }
         Some(transaction)

@@ -3,6 +3,7 @@
 
 mod checks;
 pub(crate) mod claims;
+pub(crate) mod homes;
 pub(crate) mod relay;
 pub(crate) mod resources;
 pub(crate) mod vitals;
@@ -19,6 +20,7 @@ use crate::protocol::{Input, Refusal};
 use crate::time::{Monotonic, Now};
 use crate::transaction::Transaction;
 use claims::Claiming;
+use homes::Homes;
 use relay::Relay;
 use resources::Resources;
 use vitals::Vitals;
@@ -29,6 +31,7 @@ pub(crate) struct Admission<C> {
     pub(crate) vitals: Vitals,
     pub(crate) relay: Relay<C>,
     pub(crate) claiming: Claiming,
+    homes: Homes,
 }
 
 impl<C: Caller> Admission<C> {
@@ -38,6 +41,7 @@ impl<C: Caller> Admission<C> {
             vitals: Vitals::default(),
             relay: Relay::new(),
             claiming: Claiming::default(),
+            homes: Homes::default(),
         }
     }
 
@@ -112,5 +116,6 @@ impl<C: Caller> Admission<C> {
             self.resources.refuse_until(now.monotonic, &refusal, effects);
         }
         self.relay.expire(now.monotonic, effects);
+        self.homes.tend(cx, now, effects);
     }
 }

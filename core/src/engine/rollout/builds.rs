@@ -57,9 +57,6 @@ pub struct Rollout {
 
 #[derive(Debug, Default)]
 pub(crate) struct Builds {
-    /// Whether calls are marked before the first switch. In an upgraded cluster they are not, since
-    /// a node that has yet to learn of the level would repeat an id with another content.
-    marks_from_start: bool,
     /// How many switches this node has declared as applied.
     declared: u32,
     look_at: Monotonic,
@@ -71,20 +68,13 @@ pub(crate) struct Builds {
     refusal: Option<String>,
     /// When this node last had others issue its calls.
     forwarded_at: Option<Monotonic>,
-    pub(crate) trusting: Trusting,
-    pub(crate) takeover: Takeover,
+    pub(super) trusting: Trusting,
+    pub(super) takeover: Takeover,
     /// The copy of the rollout that other threads read.
     pub(crate) shown: Arc<Mutex<Rollout>>,
 }
 
 impl Builds {
-    pub(super) fn new(first_level: Level) -> Self {
-        Self {
-            marks_from_start: first_level >= Level::SCHEMAS,
-            ..Self::default()
-        }
-    }
-
     pub(super) fn wake_at(&self) -> Monotonic {
         self.switch_at.map_or(Monotonic::NEVER, |_| self.look_at)
     }
@@ -95,8 +85,10 @@ impl Builds {
         Marked::take(&mut transaction.footprint);
         let is_switch = build::is_switch(&transaction.thunk);
         let is_bound = is_switch || cx.active.is_some();
+        // An upgraded cluster marks no call before its first switch, since a node that has yet to
+        // learn of the level would repeat an id with another content.
         if let Some(build) = cx.registry.build().or(cx.active_build())
-            && (is_bound || self.marks_from_start)
+            && (is_bound || cx.first_level >= Level::SCHEMAS)
             && let call = Submitted::parse(&transaction.thunk, &transaction.arguments)
             && (is_switch || call.is_of_program())
         {

@@ -155,7 +155,7 @@ impl Following {
                 .find(|(of, _)| *of == group)
                 .and_then(|(_, node)| node.transaction_at(at));
             if journal.has(at)
-                || record.is_some_and(|record| journal.is_voided(at, record))
+                || record.is_some_and(|record| journal.decreed(at, record).is_some())
                 || journal.stands_in(at, build)
             {
                 continue;

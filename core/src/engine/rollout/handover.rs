@@ -9,7 +9,7 @@ use super::holding::names_trust;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
-use crate::engine::peer::PeerMessage;
+use crate::engine::peer::DeployMessage;
 use crate::id::NodeId;
 use crate::protocol::node::Node;
 use crate::quorum::majority;
@@ -54,7 +54,7 @@ impl<C> Handover<C> {
         self.tend(cx, now, effects);
     }
 
-    pub(crate) fn on_trust_ended(&mut self, from: NodeId, last: Hlc) {
+    pub(super) fn on_trust_ended(&mut self, from: NodeId, last: Hlc) {
         self.trusted_upto.entry(from).or_insert(last);
     }
 
@@ -74,7 +74,7 @@ impl<C> Handover<C> {
         if now.monotonic >= self.ask_at {
             self.ask_at = now.monotonic.plus(LOOK_EVERY);
             for member in &staying {
-                cx.send(*member, PeerMessage::Leaving, now, effects);
+                cx.send(*member, DeployMessage::Leaving, now, effects);
             }
         }
         let has_run = |member| {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::handover::HANDOVER_MAX;
 use crate::engine::context::Context;
 use crate::engine::messages::{Effect, Work};
-use crate::engine::peer::PeerMessage;
+use crate::engine::peer::DeployMessage;
 use crate::id::{Epoch, NodeId};
 use crate::quorum::majority;
 use crate::record::Trust;
@@ -57,10 +57,10 @@ impl Trusting {
     }
 
     /// Stops trusting a member, and tells it the last record that may still do so.
-    pub(crate) fn on_leaving<C>(&mut self, cx: &Context, from: NodeId, now: Now, effects: &mut Vec<Effect<C>>) {
+    pub(super) fn on_leaving<C>(&mut self, cx: &Context, from: NodeId, now: Now, effects: &mut Vec<Effect<C>>) {
         self.leaving.insert(from, now.monotonic);
         self.review(cx, now.monotonic);
-        cx.send(from, PeerMessage::TrustEnded(cx.root.last_record()), now, effects);
+        cx.send(from, DeployMessage::TrustEnded(cx.root.last_record()), now, effects);
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct Holding {
 }
 
 impl Holding {
-    pub(crate) fn on_bound(&mut self, from: NodeId, bound: (Epoch, Timestamp)) {
+    pub(super) fn on_bound(&mut self, from: NodeId, bound: (Epoch, Timestamp)) {
         let known = self.bounds.entry(from).or_insert(bound);
         *known = bound.max(*known);
     }
@@ -84,17 +84,20 @@ impl Holding {
     ///
     /// Only bounds of this node's own epoch count. A member in a later one may have passed a record
     /// because it is void, and one in an earlier epoch may since have consented to that.
-    pub(super) fn tend<C>(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) {
-        let Some((turn, own)) = cx.applied.held else { return };
+    pub(super) fn tend<C>(
+        &mut self,
+        cx: &Context,
+        (turn, own): (Timestamp, Option<Timestamp>),
+        now: Now,
+        effects: &mut Vec<Effect<C>>,
+    ) {
         let (epoch, members) = (cx.root.membership().epoch, &cx.root.membership().members);
         let is_told = |(told, at): (_, Monotonic)| {
             Some(told) == own.map(|own| (epoch, own)) && now.monotonic.since(at) < TELL_AGAIN
         };
         if let Some(own) = own.filter(|_| cx.root.is_member() && !self.told.is_some_and(is_told)) {
             self.told = Some(((epoch, own), now.monotonic));
-            for member in members.iter().filter(|member| **member != cx.id()) {
-                cx.send(*member, PeerMessage::ResultBound(epoch, own), now, effects);
-            }
+            cx.tell_members(DeployMessage::ResultBound(epoch, own), now, effects);
         }
         let bound_of = |member: &NodeId| match *member == cx.id() {
             true => own,

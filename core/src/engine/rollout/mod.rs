@@ -1,6 +1,6 @@
 //! Changes of the code while the cluster runs: of the program's build, and of Plimsoll's level.
 //!
-//! `docs/internals/protocol.md` states the rules.
+//! `docs/internals/protocol.md` states the rules.
 
 pub(crate) mod builds;
 pub(crate) mod code;
@@ -8,20 +8,23 @@ pub(crate) mod following;
 mod handover;
 mod holding;
 pub(crate) mod levels;
+mod poison;
 mod takeover;
 mod voiding;
 
 use super::context::Context;
 use super::messages::Effect;
+use super::peer::DeployMessage;
+use crate::id::NodeId;
 use crate::protocol::Change;
 use crate::protocol::node::Standing;
-use crate::thunk::Level;
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::Transaction;
 use builds::{Builds, LOOK_EVERY};
 use following::Following;
 use handover::Handover;
 use holding::Holding;
+use poison::Poison;
 use voiding::Voids;
 
 /// The parts that together let builds take turns.
@@ -29,7 +32,8 @@ use voiding::Voids;
 pub(crate) struct Deploys<C> {
     pub(crate) builds: Builds,
     pub(crate) following: Following,
-    pub(crate) holding: Holding,
+    holding: Holding,
+    poison: Poison,
     pub(crate) voids: Voids,
     pub(crate) handover: Handover<C>,
     /// When to look again while a result or a handover is awaited.
@@ -40,15 +44,17 @@ pub(crate) struct Deploys<C> {
 #[derive(Debug)]
 pub(crate) struct Proposals {
     pub(crate) switch: Option<Transaction>,
+    /// A voiding, or the skip of a poison call.
     pub(crate) voiding: Option<Change>,
 }
 
 impl<C> Deploys<C> {
-    pub(crate) fn new(first_level: Level) -> Self {
+    pub(crate) fn new() -> Self {
         Self {
-            builds: Builds::new(first_level),
+            builds: Builds::default(),
             following: Following::default(),
             holding: Holding::default(),
+            poison: Poison::default(),
             voids: Voids::default(),
             handover: Handover::new(),
             poll_at: None,
@@ -59,11 +65,30 @@ impl<C> Deploys<C> {
         self.builds.wake_at().min(self.poll_at.unwrap_or(Monotonic::NEVER))
     }
 
-    /// Does what is due after an input. A registry without a build takes no part in deploys.
+    pub(crate) fn on_message(
+        &mut self,
+        cx: &Context,
+        (from, message): (NodeId, DeployMessage),
+        now: Now,
+        effects: &mut Vec<Effect<C>>,
+    ) {
+        match message {
+            DeployMessage::ResultBound(epoch, bound) => self.holding.on_bound(from, (epoch, bound)),
+            DeployMessage::Leaving => self.builds.trusting.on_leaving(cx, from, now, effects),
+            DeployMessage::TrustEnded(last) => self.handover.on_trust_ended(from, last),
+            DeployMessage::Vacancy(vacancy) => self.builds.takeover.on_report(from, vacancy, now.monotonic),
+            DeployMessage::Poisoned(call) => self.poison.on_stopped(from, call, now.monotonic),
+        }
+    }
+
+    /// Does what is due after an input. A registry without a build takes no part in deploys, but
+    /// its log may have records whose results it holds.
     pub(crate) fn tend(&mut self, cx: &mut Context, now: Now, effects: &mut Vec<Effect<C>>) -> Option<Proposals> {
+        if let Some(held) = cx.applied.held {
+            self.holding.tend(cx, held, now, effects);
+        }
         let own = cx.registry.build()?;
         self.following.tend(cx, now, effects);
-        self.holding.tend(cx, now, effects);
         self.handover.tend(cx, now, effects);
         let waits = !self.following.wanted.is_empty() || cx.applied.held.is_some() || self.handover.is_under_way();
         let planned = self.poll_at.filter(|at| *at > now.monotonic);
@@ -76,6 +101,8 @@ impl<C> Deploys<C> {
         self.builds.takeover.tend(cx, now, effects);
         let switch = self.builds.next_switch(cx, own, now);
         let voiding = self.voids.tend(cx, &self.following, now, effects);
+        let poison = self.poison.tend(cx, now, effects);
+        let voiding = voiding.or_else(|| self.voids.propose_skip(cx, poison?, now.monotonic));
         self.builds.announce(cx, now, effects);
         self.builds.show(cx, now.monotonic);
         Some(Proposals { switch, voiding })

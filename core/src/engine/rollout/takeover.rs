@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::holding::names_trust;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
-use crate::engine::peer::{PeerMessage, Vacancy};
+use crate::engine::peer::{DeployMessage, Vacancy};
 use crate::id::NodeId;
 use crate::quorum::majority;
 use crate::thunk::build::Build;
@@ -28,7 +28,7 @@ pub(crate) struct Takeover {
 }
 
 impl Takeover {
-    pub(crate) fn on_report(&mut self, from: NodeId, vacancy: Vacancy, now: Monotonic) {
+    pub(super) fn on_report(&mut self, from: NodeId, vacancy: Vacancy, now: Monotonic) {
         self.reports.insert(from, (vacancy, now));
     }
 
@@ -54,9 +54,7 @@ impl Takeover {
             started: cx.started(now),
         };
         self.on_report(cx.id(), vacancy, now.monotonic);
-        for member in members.iter().filter(|member| **member != cx.id()) {
-            cx.send(*member, PeerMessage::Vacancy(vacancy), now, effects);
-        }
+        cx.tell_members(DeployMessage::Vacancy(vacancy), now, effects);
     }
 
     /// Whether a majority, and this node too, has gone without the active build for long enough.
@@ -104,7 +102,11 @@ fn is_vacant(cx: &Context, now: Monotonic) -> bool {
 /// them. Otherwise a minority could convert rows, and the majority could no longer open its data.
 pub(super) fn may_declare_tables(cx: &Context, node: NodeId) -> bool {
     let members = &cx.root.membership().members;
-    let alike = || members.iter().filter(|member| cx.root.have_same_tables(node, **member));
+    // Nodes of one build may have registered different tables since their start.
+    let is_alike = |member: &&NodeId| {
+        cx.root.build_of(**member) == cx.root.build_of(node) || cx.root.have_same_tables(node, **member)
+    };
+    let alike = || members.iter().filter(is_alike);
     let is_active = |member: &NodeId| cx.active.is_some() && cx.root.build_of(*member) == cx.active_build();
     alike().count() >= majority(members.len()) || alike().any(is_active)
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::following::{Following, Wanted, own_exposure};
+use super::holding::names_trust;
 use crate::engine::context::Context;
 use crate::engine::messages::{Effect, Work};
 use crate::engine::peer::Exposure;
@@ -56,12 +57,26 @@ impl Voids {
                 cx.journal().void(voiding, start);
                 has_voided = true;
             }
+            // A follower has been given the record already, and so may a member that was not asked.
+            for (record, start) in cx.root.skips(known).filter(|_| !cx.host.is_divided) {
+                cx.journal().skip(record, start);
+                has_voided = true;
+            }
             effects.extend(has_voided.then_some(Effect::Work(Work::Resume)));
         }
         let skip = cx.root.may_skip();
         if std::mem::replace(&mut self.judged, skip) != skip {
-            let voiding = cx.root.voiding_asked().filter(|voiding| self.consents_to(cx, *voiding));
-            cx.root.consent_to(voiding);
+            // A follower cannot run a record, so it judges a skip like a voiding.
+            let is_followed = |at: &Timestamp| {
+                let record = cx.root.transaction_at(*at).filter(|_| names_trust(cx));
+                record.is_some_and(|record| cx.registry.foreign(record).is_some())
+            };
+            let asked = cx
+                .root
+                .voiding_asked()
+                .or(skip.filter(is_followed).map(Voiding::Record));
+            let consents = asked.is_some_and(|voiding| self.consents_to(cx, voiding));
+            cx.root.consent_to(skip.filter(|_| consents));
         }
     }
 
@@ -96,7 +111,7 @@ impl Voids {
         let is_settled = |member: &NodeId| self.unasked.contains(member) || cx.root.hears_at(*member, now.monotonic);
         if !cx.root.all_members().iter().all(is_settled) {
             // The epoch must be able to end without that member.
-            cx.root.propose_voiding(None, &[]);
+            cx.root.propose_skip(None, &[]);
         }
         let (&group, &wanted) = following.wanted.iter().min_by_key(|(_, wanted)| wanted.at)?;
         let node = cx.node_of(group);
@@ -112,11 +127,7 @@ impl Voids {
             let due_at = wanted.since.max(self.paused_until).plus(STAGGER * rank as u32);
             if due_at <= now.monotonic && !self.is_proposing && cx.root.may_skip().is_none() {
                 tracing::info!(node = %cx.id(), ?voiding, "voiding transactions that never ran, and whose build is gone");
-                self.unasked = cx.root.all_members();
-                self.unasked.retain(|member| !cx.root.hears_at(*member, now.monotonic));
-                cx.root.propose_voiding(Some(voiding), &self.unasked);
-                self.is_proposing = true;
-                return Some(Change::Skip(voiding.to_skip()));
+                return Some(self.propose(cx, voiding.to_skip(), now.monotonic));
             }
         } else if let Some(upto) = self.stands_in_upto(cx, following, (group, wanted), now) {
             tracing::warn!(build = %wanted.build, "running transactions of another build, whose results are lost");
@@ -125,6 +136,34 @@ impl Voids {
             effects.push(Effect::Work(Work::Resume));
         }
         None
+    }
+
+    /// The change that skips a poison call, if the live members suffice and it is this one's turn.
+    pub(super) fn propose_skip(&mut self, cx: &mut Context, call: Timestamp, now: Monotonic) -> Option<Change> {
+        let mut live = cx.root.all_members();
+        live.retain(|member| cx.root.hears_at(*member, now));
+        let record = cx.root.transaction_at(call)?;
+        let trust = match Trust::of(&record.footprint) {
+            // An absent member may hold results that rest on this one.
+            Trust::Nobody => Trust::All,
+            trust => trust,
+        };
+        let is_first = cx.running(Build::of(record)?, &live, now).next() == Some(cx.id());
+        let is_due = is_first && self.paused_until <= now && !self.is_proposing && cx.root.may_skip().is_none();
+        if !is_due || !may_void(cx, &live, (call.hlc, trust)) {
+            return None;
+        }
+        let thunk = record.submitted_thunk();
+        tracing::error!(node = %cx.id(), %call, %thunk, "skipping a transaction that crashes every node of its build");
+        Some(self.propose(cx, call, now))
+    }
+
+    fn propose(&mut self, cx: &mut Context, skip: Timestamp, now: Monotonic) -> Change {
+        self.unasked = cx.root.all_members();
+        self.unasked.retain(|member| !cx.root.hears_at(*member, now));
+        cx.root.propose_skip(Some(skip), &self.unasked);
+        self.is_proposing = true;
+        Change::Skip(skip)
     }
 
     /// Takes the reply to this node's proposal.

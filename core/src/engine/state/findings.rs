@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::id::GroupId;
 use crate::thunk::Level;
@@ -16,6 +16,8 @@ use crate::transaction::ThunkId;
 pub(crate) struct Findings {
     /// The number of the highest level that the cluster is known to have, or 0.
     level: AtomicU32,
+    /// The time of the record that has raised the cluster to [`Level::HOMES_BY_ID`].
+    pub(crate) homes_by_id_since: OnceLock<Hlc>,
     suspects: Mutex<BTreeSet<ThunkId>>,
     /// The schedule of each group here that has one, and whether there is any.
     outlooks: Mutex<BTreeMap<GroupId, Outlook>>,

@@ -117,7 +117,7 @@ impl Held {
             && before.build() == header.build()
             && !self.ids.contains(&header.transaction.id)
             // Records of a later epoch must not see the writes of a voided chain.
-            && !journal.is_voided(last.at, before.transaction)
+            && journal.decreed(last.at, before.transaction).is_none()
     }
 
     fn push(&mut self, (at, record): (Timestamp, &Arc<Record>), effects: Option<Effects>) {

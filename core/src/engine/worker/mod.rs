@@ -104,24 +104,29 @@ impl<S: ReplicaState> Worker<S> {
     fn on_replicas_changed(&mut self) {
         self.divide_budget();
         self.note_table_sizes();
-        self.publish();
+        self.publish(true);
         self.publish_builds();
     }
 
     /// Shows the engine and the readers the bounds, the schedules and the level.
-    fn publish(&mut self) {
+    fn publish(&mut self, has_new_state: bool) {
         for (group, replica) in &mut self.replicas {
             if let Some(outlook) = replica.publish() {
                 self.findings.set_outlook(*group, outlook);
             }
         }
 
-        let is_reached = |level: &Level| {
+        let reached_at = |level: &Level| {
             let (key, last) = (level.key(), Timestamp::last_at(Hlc::MAX));
-            self.states()
-                .any(|(_, state)| state.executor().versions().get(&key, last).is_some())
+            let mut states = self.states();
+            states.find_map(|(_, state)| Some(state.executor().versions().get(&key, last)?.timestamp.hlc))
         };
-        if let Some(level) = self.findings.level().above().rfind(is_reached) {
+        if (has_new_state || self.findings.level() < Level::HOMES_BY_ID)
+            && let Some(at) = reached_at(&Level::HOMES_BY_ID)
+        {
+            self.findings.homes_by_id_since.get_or_init(|| at);
+        }
+        if let Some(level) = self.findings.level().above().rfind(|level| reached_at(level).is_some()) {
             self.shared.pipeline().notes().raise_level(level);
             self.findings.raise_to(level);
         }
@@ -252,7 +257,7 @@ impl<S: ReplicaState> Worker<S> {
     fn report<C>(&mut self, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
         self.replicas.values_mut().try_for_each(|one| one.pause(&self.shared))?;
         let (output, mut news) = (self.shared.pipeline().report(self.evaluated()), Vec::new());
-        self.publish();
+        self.publish(false);
         let has_applied = self.publish_builds();
         for (&group, replica) in &mut self.replicas {
             for one in replica.news.drain(..) {

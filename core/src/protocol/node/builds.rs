@@ -58,6 +58,18 @@ impl Node {
         later.filter_map(|decree| Some((self.state.voiding(decree.skipped?)?, decree.start)))
     }
 
+    /// The records that decrees have skipped since `after`, likewise.
+    pub(crate) fn skips(&self, after: Hlc) -> impl Iterator<Item = (Timestamp, Hlc)> {
+        let later = self
+            .state
+            .epochs
+            .decrees
+            .iter()
+            .filter(move |decree| decree.start > after);
+        let skips = later.filter_map(|decree| Some((decree.skipped?, decree.start)));
+        skips.filter(|(record, _)| self.state.voiding(*record).is_none())
+    }
+
     /// The present members, and every set of members that there has been since this time.
     pub(crate) fn members_since(&self, time: Hlc) -> impl Iterator<Item = &[NodeId]> {
         let earlier = self.state.epochs.history.earlier_members.iter();
@@ -101,11 +113,11 @@ impl Node {
         )
     }
 
-    /// Lets the skip that stands for a voiding be requested, or ends that request. Its proposer does
-    /// not wait for the `unasked` members.
-    pub(crate) fn propose_voiding(&mut self, voiding: Option<Voiding>, unasked: &[NodeId]) {
+    /// Lets the engine request a skip, which may stand for a voiding, or ends that request. Its
+    /// proposer does not wait for the `unasked` members.
+    pub(crate) fn propose_skip(&mut self, skip: Option<Timestamp>, unasked: &[NodeId]) {
         self.state.replica.stops.unasked = unasked.to_vec();
-        self.state.replica.stops.proposed = voiding.map(|voiding| (voiding.to_skip(), self.membership().epoch));
+        self.state.replica.stops.proposed = skip.map(|skip| (skip, self.membership().epoch));
     }
 
     /// The voiding for which this node has promised to wait.
@@ -113,8 +125,8 @@ impl Node {
         self.state.voiding(self.may_skip()?)
     }
 
-    pub(crate) fn consent_to(&mut self, voiding: Option<Voiding>) {
-        self.state.replica.stops.consent = voiding.map(Voiding::to_skip);
+    pub(crate) fn consent_to(&mut self, skip: Option<Timestamp>) {
+        self.state.replica.stops.consent = skip;
     }
 
     /// Goes on from a snapshot, because no journal has the result for which evaluation waits.

@@ -213,7 +213,7 @@ impl GroupState {
     pub(super) fn check_stands_before(&self, process: &Process, change: &Change) -> Result<(), Refusal> {
         let Change::Skip(record) = *change else { return Ok(()) };
         let stands = match self.has_groups {
-            _ if self.proposes_to_void(record) => true,
+            _ if self.proposes_to_void(record) || self.epochs.skipped.contains(&record) => true,
             true => self.replica.stops.has(record),
             false => self.stands_before(process).is_some_and(|stop| stop.at == record),
         };

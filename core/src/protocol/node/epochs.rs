@@ -72,13 +72,8 @@ impl GroupState {
             positions: period.durable_positions(),
             clock: clock.last().max(period.last_record()).max(period.ended_at()),
             evaluated: match skip {
-                Some(skip) if voids(&skip) => {
-                    if replica.stops.consent == Some(skip) {
-                        skip.hlc.prev()
-                    } else {
-                        Hlc::MAX
-                    }
-                }
+                Some(skip) if replica.stops.consent == Some(skip) => skip.hlc.prev(),
+                Some(skip) if voids(&skip) => Hlc::MAX,
                 Some(record) if has_groups => replica.stops.reached(record),
                 _ => replica.evaluation.reached(skip),
             },

@@ -1,8 +1,8 @@
-//! Where a thunk without declared keys belongs, as far as its arguments tell.
+//! Where a thunk of the program belongs, as far as its arguments tell.
 
 use std::cell::OnceCell;
 
-use super::Registry;
+use super::{RESERVED_PREFIX, Registry};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::record::Rules;
@@ -16,7 +16,7 @@ use crate::transaction::{Footprint, ThunkId, Versioned};
 pub(crate) enum Destination {
     /// The hash of the first partition that it names.
     Partition(u64),
-    /// The first key that it touches, which depends on no data.
+    /// The least key that it declares, or else the first that it touches, which depends on no data.
     Key(Key),
 }
 
@@ -35,7 +35,13 @@ impl Registry {
         id: TransactionId,
         called @ (thunk, arguments): (&ThunkId, &Value),
     ) -> Option<Destination> {
-        let code = self.find(thunk).filter(|code| code.finds_keys())?;
+        let code = self.find(thunk)?;
+        if !code.finds_keys() {
+            let is_own = !thunk.name.starts_with(RESERVED_PREFIX);
+            let Footprint { reads, ranges, writes } = is_own.then(|| self.own_footprint(thunk, arguments))?.ok()?;
+            let least = writes.first().or(reads.first()).or(ranges.first().map(KeyRange::start));
+            return least.cloned().map(Destination::Key);
+        }
         if let Some(hash) = self.partitions(called).first() {
             return Some(Destination::Partition(*hash));
         }

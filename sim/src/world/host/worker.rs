@@ -161,7 +161,7 @@ impl Host {
 
     pub(super) fn do_task(&mut self, issued_us: u64, mut task: Task, outside: &mut Outside) {
         if let Task::Work(work) = &task {
-            self.doom(work);
+            self.doom(issued_us, work, outside);
         }
         let Some(running) = &mut self.running else {
             return;
@@ -222,7 +222,7 @@ impl Host {
             Task::Question(question) => stores.reader.run(question, done),
         };
         drop(general);
-        if self.is_deadly && stores.worker.has_ended() {
+        if (self.is_deadly || outside.poison_call.is_some()) && stores.worker.has_ended() {
             return self.end_and_restart(time_us, outside);
         }
         if let Err(error) = worked {
@@ -251,6 +251,11 @@ impl Host {
                 #[cfg(test)]
                 let report = outside.distorted(self.place, report);
                 self.note_evaluated(&report);
+                if let (Some(call), Report::News { news, .. }) = (&outside.poison_call, &report)
+                    && let [(_, News::Node(protocol::Input::Evaluated(evaluated)))] = &news[..]
+                {
+                    call.on_evaluated(&evaluated.settlements);
+                }
                 let cost_ns = match &report {
                     Report::News { news, .. } => match &news[..] {
                         [(GroupId::ROOT, News::Node(protocol::Input::ChunkServed { bytes, .. }))] => {

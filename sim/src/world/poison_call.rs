@@ -1,0 +1,64 @@
+//! A call of the program that crashes every node of its build, and that no operator skips.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use plimsoll::protocol::Batch;
+use plimsoll::thunk::{Registry, is_submitted_by_nodes};
+use plimsoll::time::{Hlc, Timestamp};
+use plimsoll::transaction::{Abort, Outcome, Settlement};
+use plimsoll_core::internal::builds::{Build, build_of};
+
+use super::World;
+use crate::port::Clients;
+
+#[derive(Debug, Default)]
+pub(crate) struct PoisonCall {
+    from_us: u64,
+    /// The last record that any worker was given before the call was chosen.
+    handed_out: Cell<Hlc>,
+    record: Cell<Option<Timestamp>>,
+    is_skipped: Cell<bool>,
+}
+
+impl PoisonCall {
+    /// The call, if this batch has it, and whether it crashes a node with this registry.
+    pub(super) fn find_in(&self, batch: &Batch, registry: &Registry, time_us: u64) -> Option<(Timestamp, bool)> {
+        if self.record.get().is_none() {
+            let before = self.handed_out.replace(batch.upto.max(self.handed_out.get()));
+            let mut new = batch
+                .records
+                .iter()
+                .filter(|(at, _)| at.hlc > before && time_us >= self.from_us);
+            let call =
+                new.find(|(_, one)| Build::of(&one.transaction).is_some() && !is_submitted_by_nodes(&one.transaction));
+            self.record.set(call.map(|(at, _)| *at));
+        }
+        let (at, record) = batch.records.iter().find(|(at, _)| Some(*at) == self.record.get())?;
+        // A skipped record has no build.
+        Some((*at, Build::of(&record.transaction) == build_of(registry)))
+    }
+
+    pub(super) fn on_evaluated(&self, settlements: &[Settlement]) {
+        let mut own = settlements.iter().filter(|one| Some(one.record) == self.record.get());
+        if own.any(|one| one.outcome == Outcome::Aborted(Abort::Skipped)) {
+            self.is_skipped.set(true);
+        }
+    }
+
+    /// The call, if a replica has skipped it.
+    pub(crate) fn skipped(&self) -> Option<Timestamp> {
+        self.record.get().filter(|_| self.is_skipped.get())
+    }
+}
+
+impl<C: Clients> World<C> {
+    /// Makes the first call from this moment on a poison one.
+    pub(crate) fn poison_a_call(&mut self, from_us: u64) -> Rc<PoisonCall> {
+        let call = PoisonCall {
+            from_us,
+            ..PoisonCall::default()
+        };
+        Rc::clone(self.outside.poison_call.insert(Rc::new(call)))
+    }
+}

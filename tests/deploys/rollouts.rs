@@ -331,6 +331,73 @@ async fn a_refused_switch_keeps_its_nodes_unready_and_the_old_build_serving() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn separately_compiled_nodes_go_on_when_the_one_that_evaluates_is_killed() {
+    // With groups they have no active build.
+    if crate::shape::groups() > 1 {
+        return;
+    }
+    let cluster = Cluster::new("compiled-separately", 3);
+    let open = async |number: u32| {
+        let node = node(&cluster, number).registry(a::program());
+        node.build_name(number.to_string()).open().await.unwrap()
+    };
+    let mut nodes = join_all([1, 2, 3].map(open)).await;
+    let builds = join_all(nodes.iter().map(build_of)).await;
+    let active = builds
+        .iter()
+        .position(|build| build.active.as_ref() == Some(&build.own));
+    let (active, payment) = (active.unwrap(), a::pay(1, 0));
+    let evaluator = nodes.remove(active);
+    let paid = join_all((0..50).map(|_| nodes[0].submit(&payment))).await;
+    assert!(paid.iter().all(Result::is_ok), "{paid:?}");
+
+    // Its last calls may be copied, voided or never logged.
+    let ids = Vec::from_iter((0..50).map(|_| evaluator.next_id()));
+    let last = join_all(ids.iter().map(|id| evaluator.submit_as(*id, &payment)));
+    let _ = tokio::time::timeout(Duration::from_millis(3), last).await;
+    drop(evaluator);
+    for id in ids {
+        nodes[1].submit_as(id, &payment).await.unwrap();
+    }
+    nodes.push(open(active as u32 + 1).await);
+    assert_eq!(join_all(nodes.iter().map(balance)).await, [Some(100 * 100); 3]);
+}
+
+/// Writes a row that depends on the build, and so may lie in another group.
+#[derive(Serialize, Deserialize)]
+struct Visit<const FIRST_ROW: u64>(u64);
+
+impl<const FIRST_ROW: u64> Thunk for Visit<FIRST_ROW> {
+    const NAME: &'static str = "visit";
+    const VERSION: u32 = 1;
+    type Output = u64;
+
+    fn footprint(&self) -> Footprint {
+        Footprint::new().write(BALANCES.key(FIRST_ROW + self.0))
+    }
+
+    fn evaluate(&self, tx: &mut Evaluation<'_>) -> Result<u64, Abort> {
+        BALANCES.put(tx, FIRST_ROW + self.0, &1).map(|()| FIRST_ROW)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_gets_its_first_outcome_although_its_thunk_declares_other_keys() {
+    let cluster = Cluster::new("other-keys", 3);
+    let nodes = super::clusters::three(&cluster, |node| node.build_name("a").thunk::<Visit<100>>()).await;
+    let mut ids = Vec::new();
+    for user in 0..12 {
+        ids.push(nodes[0].submit(&Visit::<100>(user)).await.unwrap().id);
+    }
+    join_all(nodes.into_iter().map(Plimsoll::shutdown)).await;
+    let nodes = super::clusters::three(&cluster, |node| node.build_name("b").thunk::<Visit<200>>()).await;
+    for (user, id) in (0..).zip(ids) {
+        assert_eq!(nodes[1].submit_as(id, &Visit::<200>(user)).await.unwrap().output, 100);
+    }
+    assert_eq!(nodes[1].submit(&Visit::<200>(0)).await.unwrap().output, 200);
+}
+
 /// Flips a bit in the first frame of each of the journal's files.
 fn damage_journal(cluster: &Cluster, number: u32) {
     for file in super::ledger::files(&cluster.folder.join(format!("node-{number}"))).into_keys() {

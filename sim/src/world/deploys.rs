@@ -121,7 +121,7 @@ impl<C: Clients> World<C> {
                 .as_ref()
                 .is_some_and(|one| Some(one.build) == rollout.own)
         };
-        if let Some((node, _)) = answers().filter(|(_, (_, rollout))| is_active(rollout)).last()
+        if let Some((node, _)) = answers().rfind(|(_, (_, rollout))| is_active(rollout))
             && let Some(Loss { down_us, .. }) = operator.loss.take_if(|loss| loss.at_us <= time_us)
         {
             *self.outside.faults.entry("evaluator-lost").or_default() += 1;

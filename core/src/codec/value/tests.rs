@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::annex::Annexed;
 use super::call::{Output, by_name, hash_by_name};
 use super::description::Tag;
+use super::encode_value;
 use super::named::Unknown;
 use super::parsed::{Draft, Parsed};
 use super::row::{decode_exactly, decode_row, encode_row};

@@ -45,16 +45,20 @@ async fn a_cluster_that_is_killed_and_edited_keeps_what_any_node_has_acknowledge
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_of_one_build_name_a_thunk_whose_body_differs_and_go_on_serving() {
-    let cluster = Cluster::new("edited-warning", 3);
-    let mut nodes = three(&cluster, |node| node.build_name("same").thunk::<Pay>()).await;
+async fn without_an_active_build_nodes_name_a_thunk_whose_body_differs_and_go_on_serving() {
+    // Without groups one of the builds would take over.
+    let cluster = Cluster::begun("edited-warning", 3, 3, Plimsoll::cluster().groups(2));
+    let apart = async |number: u32| {
+        node(&cluster, number)
+            .build_name(number.to_string())
+            .thunk::<Pay>()
+            .open()
+            .await
+            .unwrap()
+    };
+    let mut nodes = join_all([1, 2, 3].map(apart)).await;
     nodes.pop().unwrap().shutdown().await;
-    let edited = node(&cluster, 3)
-        .build_name("same")
-        .thunk::<Limited>()
-        .open()
-        .await
-        .unwrap();
+    let edited = node(&cluster, 3).thunk::<Limited>().open().await.unwrap();
     let named = async |db: &Plimsoll| {
         db.code()
             .await
@@ -69,12 +73,7 @@ async fn nodes_of_one_build_name_a_thunk_whose_body_differs_and_go_on_serving() 
     assert_eq!(edited.submit(&pay(5)).await.unwrap().output, 5);
 
     edited.shutdown().await;
-    let _restored = node(&cluster, 3)
-        .build_name("same")
-        .thunk::<Pay>()
-        .open()
-        .await
-        .unwrap();
+    let _restored = node(&cluster, 3).thunk::<Pay>().open().await.unwrap();
     soon(async || named(&nodes[0]).await.is_none().then_some(())).await;
 }
 

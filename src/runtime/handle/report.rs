@@ -68,8 +68,8 @@ impl BuildStatus {
             )),
             Some(build) if rollout.is_minority => Some(format!(
                 "only a minority has the active build {build}, so calls take a further round trip or, with groups, \
-                 one failure can stop them; give all nodes the \
-                 same executable or, if they are compiled separately, the same `--build-name`"
+                 one failure can stop them; give all nodes the same executable or, if they are compiled \
+                 separately, the same `--build-name`"
             )),
             _ => None,
         };

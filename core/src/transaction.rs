@@ -179,6 +179,7 @@ pub struct Record {
 impl Record {
     /// About how many bytes the record takes in memory and in a frame. The number serves for
     /// bounds, not for the sizes of buffers.
+    #[inline]
     pub fn weight(&self) -> usize {
         const FIXED_BYTES: usize = 64;
         const PER_KEY_BYTES: usize = 8;

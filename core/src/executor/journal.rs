@@ -192,8 +192,15 @@ impl Journal {
         }
     }
 
-    /// The effects that a decree has given a record, in place of those of its thunk.
+    /// Whether a record lies above all decrees, and all results of other processes.
     #[inline]
+    pub(crate) fn is_new(&self, at: Timestamp) -> bool {
+        let is_above = |bound: &AtomicU64| at.hlc.bits() > bound.load(Ordering::Relaxed);
+        let shared = self.0.as_ref();
+        shared.is_none_or(|shared| is_above(&shared.voided_upto) && is_above(&shared.inherited_upto))
+    }
+
+    /// The effects that a decree has given a record, in place of those of its thunk.
     pub(crate) fn decreed(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
         let shared = self.0.as_ref()?;
         if at.hlc.bits() > shared.voided_upto.load(Ordering::Relaxed) {

@@ -463,7 +463,9 @@ impl<V: Versions> SerialExecutor<V> {
         view: &dyn View,
         known: impl FnOnce() -> Option<Effects>,
     ) -> Result<Effects, UnknownThunk> {
-        if let Some(effects) = self.recall((at, header), journal) {
+        if (!journal.is_new(at) || self.is_void(header))
+            && let Some(effects) = self.recall((at, header), journal)
+        {
             return Ok(effects);
         }
         let run = || self.registry().evaluate_parsed(header, at, view);
@@ -492,6 +494,7 @@ impl<V: Versions> SerialExecutor<V> {
         decreed.or_else(|| journal.recall(at, header.transaction))
     }
 
+    #[inline]
     fn is_void(&self, header: &Header<'_>) -> bool {
         header.is_void(self.active.as_ref().map(|active| active.build)) || self.is_fenced && header.is_fenced_out()
     }
@@ -505,6 +508,7 @@ impl<V: Versions> SerialExecutor<V> {
     }
 
     /// The other build for whose result a record has to wait, if its thunk is to run.
+    #[inline]
     pub(crate) fn awaited(&self, (at, transaction): (Timestamp, &Transaction), journal: &Journal) -> Option<Build> {
         let build = self.registry().foreign(transaction)?;
         (self.recall((at, &Header::of(transaction)), journal).is_none() && !journal.stands_in(at, build))

@@ -43,6 +43,7 @@ impl<'a> Header<'a> {
     }
 
     /// Whether it is a call that the active build has not admitted.
+    #[inline]
     pub(crate) fn is_void(&self, active: Option<Build>) -> bool {
         active.is_some_and(|active| match self.build() {
             Some(build) => build != active && self.call.kind != Kind::Switch,

@@ -46,6 +46,16 @@ impl Marked {
         })
     }
 
+    /// Whether the last read begins like a mark of this build.
+    #[inline(always)]
+    pub(crate) fn may_name(footprint: &Footprint, build: Build) -> bool {
+        let rest = footprint
+            .reads
+            .last()
+            .and_then(|key| key.as_bytes().strip_prefix(&MARK));
+        rest.and_then(<[u8]>::first_chunk) == Some(&build.0)
+    }
+
     /// What follows the build and the content, if anything does.
     #[inline]
     pub(super) fn tail_of(footprint: &Footprint) -> Option<&[u8]> {

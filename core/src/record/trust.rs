@@ -28,7 +28,7 @@ impl<'a> Trust<'a> {
         Marked::tail_of(footprint).and_then(Self::parse).unwrap_or(Self::All)
     }
 
-    #[inline]
+    #[inline(never)]
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
         match bytes {
             [] => Some(Self::All),

@@ -52,8 +52,9 @@ impl Archive {
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes the entry with this number, in the run that begins with the number `run`.
-    pub(super) fn note(&self, (number, run): (u64, u64), entry: &LogEntry) {
+    /// Notes the entry with this number and so many bytes of records, in the run that begins with the
+    /// number `run`.
+    pub(super) fn note(&self, (number, run): (u64, u64), entry: &LogEntry, bytes: usize) {
         match entry.unwrapped() {
             (
                 group,
@@ -72,7 +73,7 @@ impl Archive {
                 spans.push_back(Span {
                     entries: first..number + 1,
                     last: last.hlc,
-                    bytes: before + entry.bulk().1,
+                    bytes: before + bytes,
                 });
             }
             (group, LogEntry::Covered { bound }) => {

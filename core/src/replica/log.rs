@@ -65,6 +65,9 @@ struct Run {
 /// Entries that are read at once when a log is replayed.
 const READ_AT_ONCE: usize = 1_024;
 
+/// About how many bytes an entry has besides its [bulk](LogEntry::bulk).
+const ENTRY_BYTES: usize = 16;
+
 impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     /// Opens the log of a node that starts, and returns it with what was found in it.
     ///
@@ -102,7 +105,7 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
             has_records: false,
         };
         let mut take = |log: &mut Self, number, entry: LogEntry| {
-            log.index(number, &entry);
+            log.index(number, &entry, entry.bulk().1);
             log.abridge(number, &entry);
             let last = entry.records().last();
             if last.is_none_or(|last| covered.get(&entry.unwrapped().0) < Some(&last.hlc)) {
@@ -118,11 +121,11 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
                 break;
             }
             for entry in entries {
-                let (highest, bytes) = weigh(&entry);
+                let (highest, bytes) = entry.bulk();
                 Restatement::in_place_of(restatement, next, entry)
                     .for_each(|entry| take(&mut replica_log, next, entry));
                 next += 1;
-                replica_log.extend(next, highest, bytes);
+                replica_log.extend(next, highest, ENTRY_BYTES + bytes);
             }
             on_progress(next - first);
         }
@@ -141,18 +144,23 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
     /// The medium fails, and nothing more will be durable: stop the node.
     pub fn append(&mut self, entries: impl IntoIterator<Item = LogEntry>) -> Result<(), L::Error> {
         for entry in entries {
-            self.index(self.end(), &entry);
-            self.write(entry)?;
+            let bulk = entry.bulk();
+            self.index(self.end(), &entry, bulk.1);
+            self.write_weighed(entry, bulk)?;
         }
         Ok(())
     }
 
     fn write(&mut self, entry: LogEntry) -> Result<(), L::Error> {
-        let (highest, bytes) = weigh(&entry);
+        let bulk = entry.bulk();
+        self.write_weighed(entry, bulk)
+    }
+
+    fn write_weighed(&mut self, entry: LogEntry, (highest, bytes): (Hlc, usize)) -> Result<(), L::Error> {
         self.has_records |= !entry.records().is_empty();
         self.abridge(self.end(), &entry);
         let end = self.log.append(entry)?;
-        self.extend(end, highest, bytes);
+        self.extend(end, highest, ENTRY_BYTES + bytes);
         Ok(())
     }
 
@@ -173,9 +181,9 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
         }
     }
 
-    fn index(&self, number: u64, entry: &LogEntry) {
+    fn index(&self, number: u64, entry: &LogEntry, bytes: usize) {
         let run = self.runs.iter().nth_back(1).map_or(0, |before| before.end);
-        self.archive.note((number, run), entry);
+        self.archive.note((number, run), entry, bytes);
     }
 
     /// Makes durable what was written. When the medium is full, records of transactions do not get
@@ -279,11 +287,4 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
             None => self.runs.push_back(Run { end, highest, bytes }),
         }
     }
-}
-
-/// The highest record of an entry, and about how many bytes it has.
-fn weigh(entry: &LogEntry) -> (Hlc, usize) {
-    const ENTRY_BYTES: usize = 16;
-    let (highest, bytes) = entry.bulk();
-    (highest, ENTRY_BYTES + bytes)
 }

@@ -218,14 +218,20 @@ pub fn without_annex(value: &[u8]) -> &[u8] {
 }
 
 /// From when on no reader sees a stored value.
-#[inline]
+#[inline(always)]
 pub fn expiry_of(value: &Value) -> Option<Hlc> {
+    // Every read asks, and few values expire, so only those are parsed.
+    #[inline(never)]
+    fn parse(value: &[u8]) -> Option<Hlc> {
+        Annexed::of(value)?.expiry
+    }
+
     let (_, annex) = split(value.as_bytes())?;
-    (annex.first()? & EXPIRES != 0).then(|| Annexed::of(value.as_bytes())?.expiry)?
+    (annex.first()? & EXPIRES != 0).then(|| parse(value.as_bytes()))?
 }
 
 /// Whether no reader sees a stored value at `now`.
-#[inline]
+#[inline(always)]
 pub fn has_expired(value: &Value, now: Hlc) -> bool {
     expiry_of(value).is_some_and(|expiry| expiry <= now)
 }

@@ -4,6 +4,7 @@ use super::{RESERVED_PREFIX, Registry, run_once};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::THUNKS_MAX;
 use crate::record::Header;
+use crate::record::marks::Marked;
 use crate::thunk::access::Access;
 use crate::thunk::build::{Active, Build};
 use crate::thunk::cost::Effects;
@@ -27,8 +28,12 @@ impl Registry {
     }
 
     /// The build that a record needs, if that is not this one.
+    #[inline(always)]
     pub(crate) fn foreign(&self, transaction: &Transaction) -> Option<Build> {
-        self.build.and_then(|_| self.unless_own(Build::of(transaction)))
+        match Marked::may_name(&transaction.footprint, self.build?) {
+            true => None,
+            false => Build::of(transaction),
+        }
     }
 
     /// The same for a record that names this build.

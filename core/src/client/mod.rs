@@ -152,8 +152,8 @@ pub fn admit_wrapped(
 }
 
 /// Like [`admit_wrapped`] without the footprint, for a node elsewhere, which computes and checks
-/// that anyway. A call that [`is_plainly_open`] gets its footprint, so any node can take it. Returns
-/// `None` unless it is an ordinary call of the program's.
+/// that anyway. A call that [`is_plainly_open`] gets its footprint, so any node can take it.
+/// Returns `None` unless it is an ordinary call of the program's.
 pub(crate) fn wrap_unchecked(
     registry: &Registry,
     id: TransactionId,

@@ -58,7 +58,8 @@ pub(crate) enum PeerMessage {
 /// What lets a majority go on during a deploy.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub(crate) enum DeployMessage {
-    /// The sender has the results of all records up to this one, and consents to no voiding of them.
+    /// The sender has the results of all records up to this one, and consents to no voiding of
+    /// them.
     ResultBound(Epoch, Timestamp),
     /// The sender is about to stop, so new calls should not trust it.
     Leaving,

@@ -52,8 +52,8 @@ impl Archive {
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes the entry with this number and so many bytes of records, in the run that begins with the
-    /// number `run`.
+    /// Notes the entry with this number and so many bytes of records, in the run that begins with
+    /// the number `run`.
     pub(super) fn note(&self, (number, run): (u64, u64), entry: &LogEntry, bytes: usize) {
         match entry.unwrapped() {
             (

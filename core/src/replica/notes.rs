@@ -251,8 +251,8 @@ impl Notes {
         deadly.map(|((at, _), _)| *at).filter(|at| !self.journal.has(*at))
     }
 
-    /// Whether evaluation stops before a record because of crashes, and not because it was slow when
-    /// the process was stopped.
+    /// Whether evaluation stops before a record because of crashes, and not because it was slow
+    /// when the process was stopped.
     pub(crate) fn has_crashed_in(&self, at: Timestamp) -> bool {
         self.is_careful_at(at.hlc) && self.deadly().any(|deadly| deadly == at)
     }

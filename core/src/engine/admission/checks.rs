@@ -62,8 +62,8 @@ pub(crate) fn check<C>(
     }
 }
 
-/// Whether this node cannot tell the home of a call yet. An id from the future needs none, since any
-/// group refuses it.
+/// Whether this node cannot tell the home of a call yet. An id from the future needs none, since
+/// any group refuses it.
 fn lacks_home(cx: &Context, transaction: &Transaction, now: Now) -> bool {
     is_by_id(cx, transaction.id).is_none()
         && transaction.id.unix_millis() <= cx.root.time(now).unix_millis() + ID_AHEAD_MAX.as_millis() as u64

@@ -1,8 +1,8 @@
 //! Which calls with declared keys have their home by their id (I-34).
 //!
 //! A deploy may change the keys that a thunk declares, so a home by key would let a retry take
-//! effect twice. Releases below level 5 chose it that way, and an id must keep its home. So the rule
-//! applies only to ids that cannot have been used before the level rose.
+//! effect twice. Releases below level 5 chose it that way, and an id must keep its home. So the
+//! rule applies only to ids that cannot have been used before the level rose.
 
 use std::time::Duration;
 
@@ -57,8 +57,8 @@ impl Raise {
     }
 }
 
-/// Whether a call with declared keys has its home by its id; `None` if this node is too far behind to
-/// tell. An embedded database logs no level, so its calls keep their homes by key.
+/// Whether a call with declared keys has its home by its id; `None` if this node is too far behind
+/// to tell. An embedded database logs no level, so its calls keep their homes by key.
 pub(super) fn is_by_id(cx: &Context, id: TransactionId) -> Option<bool> {
     match cx.host.layout().is_uniform() {
         true => Some(false),

@@ -84,7 +84,8 @@ impl Following {
         (start, bytes): (JournalCursor, &[u8]),
         now: Monotonic,
     ) -> Option<Work> {
-        // A member that has consented to a voiding must not get a result from one that was not asked.
+        // A member that has consented to a voiding must not get a result from one that was not
+        // asked.
         if cx.root.may_skip().is_some() {
             return None;
         }

@@ -1,6 +1,7 @@
 //! Skips a call that has crashed every live member of its build.
 //!
-//! Otherwise no node would become ready again, and a rollback that waits for readiness could not end.
+//! Otherwise no node would become ready again, and a rollback that waits for readiness could not
+//! end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +22,8 @@ const TELL_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(crate) struct Poison {
-    /// The call before which each member has stopped, this one included, and since when that is known.
+    /// The call before which each member has stopped, this one included, and since when that is
+    /// known.
     stopped: BTreeMap<NodeId, (Timestamp, Monotonic)>,
     tell_at: Monotonic,
 }

@@ -201,7 +201,8 @@ impl Voids {
         (is_allowed && at.hlc <= upto && cx.root.may_skip().is_none()).then_some(upto)
     }
 
-    /// What to void so that evaluation goes on, if the live members suffice and are likely to consent.
+    /// What to void so that evaluation goes on, if the live members suffice and are likely to
+    /// consent.
     fn voiding_of(
         &self,
         cx: &Context,

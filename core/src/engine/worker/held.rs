@@ -2,8 +2,9 @@
 //! voided without it.
 //!
 //! They go into the journal, from where the other members copy them. So that calls do not wait for
-//! a round trip each, a record that trusts nobody also runs over the held writes of those before it.
-//! Such a chain has one build and no gap, so a voiding that takes one record takes all after it.
+//! a round trip each, a record that trusts nobody also runs over the held writes of those before
+//! it. Such a chain has one build and no gap, so a voiding that takes one record takes all after
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;

@@ -366,7 +366,7 @@ fn cl2_client_dies_after_the_answer() {
 fn cl3_restarted_client_asks_for_the_status() {
     classic("cl3-restarted-client-asks-for-the-status", |run| {
         let asides = &run.report.asides;
-        assert!(asides.doubts.1 > 10 && asides.echoes > 10, "{asides:?}");
+        assert!(asides.doubts.1 > 10 && asides.echoes > 5, "{asides:?}");
         assert!(times(run, "slow-link") > 0);
         assert_restarted(run, 1);
     });

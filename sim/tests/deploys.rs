@@ -37,8 +37,8 @@ fn stock(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
     (0..8).try_for_each(|item| PRICES.put(tx, item, &1))
 }
 
-/// Counts in so many counters, which it declares. The least of them differs by the width, and so
-/// may its group.
+/// Counts in so many counters, which it declares. The least of them stays, because some worlds have
+/// the layout of an embedded database, where that key gives the call its home.
 #[derive(Serialize, Deserialize)]
 struct Count<const WIDTH: u64> {
     first: u64,
@@ -50,11 +50,11 @@ impl<const WIDTH: u64> Thunk for Count<WIDTH> {
     type Output = ();
 
     fn footprint(&self) -> Footprint {
-        Footprint::new().write_all((self.first + 2 - WIDTH..self.first + 2).map(|counter| COUNTERS.key(counter)))
+        Footprint::new().write_all((self.first..self.first + WIDTH).map(|counter| COUNTERS.key(counter)))
     }
 
     fn evaluate(&self, tx: &mut Evaluation<'_>) -> Result<(), Abort> {
-        (self.first + 2 - WIDTH..self.first + 2).try_for_each(|counter| add(tx, counter))
+        (self.first..self.first + WIDTH).try_for_each(|counter| add(tx, counter))
     }
 }
 

@@ -201,10 +201,10 @@ fn a_moved_replica_passes_void_calls_without_a_snapshot() {
     assert!(sweep("deploy-groups-swarm", 1_591..1_592).faults["switch"] > 1);
 }
 
-/// One epoch change takes so long here that the operator brings the old build back meanwhile.
 #[test]
-fn calls_are_voided_while_replicas_move_and_nodes_stutter() {
-    assert!(sweep("deploy-groups-swarm", 1_516..1_517).faults["switch"] > 1);
+fn builds_take_turns_while_a_replica_moves_and_links_are_slow() {
+    let faults = sweep("deploy-groups-swarm", 1_517..1_518).faults;
+    assert!(faults["switch"] > 1 && faults["move"] > 0, "{faults:?}");
 }
 
 #[test]

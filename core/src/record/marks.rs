@@ -58,7 +58,7 @@ impl Marked {
 
     /// What follows the build and the content, if anything does.
     #[inline]
-    pub(super) fn tail_of(footprint: &Footprint) -> Option<&[u8]> {
+    fn tail_of(footprint: &Footprint) -> Option<&[u8]> {
         let mark = footprint.reads.last()?.as_bytes();
         let tail = mark.get(MARK.len() + BUILD_BYTES + size_of::<u32>()..)?;
         (!tail.is_empty() && mark.starts_with(&MARK)).then_some(tail)
@@ -84,6 +84,13 @@ impl Marked {
             footprint.reads.reserve_exact(1);
             footprint.reads.push(mark);
         }
+    }
+}
+
+impl<'a> Trust<'a> {
+    #[inline]
+    pub(crate) fn of(footprint: &'a Footprint) -> Self {
+        Marked::tail_of(footprint).and_then(Self::parse).unwrap_or(Self::All)
     }
 }
 

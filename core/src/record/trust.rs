@@ -4,7 +4,6 @@
 //! the members that it does not trust. The node that admits a call chooses, and writes its choice
 //! behind the [mark](super::marks::Marked) of the build. Safety does not depend on that choice.
 
-use super::marks::Marked;
 use crate::id::NodeId;
 use crate::key::Key;
 use crate::transaction::Footprint;
@@ -23,11 +22,6 @@ pub(crate) enum Trust<'a> {
 }
 
 impl<'a> Trust<'a> {
-    #[inline]
-    pub(crate) fn of(footprint: &'a Footprint) -> Self {
-        Marked::tail_of(footprint).and_then(Self::parse).unwrap_or(Self::All)
-    }
-
     #[inline(never)]
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
         match bytes {
@@ -49,7 +43,7 @@ impl<'a> Trust<'a> {
         }
     }
 
-    /// Adds this to a mark that was just [put](Marked::put).
+    /// Adds this to a mark that was just [put](super::marks::Marked::put).
     #[inline]
     pub(crate) fn put(self, footprint: &mut Footprint) {
         if self != Self::All {
@@ -71,6 +65,7 @@ impl<'a> Trust<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::marks::Marked;
     use crate::thunk::build::Build;
     use crate::transaction::Content;
 

@@ -3,7 +3,6 @@
 use super::super::EncodeError;
 use super::annex::{Annexed, append_annex, push_links};
 use super::parsed::Draft;
-use super::row::check_size;
 use super::shortcuts::takes_shortcuts;
 use crate::key::Value;
 use crate::limits::VALUE_BYTES_MAX;
@@ -104,5 +103,15 @@ impl<'k> NewRow<'k> {
                 }
             }
         }
+    }
+}
+
+#[inline]
+pub(crate) fn check_size(bytes: usize) -> Result<(), EncodeError> {
+    let limit = VALUE_BYTES_MAX;
+    if bytes > limit {
+        Err(EncodeError::Oversized { bytes, limit })
+    } else {
+        Ok(())
     }
 }

@@ -11,7 +11,7 @@ use super::dialect::is_exact;
 use super::fault::Fault;
 use super::label;
 use super::named::{NamedReader, Survey, Unknown};
-use super::new_row::{DescribeKey, NewRow};
+use super::new_row::{DescribeKey, NewRow, check_size};
 use super::parsed::Draft;
 use super::sample::sample;
 use super::{decode_plain, encode_value};
@@ -157,16 +157,6 @@ pub(super) fn complete<'k, T: Serialize + DeserializeOwned>(
         details.append_to(&mut draft.writer.details);
     }
     NewRow::of(draft, key_type, is_opaque)
-}
-
-#[inline]
-pub(crate) fn check_size(bytes: usize) -> Result<(), EncodeError> {
-    let limit = VALUE_BYTES_MAX;
-    if bytes > limit {
-        Err(EncodeError::Oversized { bytes, limit })
-    } else {
-        Ok(())
-    }
 }
 
 /// Sorts the maps whose order changes when the value is read and written `again`.

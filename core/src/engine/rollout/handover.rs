@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::builds::LOOK_EVERY;
 use super::holding::names_trust;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
@@ -16,7 +15,8 @@ use crate::quorum::majority;
 use crate::time::{Hlc, Monotonic, Now};
 
 /// How long it waits for another node to get its last results.
-pub(super) const HANDOVER_MAX: Duration = Duration::from_secs(2);
+const HANDOVER_MAX: Duration = Duration::from_secs(2);
+const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub(crate) struct Handover<C> {
@@ -72,7 +72,7 @@ impl<C> Handover<C> {
             return true;
         }
         if now.monotonic >= self.ask_at {
-            self.ask_at = now.monotonic.plus(LOOK_EVERY);
+            self.ask_at = now.monotonic.plus(ASK_AGAIN);
             for member in &staying {
                 cx.send(*member, DeployMessage::Leaving, now, effects);
             }

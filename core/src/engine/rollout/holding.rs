@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::handover::HANDOVER_MAX;
 use crate::engine::context::Context;
 use crate::engine::messages::{Effect, Work};
 use crate::engine::peer::DeployMessage;
@@ -16,6 +15,8 @@ use crate::time::{Monotonic, Now, Timestamp};
 
 /// A member that still holds results repeats its bound after this long, in case a frame was lost.
 const TELL_AGAIN: Duration = Duration::from_millis(50);
+/// A member that has said that it stops is gone by then, or has started again.
+const LEAVING_FOR: Duration = Duration::from_secs(2);
 
 /// Whether records of this cluster say whom they trust. With groups they trust all members.
 pub(super) fn names_trust(cx: &Context) -> bool {
@@ -48,7 +49,7 @@ impl Trusting {
         let (Some(own), true) = (cx.registry.build(), names_trust(cx)) else {
             return;
         };
-        self.leaving.retain(|_, said_at| now.since(*said_at) < HANDOVER_MAX);
+        self.leaving.retain(|_, said_at| now.since(*said_at) < LEAVING_FOR);
         let (members, leaving) = (&cx.root.membership().members, &self.leaving);
         let is_absent = |member: &&NodeId| leaving.contains_key(member) || !cx.root.hears_at(**member, now);
         self.absent = Vec::from_iter(members.iter().filter(is_absent).map(|node| node.number().to_be_bytes()));

@@ -47,27 +47,27 @@ impl Node {
         code.builds().any(|(build, _)| code.is_foreign(Some(build)))
     }
 
-    /// What decrees have voided since `after`, each with the start of its epoch.
-    pub(crate) fn voidings(&self, after: Hlc) -> impl Iterator<Item = (Voiding, Hlc)> {
+    /// What decrees have skipped or voided since `after`, each with the start of its epoch.
+    fn decreed(&self, after: Hlc) -> impl Iterator<Item = (Timestamp, Hlc)> {
         let later = self
             .state
             .epochs
             .decrees
             .iter()
             .filter(move |decree| decree.start > after);
-        later.filter_map(|decree| Some((self.state.voiding(decree.skipped?)?, decree.start)))
+        later.filter_map(|decree| Some((decree.skipped?, decree.start)))
     }
 
-    /// The records that decrees have skipped since `after`, likewise.
+    /// The voidings among those.
+    pub(crate) fn voidings(&self, after: Hlc) -> impl Iterator<Item = (Voiding, Hlc)> {
+        self.decreed(after)
+            .filter_map(|(skip, start)| Some((self.state.voiding(skip)?, start)))
+    }
+
+    /// The skipped records among those.
     pub(crate) fn skips(&self, after: Hlc) -> impl Iterator<Item = (Timestamp, Hlc)> {
-        let later = self
-            .state
-            .epochs
-            .decrees
-            .iter()
-            .filter(move |decree| decree.start > after);
-        let skips = later.filter_map(|decree| Some((decree.skipped?, decree.start)));
-        skips.filter(|(record, _)| self.state.voiding(*record).is_none())
+        self.decreed(after)
+            .filter(|(skip, _)| self.state.voiding(*skip).is_none())
     }
 
     /// The present members, and every set of members that there has been since this time.

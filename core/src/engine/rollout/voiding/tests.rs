@@ -56,6 +56,21 @@ fn three() -> Membership {
     Membership::new(Epoch::FIRST, nodes.clone(), nodes).unwrap()
 }
 
+/// The context after a decree at `at(40)` has replaced nodes 1 to 3 by these members.
+fn with_new_members(members: &[u32]) -> Context {
+    let (first, members) = (three(), Vec::from_iter(members.iter().copied().map(node)));
+    let change = Decree {
+        epoch: Epoch::FIRST.next(),
+        cut: first.members.iter().map(|member| (*member, at(30).hlc)).collect(),
+        start: at(40).hlc,
+        coordinators: members.clone(),
+        members,
+        placement: first.placement.clone(),
+        skipped: None,
+    };
+    context(Shape::Whole(first), vec![LogEntry::Decree(change)])
+}
+
 fn from(time: u64) -> Voiding {
     Voiding::From(at(time).hlc, Voiding::tag(Build::of_hash(7), Trust::All))
 }
@@ -76,17 +91,7 @@ fn a_result_is_claimed_behind_a_gap_and_after_the_journal_has_dropped_it() {
 
 #[test]
 fn nothing_is_voided_that_a_removed_member_may_have_run() {
-    let (first, members) = (three(), [1, 2].map(node).to_vec());
-    let removal = Decree {
-        epoch: Epoch::FIRST.next(),
-        cut: first.members.iter().map(|member| (*member, at(30).hlc)).collect(),
-        start: at(40).hlc,
-        coordinators: members.clone(),
-        members,
-        placement: first.placement.clone(),
-        skipped: None,
-    };
-    let cx = context(Shape::Whole(first), vec![LogEntry::Decree(removal)]);
+    let cx = with_new_members(&[1, 2]);
     let may_void = |time, trust| may_void(&cx, &[1, 2].map(node), (at(time).hlc, trust));
     assert!(!may_void(25, Trust::All) && may_void(41, Trust::All));
     assert!(may_void(25, Trust::Nobody) && may_void(25, Trust::AllBut(&[3_u32.to_be_bytes()])));
@@ -94,17 +99,7 @@ fn nothing_is_voided_that_a_removed_member_may_have_run() {
 
 #[test]
 fn voiding_takes_the_trusted_and_a_majority_of_each_membership() {
-    let (first, members) = (three(), [1, 3, 4].map(node).to_vec());
-    let replacement = Decree {
-        epoch: Epoch::FIRST.next(),
-        cut: first.members.iter().map(|member| (*member, at(30).hlc)).collect(),
-        start: at(40).hlc,
-        coordinators: members.clone(),
-        members,
-        placement: first.placement.clone(),
-        skipped: None,
-    };
-    let cx = context(Shape::Whole(first), vec![LogEntry::Decree(replacement)]);
+    let cx = with_new_members(&[1, 3, 4]);
     let may_void = |asked: [u32; 2], time, trust| may_void(&cx, &asked.map(node), (at(time).hlc, trust));
     assert!(!may_void([1, 4], 25, Trust::Nobody) && may_void([1, 4], 41, Trust::Nobody));
     assert!(may_void([1, 3], 25, Trust::Nobody));

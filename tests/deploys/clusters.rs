@@ -46,8 +46,8 @@ async fn a_cluster_that_is_killed_and_edited_keeps_what_any_node_has_acknowledge
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_an_active_build_nodes_name_a_thunk_whose_body_differs_and_go_on_serving() {
-    // Without groups one of the builds would take over.
-    let cluster = Cluster::begun("edited-warning", 3, 3, Plimsoll::cluster().groups(2));
+    // No build has a member in every group, so none takes over.
+    let cluster = Cluster::begun("edited-warning", 3, 3, Plimsoll::cluster().groups(3).replicas(1));
     let apart = async |number: u32| {
         node(&cluster, number)
             .build_name(number.to_string())

@@ -480,13 +480,20 @@ impl GroupState {
         is_believed.then_some(decree)
     }
 
+    /// Whether the next epoch may start at this time (I-6). A node that has restarted takes the
+    /// first instant as final, because the map of the groups is stored there. No record lies that
+    /// low, but an epoch starts there if the first one ends before any clock has been read.
+    pub(super) fn may_start_at(&self, start: Hlc) -> bool {
+        start > self.watermark() || self.has_groups && [start, self.watermark()] == [Hlc::ZERO.next(); 2]
+    }
+
     /// Checks that the current epoch can end with this decree. The error says why no honest
     /// majority can have decided it.
     pub(super) fn judge_decree(&self, decree: &Decree) -> Result<(), &'static str> {
         decree.judge(self.membership())?;
         // Its cut may lie below what is final here. A member that has restarted has forgotten
         // promises that it acknowledged, but no records.
-        if decree.start <= self.watermark() {
+        if !self.may_start_at(decree.start) {
             return Err("I-6: it starts below this node's watermark");
         }
         match decree.members.iter().any(|member| self.is_used_up(*member)) {

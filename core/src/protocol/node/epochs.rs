@@ -486,7 +486,7 @@ impl GroupState {
         let own = self.config.id;
         let is_planted = self.planted.is(Bug::LowestCut) || self.planted.is(Bug::StartBelowPromise);
         assert!(
-            decree.start > self.watermark() || is_planted,
+            self.may_start_at(decree.start) || is_planted,
             "I-6: {} starts at {}, and everything up to {} is final",
             decree.epoch,
             decree.start,
@@ -606,5 +606,42 @@ impl GroupState {
         for (to, message) in said {
             self.say(to, message);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::groups::{GroupMap, Layout};
+    use crate::id::{Epoch, GroupId};
+    use crate::protocol::Recovered;
+    use crate::protocol::host::{Host, Restart};
+    use crate::protocol::testing::{config, node};
+
+    #[test]
+    fn a_node_that_has_stored_only_the_map_accepts_an_epoch_from_before_any_clock_was_read() {
+        let (nodes, first) = ([1, 2, 3].map(node), Hlc::ZERO.next());
+        let layout = Arc::new(Layout::zoned(GroupMap::new(2, []).unwrap(), &nodes, 3).unwrap());
+        let judge = |flushed: Hlc| {
+            let restart = Restart {
+                recovered: &Recovered::default(),
+                flushed: &[(GroupId::ROOT, flushed)].into(),
+                now: Monotonic(0),
+            };
+            let (_, root) = Host::new(&config(node(3)), Arc::clone(&layout), Some(restart));
+            root.state.judge_decree(&Decree {
+                epoch: Epoch::FIRST.next(),
+                cut: nodes.map(|node| (node, Hlc::ZERO)).to_vec(),
+                start: first,
+                members: nodes.to_vec(),
+                coordinators: nodes.to_vec(),
+                placement: root.membership().placement.clone(),
+                skipped: None,
+            })
+        };
+        assert_eq!(judge(first), Ok(()));
+        assert!(judge(first.next()).is_err());
     }
 }

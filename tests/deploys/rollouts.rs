@@ -398,6 +398,33 @@ async fn a_retry_gets_its_first_outcome_although_its_thunk_declares_other_keys()
     assert_eq!(nodes[1].submit(&Visit::<200>(0)).await.unwrap().output, 200);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_embedded_retry_gets_its_first_outcome_although_its_keys_lie_in_another_group() {
+    let folder = tempfile::tempdir().unwrap();
+    let builder = || Plimsoll::builder().replicas(3).groups(4).folder(folder.path());
+    let (db, mut ids) = (builder().thunk::<Visit<100>>().open().await.unwrap(), Vec::new());
+    for user in 0..12 {
+        ids.push(db.submit(&Visit::<100>(user)).await.unwrap().id);
+    }
+    db.shutdown().await;
+    let db = builder().thunk::<Visit<200>>().open().await.unwrap();
+    for (user, id) in (0..).zip(ids) {
+        assert_eq!(db.submit_as(id, &Visit::<200>(user)).await.unwrap().output, 100);
+        let other = db.submit_as(id, &Visit::<200>(user + 1)).await;
+        assert!(
+            matches!(
+                other,
+                Err(SubmitError::Aborted {
+                    abort: Abort::IdTaken { .. },
+                    ..
+                })
+            ),
+            "{other:?}"
+        );
+    }
+    assert_eq!(db.submit_as(db.next_id(), &Visit::<200>(0)).await.unwrap().output, 200);
+}
+
 /// Flips a bit in the first frame of each of the journal's files.
 fn damage_journal(cluster: &Cluster, number: u32) {
     for file in super::ledger::files(&cluster.folder.join(format!("node-{number}"))).into_keys() {

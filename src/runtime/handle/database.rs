@@ -234,6 +234,12 @@ impl Plimsoll {
                 .flatten();
             let (is_unchecked, may_wrap) = (unchecked.is_some(), self.shared.may_wrap());
             if may_wrap && let Some(transaction) = unchecked.map_or_else(admit, |one| Ok(Some(one)))? {
+                if given.is_some_and(|id| self.may_predate_opening(id))
+                    && let Some(settlement) = Box::pin(self.settled_before_opening(transaction.clone())).await?
+                {
+                    let is_sole = false;
+                    return Ok(Settled { settlement, is_sole });
+                }
                 match self.race_for(transaction, group).await {
                     // If the call itself is at fault, that is the error. It may also fit only
                     // without the wrapper.

@@ -18,6 +18,7 @@ mod race;
 mod read;
 mod register;
 mod renew;
+mod reopened;
 pub(crate) mod report;
 pub(crate) mod shared;
 mod shutdown;

@@ -98,6 +98,8 @@ pub(crate) struct Shared {
     pub(crate) process: OnceLock<Arc<Process>>,
     /// Tells builds of the program apart, if it has replicas and tables.
     pub(crate) build: OnceLock<u64>,
+    /// In an embedded database with groups: a time above all transactions of earlier processes.
+    pub(super) reopened: OnceLock<Hlc>,
     /// The tables that were dropped through this handle, which it does not declare again.
     pub(crate) dropped: Mutex<BTreeSet<String>>,
     /// The tables whose key type was compared with a stored row, each with the name of that type.
@@ -166,6 +168,7 @@ impl Shared {
             budget: OnceLock::new(),
             process: OnceLock::new(),
             build: OnceLock::new(),
+            reopened: OnceLock::new(),
             dropped: Mutex::default(),
             probed: Mutex::default(),
             wrap_at_ms: AtomicU64::new(0),

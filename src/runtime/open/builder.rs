@@ -240,6 +240,7 @@ impl Builder {
     async fn start(self) -> Result<Plimsoll, OpenError> {
         check_runtime()?;
         self.profile.validate()?;
+        let has_stored_groups = self.groups > 1 && self.folder.is_some();
         let nodes: Vec<NodeId> = (1..=self.replicas).map(NodeId::new).collect();
         let membership =
             Membership::new(Epoch::FIRST, nodes.clone(), nodes.clone()).map_err(|_| OpenError::Replicas {
@@ -382,7 +383,10 @@ impl Builder {
             shared.add_thread(thread?);
         }
         let database = Plimsoll::new(shared);
-        until_ready(&database).await?;
+        let replayed = until_ready(&database).await?;
+        if has_stored_groups {
+            database.note_reopened(replayed);
+        }
         if let Err(error) = tables::enter_now(&database).await {
             database.shutdown().await;
             return Err(error);
@@ -391,9 +395,12 @@ impl Builder {
     }
 }
 
-/// Waits until the replicas answer.
-async fn until_ready(database: &Plimsoll) -> Result<(), OpenError> {
-    if let Err(error) = read_after_replay(database).await {
+/// Waits until the replicas answer, and returns a snapshot that covers their logs, unless they are
+/// blocked.
+async fn until_ready(database: &Plimsoll) -> Result<Option<Hlc>, OpenError> {
+    let read = read_after_replay(database).await;
+    let replayed = read.as_ref().ok().copied();
+    if let Err(error) = read {
         // A transaction that ended earlier processes can be skipped while the database is open.
         // A thunk that was not registered must be registered first. A replica may meet either
         // while its standing still says that it is starting.
@@ -402,18 +409,18 @@ async fn until_ready(database: &Plimsoll) -> Result<(), OpenError> {
         let thunk = thunk.ok_or(OpenError::NoAnswer(error))?;
         tracing::error!(%thunk, "the database is open but cannot accept transactions; its status says what to do");
     }
-    Ok(())
+    Ok(replayed)
 }
 
 /// Makes a strict read, which waits until a replica has evaluated its log again. That may take
 /// longer than the deadline of a call, so the read is repeated while the replicas get on with it.
-async fn read_after_replay(database: &Plimsoll) -> Result<(), ReadError> {
+async fn read_after_replay(database: &Plimsoll) -> Result<Hlc, ReadError> {
     let opened = Hlc::from_unix_millis(wall().unix_millis());
     let (mut reached, mut stands_for) = (Hlc::ZERO, Duration::ZERO);
     loop {
         let waited = match database.read(ReadMode::Strict, Query::default()).await {
             Err(ReadError::Deadline(waited)) => waited,
-            read => return read.map(drop),
+            read => return read.map(|rows| rows.at),
         };
         let statuses = database.replicas().await;
         let of_groups = statuses.iter().flat_map(|status| &status.groups);

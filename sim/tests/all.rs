@@ -17,6 +17,7 @@ mod healing;
 mod kit;
 mod kit_seats;
 mod kit_staged;
+mod majority;
 mod moves;
 mod open;
 mod outages;

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS};
-use plimsoll_sim::internal::{KitFeatures, with_features};
 use plimsoll_sim::kit::{Passed, State, sometimes};
 use plimsoll_sim::scenario::{ClientKind, FaultClass};
 use plimsoll_sim::{Kit, bundled};
@@ -37,24 +36,23 @@ fn stock(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
     (0..8).try_for_each(|item| PRICES.put(tx, item, &1))
 }
 
-/// Counts in so many counters, which it declares. The least of them stays, because some worlds have
-/// the layout of an embedded database, where that key gives the call its home.
+/// Counts in so many counters, which it declares. `SHIFT` moves the least of them.
 #[derive(Serialize, Deserialize)]
-struct Count<const WIDTH: u64> {
+struct Count<const WIDTH: u64, const SHIFT: u64 = 0> {
     first: u64,
 }
 
-impl<const WIDTH: u64> Thunk for Count<WIDTH> {
+impl<const WIDTH: u64, const SHIFT: u64> Thunk for Count<WIDTH, SHIFT> {
     const NAME: &'static str = "count";
     const VERSION: u32 = 1;
     type Output = ();
 
     fn footprint(&self) -> Footprint {
-        Footprint::new().write_all((self.first..self.first + WIDTH).map(|counter| COUNTERS.key(counter)))
+        Footprint::new().write_all((self.first..self.first + WIDTH).map(|counter| COUNTERS.key(counter + SHIFT)))
     }
 
     fn evaluate(&self, tx: &mut Evaluation<'_>) -> Result<(), Abort> {
-        (self.first..self.first + WIDTH).try_for_each(|counter| add(tx, counter))
+        (self.first..self.first + WIDTH).try_for_each(|counter| add(tx, counter + SHIFT))
     }
 }
 
@@ -190,11 +188,11 @@ fn check_books(state: &State<'_>) -> Result<(), String> {
 }
 
 fn shop() -> Kit {
-    shop_with_coupons(0.3)
+    shop_with_coupons::<0>(0.3)
 }
 
 /// The first build refuses the payments that have a coupon.
-fn shop_with_coupons(share: f64) -> Kit {
+pub(crate) fn shop_with_coupons<const SHIFT: u64>(share: f64) -> Kit {
     let second = Kit::new()
         .registered(b::Account::TABLE)
         .registered(PRICES.migrating([("to-cents", b::to_cents)]))
@@ -208,7 +206,7 @@ fn shop_with_coupons(share: f64) -> Kit {
                 random.below(8),
             )
         })
-        .weighted(4, |random| Count::<2> {
+        .weighted(4, |random| Count::<2, SHIFT> {
             first: random.below(16),
         });
     Kit::new()
@@ -225,19 +223,9 @@ fn shop_with_coupons(share: f64) -> Kit {
         .clients(4)
 }
 
-/// The shop in the world of a bundled swarm. Before the swarm's name, `separate-` has each node
-/// compile the second build itself, `losing-` has a node of the active build lost, `poisoned-` has a
-/// call crash its build, and `calm-` leaves out the swarm's crashes and partitions.
-fn sweep(title: &str, seeds: Range<u64>) -> Passed {
-    let name = ["separate-", "losing-", "poisoned-"]
-        .iter()
-        .fold(title, |name, prefix| name.trim_start_matches(prefix));
-    let features = KitFeatures {
-        is_compiled_separately: title.starts_with("separate-"),
-        loses_evaluator: title.contains("losing-"),
-        has_poison_call: title.contains("poisoned-"),
-        ..KitFeatures::default()
-    };
+/// The shop in the world of a bundled swarm. Before the swarm's name, `calm-` leaves out its crashes
+/// and partitions.
+fn sweep(name: &str, seeds: Range<u64>) -> Passed {
     let world = name.strip_prefix("calm-");
     let (mut swarm, is_calm) = (bundled::load(world.unwrap_or(name), &[]).unwrap(), world.is_some());
     // A run costs by its ticks, so these are few and long.
@@ -250,26 +238,21 @@ fn sweep(title: &str, seeds: Range<u64>) -> Passed {
     if is_calm {
         config.classes = vec![FaultClass::Loss, FaultClass::SlowCpu];
     }
-    let (kit, load_s) = match features.loses_evaluator || features.has_poison_call {
-        // A stall takes ten seconds, and a last client that is refused for good would look like one.
-        true => (shop_with_coupons(0.0).fail_on_stall(), 18.0),
-        false => (shop(), 12.0),
-    };
-    let kit = with_features(kit, features).scenario(move |scenario| {
+    let kit = shop().scenario(move |scenario| {
         swarm.world.clone_into(&mut scenario.world);
-        (scenario.world.load_s, scenario.world.client) = (load_s, ClientKind::Library);
+        (scenario.world.load_s, scenario.world.client) = (12.0, ClientKind::Library);
         (scenario.swarm, scenario.workload.retry_wait_ms) = (swarm.swarm.clone(), 100.0);
     });
     let passed = kit.seeds(seeds).run();
     println!(
-        "{title}: {} commits, {:?} under {:?}; {} undecided",
+        "{name}: {} commits, {:?} under {:?}; {} undecided",
         passed.committed,
         passed.reached,
         passed.faults,
         passed.undecided.len()
     );
     // with all members and whole journals, no earlier build is ever needed.
-    assert!(!is_calm || features.loses_evaluator || !passed.faults.contains_key("build-recalled"));
+    assert!(!is_calm || !passed.faults.contains_key("build-recalled"));
     passed
 }
 
@@ -295,29 +278,10 @@ fn builds_take_turns_in_the_swarms() {
 }
 
 #[test]
-fn a_majority_goes_on_without_the_last_node_of_a_build() {
-    for (name, seeds) in chosen_seeds("separate-losing-calm-swarm:1..4,losing-calm-swarm:1..3") {
-        let passed = sweep(&name, seeds);
-        assert_eq!(passed.faults["evaluator-lost"], passed.seeds);
-    }
-}
-
-#[test]
-fn a_call_that_crashes_its_build_needs_no_operator() {
-    let sweeps = chosen_seeds("poisoned-calm-swarm:1..4").into_iter();
-    let skips = sweeps.filter_map(|(name, seeds)| sweep(&name, seeds).faults.get("call-skipped").copied());
-    assert!(skips.sum::<u64>() > 0);
-}
-
-#[test]
 #[ignore = "a sweep of the long tier"]
 fn builds_take_turns_in_two_thousand_swarms() {
     for (name, end) in [
         ("swarm", 1_001),
-        ("separate-swarm", 201),
-        ("separate-losing-calm-swarm", 101),
-        ("losing-calm-swarm", 101),
-        ("poisoned-calm-swarm", 51),
         ("calm-swarm", 301),
         ("groups-swarm", 201),
         ("calm-groups-swarm", 101),

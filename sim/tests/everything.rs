@@ -33,6 +33,7 @@ impl Draw {
             has_live_queries,
             damage: is_damaged.then_some(Spread::AllButOne),
             is_compiled_separately: deploys && is_separate,
+            deploys_freely: deploys && random.chance(0.5),
             ..KitFeatures::default()
         };
         Self {
@@ -41,12 +42,6 @@ impl Draw {
             deploys,
             features,
         }
-    }
-
-    /// Leaves out what provokes the known fault at the end of this file.
-    fn avoiding_known_faults(mut self) -> Self {
-        self.features.is_compiled_separately &= !self.has_groups;
-        self
     }
 
     fn scenario(self) -> Scenario {
@@ -138,15 +133,11 @@ fn sweep(draws: impl IntoIterator<Item = Draw>) -> BTreeMap<String, u64> {
     counts
 }
 
-fn default_draw(seed: u64) -> Draw {
-    Draw::of(seed).avoiding_known_faults()
-}
-
-/// `SEEDS=everything:1..99` runs other seeds, and `SEEDS=unfiltered:1..99` avoids no known fault.
+/// `SEEDS=everything:1..99` runs other seeds.
 #[test]
 fn all_features_hold_together() {
-    for (name, seeds) in chosen_seeds("everything:1..5") {
-        sweep(seeds.map(if name == "unfiltered" { Draw::of } else { default_draw }));
+    for (_, seeds) in chosen_seeds("everything:1..5") {
+        sweep(seeds.map(Draw::of));
     }
 }
 
@@ -154,18 +145,9 @@ fn all_features_hold_together() {
 #[ignore = "a sweep of the long tier"]
 fn all_features_hold_together_in_many_seeds() {
     let seeds = some_of(1..301);
-    let counts = sweep(seeds.clone().map(default_draw));
+    let counts = sweep(seeds.clone().map(Draw::of));
     for kind in ["switch", "live-result", "disk-rot", "membership-change", "move"] {
         assert!(seeds.end < 100 || counts.contains_key(kind), "{kind} never happened");
-    }
-}
-
-/// Runs those seeds with deploys that may provoke a fault. Any change of the product changes the
-/// trace of a seed, so a single one would soon miss it.
-fn sweep_until_one_fails(may_provoke: fn(&Draw) -> bool) {
-    let plain = |draw: &Draw| draw.deploys && draw.has_groups && draw.features.damage.is_none();
-    for draw in (1..500).map(Draw::of).filter(plain).filter(may_provoke) {
-        sweep([draw]);
     }
 }
 
@@ -174,14 +156,5 @@ fn sweep_until_one_fails(may_provoke: fn(&Draw) -> bool) {
 #[ignore = "a sweep of the long tier"]
 fn a_query_runs_only_in_the_build_that_is_active_in_its_snapshot() {
     let has_both = |draw: &Draw| draw.deploys && draw.features.has_live_queries;
-    sweep(some_of(1..101).map(default_draw).filter(has_both));
-}
-
-/// One of the separately compiled builds becomes active, and then its only node is lost. With groups
-/// no result is held, so the others wait for that node.
-#[test]
-#[ignore = "a known fault of the product"]
-#[should_panic(expected = "progress: nothing was committed")]
-fn separately_compiled_nodes_with_groups_go_on_without_any_one_of_them() {
-    sweep_until_one_fails(|draw| draw.features.is_compiled_separately && !draw.features.has_live_queries);
+    sweep(some_of(1..101).map(Draw::of).filter(has_both));
 }

@@ -15,9 +15,11 @@ use crate::executor::Journal;
 use crate::id::{GroupId, NodeId, RequestId, TransactionId};
 use crate::protocol::host::{Host, HostInput, News};
 use crate::protocol::node::Node;
+use crate::record::Route;
 use crate::thunk::build::{Active, Build};
 use crate::thunk::{Level, Registry};
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
+use crate::transaction::Transaction;
 
 /// The protocol's state, and the facts about the process that several parts rely on.
 #[derive(Debug)]
@@ -151,6 +153,30 @@ impl Context {
         nodes.iter().copied().filter(runs)
     }
 
+    /// Whether every group has a live member that runs `build`.
+    pub(crate) fn can_serve(&self, build: Build, now: Monotonic) -> bool {
+        self.owners()
+            .all(|(_, node)| self.running(build, &node.membership().members, now).next().is_some())
+    }
+
+    /// The members of all groups that this node hears, and itself.
+    pub(crate) fn live_members(&self, now: Monotonic) -> Vec<NodeId> {
+        let mut members = self.root.all_members();
+        members.retain(|member| self.root.hears_at(*member, now));
+        members
+    }
+
+    /// The transaction of a record that some group here has yet to evaluate.
+    pub(crate) fn transaction_at(&self, at: Timestamp) -> Option<&Transaction> {
+        self.owners().find_map(|(_, node)| node.transaction_at(at))
+    }
+
+    /// Whether this process has a replica of the group, and that runs the transaction's thunk.
+    pub(crate) fn runs_in(&self, group: GroupId, transaction: &Transaction) -> bool {
+        !self.host.is_divided
+            || self.host.holds(group) && Route::runners(transaction, self.host.layout().map()).contains(group)
+    }
+
     pub(crate) fn journal(&self) -> &Journal {
         self.pipeline.journal()
     }
@@ -180,15 +206,9 @@ impl Context {
         self.send_frame(to, |frame| frame.envelope = envelope, now, effects);
     }
 
-    /// Sends a message to each of the other members.
-    pub(crate) fn tell_members<C>(&self, message: DeployMessage, now: Now, effects: &mut Vec<Effect<C>>) {
-        for member in self
-            .root
-            .membership()
-            .members
-            .iter()
-            .filter(|member| **member != self.id())
-        {
+    /// Sends a message to each of these members except this one.
+    pub(crate) fn tell<C>(&self, members: &[NodeId], message: DeployMessage, now: Now, effects: &mut Vec<Effect<C>>) {
+        for member in members.iter().filter(|member| **member != self.id()) {
             self.send(*member, message, now, effects);
         }
     }

@@ -58,9 +58,7 @@ pub(crate) enum PeerMessage {
 /// What lets a majority go on during a deploy.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub(crate) enum DeployMessage {
-    /// The sender has the results of all records up to this one, and consents to no voiding of
-    /// them.
-    ResultBound(Epoch, Timestamp),
+    ResultBound(ResultBound),
     /// The sender is about to stop, so new calls should not trust it.
     Leaving,
     /// The answer: no record of the sender above this time trusts the receiver.
@@ -76,7 +74,18 @@ impl From<DeployMessage> for PeerMessage {
     }
 }
 
-/// The sender hears no member of the active build.
+/// How far the sender has all results of a group, or has applied them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct ResultBound {
+    pub(crate) group: GroupId,
+    /// The sender's epoch of the root group. It consents to no voiding up to the bound there.
+    pub(crate) epoch: Epoch,
+    pub(crate) upto: Timestamp,
+    /// The first record that the sender holds, for which it asks the receiver's bound.
+    pub(crate) awaits: Option<Timestamp>,
+}
+
+/// In some group, the sender hears no member of the active build.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub(crate) struct Vacancy {
     /// How many switches it knows of.

@@ -398,7 +398,8 @@ impl<C: Caller> Engine<C> {
     fn enter(&mut self, waiting: Waiting<C>, mut transaction: Transaction) -> Option<protocol::Input> {
         self.deploys.builds.stamp(&self.cx, &mut transaction);
         let request = self.callers.wait(&mut self.cx, waiting);
-        let transaction = self.admission.claiming.enter(&self.cx, request, transaction)?;
+        let mut transaction = self.admission.claiming.enter(&self.cx, request, transaction)?;
+        self.deploys.builds.trusting.mark(&self.cx, &mut transaction);
         Some(protocol::Input::Submit { request, transaction })
     }
 
@@ -502,7 +503,8 @@ impl<C: Caller> Engine<C> {
         while let Some((request, next)) = self.admission.claiming.next(&self.cx) {
             match next {
                 ClaimStep::DryRun(at, transaction) => self.begin_trial(step, Asker::Claims(request), (at, transaction)),
-                ClaimStep::Submit(transaction) => {
+                ClaimStep::Submit(mut transaction) => {
+                    self.deploys.builds.trusting.mark(&self.cx, &mut transaction);
                     let (cx, callers) = (&mut self.cx, &self.callers);
                     if let Err(refusal) = self.admission.submit_claimed(cx, callers, request, transaction) {
                         self.on_reply(step, request, Reply::Refused(refusal));

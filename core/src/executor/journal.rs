@@ -6,14 +6,18 @@
 //! what a process has written. Built-in thunks give the same results in every release, and have no
 //! entries. See `docs/internals/storage.md#the-journal`. Tests: `tests/storage/journal.rs`.
 
+mod bounds;
 mod files;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::codec;
 use crate::handoff::Voiding;
+use crate::id::GroupId;
 use crate::key::Value;
 use crate::record::Kind;
 use crate::store::StoreError;
@@ -22,6 +26,7 @@ use crate::thunk::build::Build;
 use crate::thunk::{Effects, RESERVED_PREFIX};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Transaction};
+pub(crate) use bounds::StoredBound;
 pub(crate) use files::Copied;
 use files::{Files, Stored};
 pub use files::{JournalCursor, JournalPage};
@@ -50,6 +55,7 @@ struct Shared {
     skipped: Mutex<BTreeSet<Timestamp>>,
     /// The other builds whose records this process runs, each up to a time.
     stands_in: Mutex<BTreeMap<Build, Hlc>>,
+    bounds: Mutex<BTreeMap<GroupId, StoredBound>>,
 }
 
 /// Locks. Each change is one step, so the state is whole even if a thread has panicked.
@@ -64,6 +70,7 @@ impl Journal {
     ///
     /// The files cannot be read. A torn or damaged end is no error.
     pub fn open(disk: Arc<dyn Disk>, flushed: Hlc) -> Result<Self, StoreError> {
+        let bounds = Mutex::new(bounds::load(&*disk)?);
         let (files, results) = Files::open(disk, flushed)?;
         let inherited = BTreeMap::from_iter(results);
         let highest = inherited.last_key_value().map_or(Hlc::ZERO, |(at, _)| at.hlc);
@@ -76,6 +83,7 @@ impl Journal {
             voided_upto: AtomicU64::new(0),
             skipped: Mutex::default(),
             stands_in: Mutex::default(),
+            bounds,
         }))))
     }
 
@@ -216,6 +224,29 @@ impl Journal {
             .then(Effects::void)
     }
 
+    /// Whether an epoch that has ended with a voiding lies between two records.
+    pub(crate) fn has_voiding_between(&self, earlier: Timestamp, later: Timestamp) -> bool {
+        let is_between = |(_, start): &(Voiding, Hlc)| (earlier.hlc..later.hlc).contains(start);
+        let shared = self.0.as_ref();
+        shared.is_some_and(|shared| lock(&shared.voided).iter().any(is_between))
+    }
+
+    /// The last record of a group up to which this replica has [kept](Self::keep) all results.
+    pub(crate) fn stored_bound(&self, group: GroupId) -> StoredBound {
+        let found = |shared: &Arc<Shared>| lock(&shared.bounds).get(&group).copied();
+        self.0.as_ref().and_then(found).unwrap_or_default()
+    }
+
+    /// Makes the held results of these groups durable, and then their bounds. Returns
+    /// whether a bound has risen.
+    pub(crate) fn keep(&self, held: &[(GroupId, RangeInclusive<Timestamp>)]) -> bool {
+        let bounds = held.iter().map(|(group, records)| (*group, *records.end()));
+        let risen = Vec::from_iter(bounds.filter(|(group, last)| self.stored_bound(*group).known() < Some(*last)));
+        let first = held.iter().map(|(_, records)| *records.start()).min();
+        let due = self.0.as_ref().zip(first).filter(|_| !risen.is_empty());
+        due.is_some_and(|(shared, first)| shared.keep(first, &risen).is_ok())
+    }
+
     pub(crate) fn stand_in(&self, build: Build, upto: Hlc) {
         if let Some(shared) = &self.0 {
             lock(&shared.stands_in).insert(build, upto);
@@ -296,6 +327,22 @@ impl Journal {
         if let Some(shared) = &self.0 {
             lock(&shared.files).abandon();
         }
+    }
+}
+
+impl Shared {
+    fn keep(&self, first: Timestamp, risen: &[(GroupId, Timestamp)]) -> io::Result<()> {
+        let mut files = lock(&self.files);
+        files.rewrite_lost(lock(&self.inherited).range(first..))?;
+        let unsynced = files.unsynced(first.hlc)?;
+        // The engine goes on sending results meanwhile.
+        drop(files);
+        let synced = unsynced.sync();
+        lock(&self.files).on_synced(&unsynced, synced.is_ok());
+        let may_be_new = lock(&self.bounds).is_empty();
+        synced.and_then(|()| bounds::store(&*unsynced.disk, risen, may_be_new))?;
+        lock(&self.bounds).extend(risen.iter().map(|(group, last)| (*group, StoredBound::Upto(*last))));
+        Ok(())
     }
 }
 

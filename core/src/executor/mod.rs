@@ -29,7 +29,7 @@ pub use changes::{Changes, ChangesQuery, KeyChange, Place, Search, Sought};
 pub use checkpoint::{Checkpoint, Heading};
 pub use chunk::{Chunk, ChunkCursor};
 pub use exchange::{SnapshotIntake, SnapshotSource, UnreadPiece};
-pub(crate) use journal::Copied;
+pub(crate) use journal::{Copied, StoredBound};
 pub use journal::{Journal, JournalCursor, JournalPage, WeakJournal};
 pub use leases::Lease;
 pub(crate) use pager::Pager;

@@ -499,12 +499,9 @@ impl<V: Versions> SerialExecutor<V> {
         header.is_void(self.active.as_ref().map(|active| active.build)) || self.is_fenced && header.is_fenced_out()
     }
 
-    /// Whether a record gets its outcome from its thunk, and neither is void nor repeats an id.
-    pub(crate) fn needs_result(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> bool {
-        header.build().is_some()
-            && !self.is_void(header)
-            && journal.decreed(at, header.transaction).is_none()
-            && self.compute_without_thunk(at, header).is_none()
+    /// Whether a record names a build, and is neither void nor skipped.
+    pub(crate) fn needs_build(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> bool {
+        header.build().is_some() && !self.is_void(header) && journal.decreed(at, header.transaction).is_none()
     }
 
     /// The other build for whose result a record has to wait, if its thunk is to run.

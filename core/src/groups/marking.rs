@@ -138,7 +138,8 @@ impl Layout {
             return false;
         }
         let has_home = Mark::Home(self.home_of(*id)).is_in(footprint);
-        let build = Marked::take(footprint);
+        let build_and_trust = Marked::of(footprint).and(footprint.reads.last().cloned());
+        Marked::take(footprint);
         let mut marked = std::mem::take(footprint);
         if let Some(wrapped) = wrapped.as_ref().filter(|wrapped| wrapped.group().is_some()) {
             marked = wrapped.with_guards(Footprint::new());
@@ -163,7 +164,7 @@ impl Layout {
             marks.push(Mark::Home(home));
         }
         *footprint = marked.read_all(marks.into_iter().map(Mark::key));
-        build.inspect(|build| build.put(footprint));
+        footprint.reads.extend(build_and_trust);
         true
     }
 

@@ -4,7 +4,7 @@ use crate::handoff::Voiding;
 use crate::id::NodeId;
 use crate::key::Value;
 use crate::protocol::Recovered;
-use crate::protocol::node::Stop;
+use crate::protocol::node::{Node, Stop};
 use crate::record::{Header, Submitted};
 use crate::replica::ReplicaState;
 use crate::thunk::{Effects, Registry, View};
@@ -71,6 +71,16 @@ impl Called<'_> {
 /// The build for which a blocked node waits.
 pub fn awaited(stop: &Stop) -> Option<Build> {
     Build::of_declared(&stop.thunk).map(|(build, _)| build)
+}
+
+/// Whether a node may apply the result of a record before a majority has it.
+pub fn trusts(transaction: &Transaction, node: NodeId) -> bool {
+    Header::of(transaction).trust().includes(node)
+}
+
+/// Whether this node of the root group knows a decree that skips the record.
+pub fn is_skipped(root: &Node, record: Timestamp) -> bool {
+    root.skips(Hlc::ZERO).any(|(skipped, _)| skipped == record)
 }
 
 /// The last switch in a state.

@@ -4,7 +4,7 @@
 //! the members that it does not trust. The node that admits a call chooses, and writes its choice
 //! behind the [mark](super::marks::Marked) of the build. Safety does not depend on that choice.
 
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 use crate::key::Key;
 use crate::transaction::Footprint;
 
@@ -17,8 +17,8 @@ pub(crate) enum Trust<'a> {
     All,
     /// All except the nodes with these big-endian numbers, which were down or about to stop.
     AllBut(&'a [[u8; 4]]),
-    /// No majority was live with the record's build.
-    Nobody,
+    /// This group runs the record, and no majority of it was live with the record's build.
+    Nobody(GroupId),
 }
 
 impl<'a> Trust<'a> {
@@ -26,7 +26,7 @@ impl<'a> Trust<'a> {
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
         match bytes {
             [] => Some(Self::All),
-            [NOBODY] => Some(Self::Nobody),
+            [NOBODY, group] => Some(Self::Nobody(GroupId::new((*group).into()))),
             [ALL_BUT, nodes @ ..] => match nodes.as_chunks() {
                 (nodes, []) => Some(Self::AllBut(nodes)),
                 _ => None,
@@ -39,7 +39,7 @@ impl<'a> Trust<'a> {
         match self {
             Self::All => Vec::new(),
             Self::AllBut(nodes) => [&[ALL_BUT], nodes.as_flattened()].concat(),
-            Self::Nobody => vec![NOBODY],
+            Self::Nobody(group) => vec![NOBODY, group.number() as u8],
         }
     }
 
@@ -57,7 +57,7 @@ impl<'a> Trust<'a> {
         match self {
             Self::All => true,
             Self::AllBut(nodes) => !nodes.contains(&node.number().to_be_bytes()),
-            Self::Nobody => false,
+            Self::Nobody(_) => false,
         }
     }
 }
@@ -75,7 +75,7 @@ mod tests {
         for (trust, included) in [
             (Trust::All, [true; 3]),
             (Trust::AllBut(&absent), [true, false, false]),
-            (Trust::Nobody, [false; 3]),
+            (Trust::Nobody(GroupId::new(64)), [false; 3]),
         ] {
             let (mut footprint, content) = (Footprint::new().read(Key::new("row")), Content::from_bits(9));
             Marked { build, content }.put(&mut footprint);

@@ -254,7 +254,13 @@ impl Notes {
     /// Whether evaluation stops before a record because of crashes, and not because it was slow
     /// when the process was stopped.
     pub(crate) fn has_crashed_in(&self, at: Timestamp) -> bool {
-        self.is_careful_at(at.hlc) && self.deadly().any(|deadly| deadly == at)
+        let mut ends = self.note.ends.iter();
+        self.is_careful_at(at.hlc) && ends.any(|((record, _), ends)| *record == at && *ends >= ENDS_MAX)
+    }
+
+    /// Forgets the crashes in a record whose thunk need not run any more.
+    pub(crate) fn pardon(&mut self, at: Timestamp) {
+        self.note.ends.retain(|(record, _), _| *record != at);
     }
 
     /// Notes a record whose evaluation does not end, so that the next process does not evaluate it

@@ -296,6 +296,8 @@ impl Outlook {
 #[derive(Debug, Default)]
 pub struct Agenda {
     pub(crate) runs: Vec<(Run, Option<Job>)>,
+    /// The last error of each of those jobs that was put off.
+    pub(crate) errors: BTreeMap<JobId, String>,
     /// For each group, keys that have expired, and the last of their places in the queue.
     pub(crate) expired: Vec<(Vec<Key>, Key)>,
 }
@@ -318,7 +320,17 @@ impl Agenda {
         let mut places = view.scan(&expiry::queue(), COLLECTED_AT_ONCE, Direction::Forward);
         places.retain(|(place, _)| expiry::due_at(place).is_some_and(|due| due < complete));
         let keys = places.iter().map(|(_, key)| Key::new(key.value.as_bytes())).collect();
+        let postponed = jobs
+            .iter()
+            .filter(|(_, job)| job.as_ref().is_some_and(|job| job.postponed > 0));
+        let error_of = |id: JobId| {
+            Some((
+                id,
+                decode_value::<Failure>(&view.get(&id.failure_key())?.value).ok()?.error,
+            ))
+        };
         Self {
+            errors: postponed.filter_map(|(run, _)| error_of(run.id)).collect(),
             runs: jobs,
             expired: Vec::from_iter(places.pop().map(|(last, _)| (keys, last))),
         }

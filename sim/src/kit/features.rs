@@ -18,12 +18,15 @@ pub struct KitFeatures {
     pub has_live_queries: bool,
     /// The stores are damaged again and again.
     pub damage: Option<Spread>,
-    /// Every node compiles the deployed program itself, so that each has a build of its own. With
-    /// groups, that program is deployed once, and stays.
+    /// Nodes compile some releases themselves, so that each has a build of its own. With groups,
+    /// the nodes of a zone share theirs, since a build needs a member in every group.
     pub is_compiled_separately: bool,
+    /// There is a third release, deploys overlap and go in any order, and some follow the rules of
+    /// a StatefulSet. The operator brings a build back only where the manual says so.
+    pub deploys_freely: bool,
     /// At some step of a deploy, a node of the active build is lost, for seconds or for good.
     pub loses_evaluator: bool,
-    /// One call crashes every node of its build. The world must have no groups.
+    /// One call crashes every node of its build.
     pub has_poison_call: bool,
     /// Nodes have no build unless they deploy, for seeds that tests have pinned for their trace.
     pub is_pinned: bool,

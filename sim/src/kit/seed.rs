@@ -183,19 +183,30 @@ impl Kit {
             world.keep_up_tables();
         }
         if let Some(next) = &self.next {
-            let deployed = if self.features.is_compiled_separately {
-                registries.extend((2..=topology.node_count() as u64).map(|number| compile(next, number)));
-                Release::PerNode(registries[1..].to_vec())
-            } else {
-                Release::Shared(Arc::clone(&registries[1]))
-            };
+            let (mut random, mut releases) = (Seed(seed).stream("kit.releases"), Vec::new());
+            let third = [&self.kinds, next][random.below(2) as usize];
+            let programs = [&self.kinds, next]
+                .into_iter()
+                .chain(self.features.deploys_freely.then_some(third));
+            for (index, kinds) in programs.enumerate() {
+                let is_separate = self.features.is_compiled_separately && (index == 1 || random.chance(0.5));
+                let mut builds = Vec::from_iter(registries[..2].get(index).cloned());
+                while builds.len() < if is_separate { topology.node_count() } else { 1 } {
+                    builds.push(compile(kinds, registries.len() as u64));
+                    registries.extend(builds.last().cloned());
+                }
+                releases.push(Release::new(&builds, &topology));
+            }
             let (seen, count) = (Rc::clone(&seen), setup.len());
             world.deploy_in_turns(
-                [Release::Shared(Arc::clone(&registries[0])), deployed],
+                releases,
                 !scenario.faults.crash.is_empty(),
                 Seed(seed).stream("kit.deploys"),
                 Box::new(move || seen.borrow().replies.len() >= count),
             );
+            if self.features.deploys_freely {
+                world.deploy_freely();
+            }
             if self.features.loses_evaluator {
                 world.lose_an_evaluator(Seed(seed).stream("kit.loss"));
             }

@@ -1,4 +1,8 @@
-//! An operator who deploys a second build and rolls it back, again and again while the load lasts.
+//! An operator who deploys other builds and rolls them back, again and again while the load lasts.
+
+mod release;
+
+pub(crate) use release::Release;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,12 +10,15 @@ use std::sync::Arc;
 use plimsoll::id::GroupId;
 use plimsoll::protocol::node::Standing;
 use plimsoll::thunk::Registry;
+use plimsoll::time::Timestamp;
 use plimsoll_core::internal::builds::{self, Rollout};
 use plimsoll_workload::random::Stream;
 
 use super::faults::{Fault, Trigger};
+use super::host::Host;
 use super::{Phase, World};
 use crate::port::Clients;
+use release::zone_of;
 
 const FIRST_US: u64 = 2_000_000;
 /// How long each build serves alone. The first time, the second one has its migrations to run.
@@ -19,6 +26,8 @@ const HOLD_US: u64 = 500_000;
 const FIRST_HOLD_US: u64 = 2_000_000;
 /// After this long the operator goes on although a node is not ready, or brings a build back.
 const PATIENCE_US: u64 = 3_000_000;
+/// A StatefulSet that has waited this long for running nodes would wait for ever.
+const STUCK_US: u64 = 10_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Manner {
@@ -30,23 +39,15 @@ enum Manner {
     Together,
     /// All at once, and the first to return goes back while the others may be voiding its records.
     Regretted,
+    /// The next deploy begins before this one has reached all nodes.
+    Overtaken,
+    /// From the last node to the first, and never while one is unready, in a rollback too.
+    StatefulSet,
 }
 
-/// A release of the program.
-pub(crate) enum Release {
-    /// One executable for all nodes.
-    Shared(Arc<Registry>),
-    /// Each node has compiled its own. With groups, the operator stays with such a release.
-    PerNode(Vec<Arc<Registry>>),
-}
-
-impl Release {
-    fn build_for(&self, node: usize) -> &Arc<Registry> {
-        match self {
-            Self::Shared(build) => build,
-            Self::PerNode(builds) => &builds[node],
-        }
-    }
+impl Manner {
+    const ORDERLY: [Self; 5] = [Self::Clean, Self::Killing, Self::Hasty, Self::Together, Self::Regretted];
+    const FREE: [Self; 2] = [Self::Overtaken, Self::StatefulSet];
 }
 
 /// When a node of the active build is lost, and for how long if it returns.
@@ -57,7 +58,11 @@ struct Loss {
 }
 
 pub(super) struct Operator {
-    releases: [Release; 2],
+    releases: Vec<Release>,
+    /// The release that is being deployed, and the one before it.
+    target: usize,
+    previous: usize,
+    is_free: bool,
     random: Stream,
     /// Whether the set-up is done, which is written for the first build.
     is_set_up: Box<dyn Fn() -> bool>,
@@ -71,17 +76,23 @@ pub(super) struct Operator {
 }
 
 impl<C: Clients> World<C> {
-    /// The nodes must have begun with the first of these releases.
+    /// The nodes begin with the first of these releases.
     pub(crate) fn deploy_in_turns(
         &mut self,
-        releases: [Release; 2],
+        releases: Vec<Release>,
         cuts_power: bool,
         mut random: Stream,
         is_set_up: Box<dyn Fn() -> bool>,
     ) {
         self.keeps_journals = (!cuts_power || random.below(3) > 0).then_some(true);
+        for node in (0..self.outside.topology.node_count()).filter(|_| releases[0].is_separate()) {
+            self.hosts[node].begin_with(Arc::clone(releases[0].build_for(node)));
+        }
         self.operator = Some(Operator {
             releases,
+            target: 0,
+            previous: 0,
+            is_free: false,
             random,
             is_set_up,
             deploys: 0,
@@ -91,6 +102,11 @@ impl<C: Clients> World<C> {
             blocked_since_us: None,
             loss: None,
         });
+    }
+
+    /// See [`KitFeatures::deploys_freely`](crate::internal::KitFeatures::deploys_freely).
+    pub(crate) fn deploy_freely(&mut self) {
+        self.operator.as_mut().expect("there are deploys").is_free = true;
     }
 
     /// Has a node of the active build lost during the first deploys.
@@ -107,6 +123,14 @@ impl<C: Clients> World<C> {
             return;
         };
         let seen = Vec::from_iter(self.members().map(|host| (host.place(), host.inspect(time_us))));
+        if time_us.is_multiple_of(1_000_000) {
+            for (node, (standing, Rollout { own, active, .. })) in
+                seen.iter().filter_map(|(node, one)| Some((node, one.as_ref()?)))
+            {
+                let active = active.as_ref().map(|active| active.build);
+                tracing::info!(time_us, node = %self.hosts[*node].id(), ?standing, ?own, ?active, "status");
+            }
+        }
         let answers = || seen.iter().filter_map(|(node, answer)| Some((*node, answer.as_ref()?)));
         if let Some(last) = answers()
             .filter_map(|(_, (_, rollout))| Some(rollout.active.as_ref()?.switches))
@@ -154,10 +178,10 @@ impl<C: Clients> World<C> {
             self.restart_with(
                 time_us,
                 node,
-                operator.releases[1 - operator.deploys % 2].build_for(node),
+                operator.releases[operator.previous].build_for(node),
                 (trigger, 1_000),
             );
-        } else if let Some((_, first, build)) = blocked
+        } else if let Some((record, first, build)) = blocked
             // A machine can be given only its own build of a release that each one compiles.
             && let Some((node, awaited)) = ([first].into_iter().chain(0..self.outside.topology.node_count()))
                 .flat_map(|node| operator.releases.iter().map(move |release| (node, release.build_for(node))))
@@ -169,10 +193,11 @@ impl<C: Clients> World<C> {
                 .epochs
                 .last()
                 .map_or(0, |(began_us, _)| time_us.min(*began_us));
-            if operator
-                .blocked_since_us
-                .take_if(|since_us| time_us - epoch_us.max(*since_us) >= PATIENCE_US)
-                .is_some()
+            if (!operator.is_free || self.may_wait_for_build(time_us, first, record))
+                && operator
+                    .blocked_since_us
+                    .take_if(|since_us| time_us - epoch_us.max(*since_us) >= PATIENCE_US)
+                    .is_some()
             {
                 self.restart_with(time_us, node, awaited, (Trigger::Now, 50_000));
                 // Voiding needs every holder in the root group, as in all real clusters.
@@ -189,42 +214,78 @@ impl<C: Clients> World<C> {
         } else if (self.phase == Phase::Load || !operator.left.is_empty() && !self.clients.is_idle())
             && time_us >= operator.next_us
             && (operator.is_set_up)()
-            && !(operator.left.is_empty() && self.outside.topology.layout().is_some() && matches!(operator.releases[operator.deploys % 2], Release::PerNode(_)))
             // Among mixed builds of which none is active, every replica would run its own code.
             && (self.outside.faults.contains_key("switch") || !builds::has_program(operator.releases[0].build_for(0)))
         {
             let is_hasty = operator.manner == Manner::Hasty && !operator.left.is_empty();
-            if is_ready || is_hasty || time_us >= operator.next_us + PATIENCE_US {
+            // A StatefulSet would wait for a dead node too, until somebody steps in.
+            let is_strict = operator.manner == Manner::StatefulSet && answers().count() == seen.len();
+            let is_overdue = time_us >= operator.next_us + if is_strict { STUCK_US } else { PATIENCE_US };
+            if is_strict && is_overdue && !is_ready {
+                self.count("rollout-stuck");
+            }
+            if is_ready || is_hasty || is_overdue {
                 self.deploy_next(time_us, &mut operator);
             }
         }
         self.operator = Some(operator);
     }
 
+    /// Whether the manual excuses that `node` waits for the build of a record: a node that it
+    /// trusts is away or has lost power, or some group's members cannot all be asked.
+    fn may_wait_for_build(&self, time_us: u64, node: usize, record: Timestamp) -> bool {
+        let (topology, members) = (&self.outside.topology, Vec::from_iter(self.members().map(Host::place)));
+        let Some(record) = self.hosts[node].record_at(record) else {
+            return false;
+        };
+        let may_have_answered = |host: &Host| {
+            let is_away = !host.is_up(time_us)
+                || !members.contains(&host.place())
+                || self.hosts[node].silent(time_us).contains(&host.id());
+            builds::trusts(record, host.id()) && (is_away || host.has_lost_power())
+        };
+        let is_fixed = topology.layout().is_some_and(|layout| layout.seating().is_none());
+        self.hosts[..topology.node_count()].iter().any(may_have_answered)
+            || is_fixed && topology.nodes_of(GroupId::ROOT).len() < members.len()
+    }
+
+    fn begin_deploy(&mut self, time_us: u64, operator: &mut Operator) {
+        let (topology, random) = (&self.outside.topology, &mut operator.random);
+        let mut nodes = Vec::from_iter(0..topology.node_count());
+        nodes.sort_by_key(|node| zone_of(*node, topology));
+        operator.manner = Manner::ORDERLY[random.below(5) as usize];
+        let mut target = (operator.target + 1) % operator.releases.len();
+        if operator.is_free {
+            if random.chance(0.5) {
+                operator.manner = Manner::FREE[random.below(2) as usize];
+            }
+            if operator.deploys > 0 && random.chance(0.3) {
+                target = operator.previous;
+            }
+            // With groups, a deploy must go zone by zone.
+            let turns = Vec::from_iter(nodes.iter().map(|_| random.bits()));
+            match operator.manner {
+                Manner::StatefulSet => nodes.reverse(),
+                _ => nodes.sort_by_key(|node| (zone_of(*node, topology).map(|zone| turns[zone]), turns[*node])),
+            }
+            if operator.manner == Manner::Overtaken {
+                nodes.truncate(1 + random.below(nodes.len().max(2) as u64 - 1) as usize);
+            }
+        }
+        let hold_us = if operator.deploys == 1 && !operator.is_free {
+            FIRST_HOLD_US
+        } else {
+            HOLD_US
+        };
+        (operator.previous, operator.target) = (operator.target, target);
+        (operator.left, operator.deploys, operator.next_us) = (nodes.into(), operator.deploys + 1, time_us + hold_us);
+    }
+
     fn deploy_next(&mut self, time_us: u64, operator: &mut Operator) {
         if operator.left.is_empty() {
-            let topology = &self.outside.topology;
-            let zone = |node: &usize| {
-                topology
-                    .groups()
-                    .filter_map(|group| topology.nodes_of(group).iter().position(|member| member == node))
-                    .min()
-            };
-            let mut nodes = Vec::from_iter(0..topology.node_count());
-            nodes.sort_by_key(zone);
-            operator.manner = [
-                Manner::Clean,
-                Manner::Killing,
-                Manner::Hasty,
-                Manner::Together,
-                Manner::Regretted,
-            ][operator.random.below(5) as usize];
-            let hold_us = if operator.deploys == 1 { FIRST_HOLD_US } else { HOLD_US };
-            (operator.left, operator.deploys, operator.next_us) =
-                (nodes.into(), operator.deploys + 1, time_us + hold_us);
-            return;
+            return self.begin_deploy(time_us, operator);
         }
-        let trigger = if operator.manner == Manner::Clean {
+        let trigger = if matches!(operator.manner, Manner::Clean | Manner::Overtaken | Manner::StatefulSet) {
             Trigger::Resigned
         } else {
             Trigger::Now
@@ -239,7 +300,7 @@ impl<C: Clients> World<C> {
             self.restart_with(
                 time_us,
                 node,
-                operator.releases[operator.deploys % 2].build_for(node),
+                operator.releases[operator.target].build_for(node),
                 (trigger, down_us),
             );
             operator.next_us = operator.next_us.max(time_us + down_us);
@@ -248,6 +309,7 @@ impl<C: Clients> World<C> {
 
     /// A node that is down gets the build when it comes back.
     fn restart_with(&mut self, time_us: u64, node: usize, build: &Arc<Registry>, (trigger, down_us): (Trigger, u64)) {
+        tracing::info!(time_us, node = %self.hosts[node].id(), build = ?builds::build_of(build), "deploying");
         self.hosts[node].install(Arc::clone(build));
         if self.hosts[node].is_counted_on() {
             self.on_fault(

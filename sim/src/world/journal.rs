@@ -1,4 +1,4 @@
-//! The part of a machine's disk that is never synced: the notes of what is evaluated, and the
+//! The part of a machine's disk that is seldom synced: the notes of what is evaluated, and the
 //! journal of results. The end of a process never damages it.
 
 use std::cell::Cell;
@@ -7,10 +7,12 @@ use std::sync::Arc;
 use plimsoll::executor::Journal;
 use plimsoll::key::Value;
 use plimsoll::replica::Notes;
-use plimsoll::store::disk::{Disk, SimulatedDisk};
+use plimsoll::store::disk::{Crash, Disk, SimulatedDisk};
 use plimsoll::time::{Hlc, Timestamp};
 
 const SOUND: &str = "this disk has no faults";
+/// The file with the bounds of held results.
+const HELD: &str = "held";
 
 /// Results of transactions, as a journal holds them.
 pub(super) type Results = Vec<(Timestamp, Value)>;
@@ -51,13 +53,32 @@ impl Unsynced {
         Journal::read(&self.disk, Hlc::ZERO).expect(SOUND)
     }
 
-    /// Loses the journal, as a power cut may.
+    /// Loses the journal, as a power cut may. A node that holds results relies on its syncs, and
+    /// keeps what they have covered.
     pub(super) fn lose_journal(&self) {
         self.boot.update(|boot| boot + 1);
-        let names = self.disk.names().expect(SOUND).into_iter();
-        names
-            .filter(|name| name.starts_with("results-"))
-            .for_each(|name| self.disk.remove(&name).expect(SOUND));
+        let durable = self.disk.fork().crash(Crash::LoseAll);
+        let journal_on = |disk: &SimulatedDisk| {
+            let names = disk.names().expect(SOUND).into_iter();
+            Vec::from_iter(names.filter(|name| name.starts_with("results-") || name == HELD))
+        };
+        journal_on(&self.disk)
+            .iter()
+            .for_each(|name| self.disk.remove(name).expect(SOUND));
+        let kept = Some(journal_on(&durable)).filter(|names| names.iter().any(|name| name == HELD));
+        for name in kept.iter().flatten() {
+            let (from, to) = (durable.open(name).expect(SOUND), self.disk.open(name).expect(SOUND));
+            let mut bytes = vec![0; from.len().expect(SOUND) as usize];
+            from.read(0, &mut bytes)
+                .and_then(|()| to.write(0, &bytes))
+                .expect(SOUND);
+        }
+        self.write_back();
+    }
+
+    /// Whether it has ever lost the journal.
+    pub(super) fn has_lost_power(&self) -> bool {
+        self.boot.get() > 0
     }
 
     /// Writes everything back, as the system does in time. Otherwise the disk would keep every write.

@@ -1,13 +1,13 @@
-//! A call of the program that crashes every node of its build, and that no operator skips.
+//! A call or job of the program that crashes every node of its build, and that no operator skips.
 
 use std::cell::Cell;
 use std::rc::Rc;
 
 use plimsoll::protocol::Batch;
-use plimsoll::thunk::{Registry, is_submitted_by_nodes};
+use plimsoll::protocol::node::Node;
+use plimsoll::thunk::{RESERVED_PREFIX, Registry};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Outcome, Settlement};
-use plimsoll_core::internal::builds::{Build, build_of};
+use plimsoll_core::internal::builds::{Build, build_of, is_skipped};
 
 use super::World;
 use crate::port::Clients;
@@ -30,8 +30,10 @@ impl PoisonCall {
                 .records
                 .iter()
                 .filter(|(at, _)| at.hlc > before && time_us >= self.from_us);
-            let call =
-                new.find(|(_, one)| Build::of(&one.transaction).is_some() && !is_submitted_by_nodes(&one.transaction));
+            let call = new.find(|(_, one)| {
+                Build::of(&one.transaction).is_some()
+                    && !one.transaction.submitted_thunk().name.starts_with(RESERVED_PREFIX)
+            });
             self.record.set(call.map(|(at, _)| *at));
         }
         let (at, record) = batch.records.iter().find(|(at, _)| Some(*at) == self.record.get())?;
@@ -39,9 +41,9 @@ impl PoisonCall {
         Some((*at, Build::of(&record.transaction) == build_of(registry)))
     }
 
-    pub(super) fn on_evaluated(&self, settlements: &[Settlement]) {
-        let mut own = settlements.iter().filter(|one| Some(one.record) == self.record.get());
-        if own.any(|one| one.outcome == Outcome::Aborted(Abort::Skipped)) {
+    /// Looks for its skip among the decrees of a node's root group.
+    pub(super) fn look_at(&self, root: &Node) {
+        if self.record.get().is_some_and(|record| is_skipped(root, record)) {
             self.is_skipped.set(true);
         }
     }

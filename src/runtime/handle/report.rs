@@ -64,12 +64,12 @@ impl BuildStatus {
         let warning = match &active {
             Some(build) if rollout.evaluators == 0 => Some(format!(
                 "no running member of the cluster, or of one of its groups, has the active build {build}, so calls are \
-                 refused; start one with it, or give most members one other build"
+                 refused; another build takes over only if it runs in every group, and has the tables of the active \
+                 build or of a majority; start a member with the active build, or give most members one other build"
             )),
             Some(build) if rollout.is_minority => Some(format!(
-                "only a minority has the active build {build}, so calls take a further round trip or, with groups, \
-                 one failure can stop them; give all nodes the same executable or, if they are compiled \
-                 separately, the same `--build-name`"
+                "only a minority has the active build {build}, so calls take a further round trip and two syncs; \
+                 give all nodes the same executable or, if they are compiled separately, the same `--build-name`"
             )),
             _ => None,
         };

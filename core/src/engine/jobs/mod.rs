@@ -86,7 +86,7 @@ pub(crate) struct Jobs {
     /// What is to be submitted after the present step.
     agenda: Agenda,
     failed: Vec<(String, RunFailed)>,
-    /// The last transactions that an operator has skipped. A run among them must not be repeated,
+    /// The last transactions that were skipped. A run among them must not be repeated,
     /// and the process that submitted it has mostly died of it.
     skipped: VecDeque<Mark>,
     throttle: Throttle,
@@ -219,7 +219,7 @@ impl Jobs {
 
     /// Returns whether the throttle has held back a batch of maintenance.
     fn submit_agenda(&mut self, cx: &Context, time_ms: u64, now: Monotonic) -> bool {
-        let Agenda { runs, expired } = std::mem::take(&mut self.agenda);
+        let Agenda { runs, errors, expired } = std::mem::take(&mut self.agenda);
         for (keys, upto) in expired {
             let id = id_from_seed(upto.as_bytes(), time_ms);
             let arguments = arguments(&Collect { keys, upto }).expect("an agenda is bounded");
@@ -244,7 +244,10 @@ impl Jobs {
                 time_ms,
                 misses: 0,
             };
-            self.submit_run(cx, attempt, open_keys(cx, run, Some(run)));
+            match errors.get(&run.id).filter(|error| pause_of(cx).as_ref() == Some(error)) {
+                Some(pause) => self.fail(&attempt, pause, true),
+                None => self.submit_run(cx, attempt, open_keys(cx, run, Some(run))),
+            }
         }
         is_throttled
     }
@@ -326,7 +329,10 @@ impl Jobs {
     fn submit_run(&mut self, cx: &Context, attempt: Attempt, keys: Keys) {
         let id = id_of(attempt.run, false, attempt.time_ms);
         if self.skipped.contains(&mark_of(id)) {
-            return self.fail(&attempt, &Abort::Skipped, false);
+            return match pause_of(cx) {
+                Some(pause) => self.fail(&attempt, &pause, true),
+                None => self.fail(&attempt, &Abort::Skipped, false),
+            };
         }
         match admit_wrapped(cx, id, (attempt.job.thunk(), attempt.job.arguments.clone()), keys) {
             Ok(transaction) => self.submit(Some(Box::new(attempt)), transaction),
@@ -359,6 +365,16 @@ fn rank_in(cx: &Context, group: GroupId) -> Option<usize> {
     let has_none = cx.active.is_some() && !root.coordinators.iter().any(|node| submits(&node));
     let candidates = if has_none { &root.members } else { &root.coordinators };
     candidates.iter().filter(submits).position(|node| *node == cx.id())
+}
+
+/// The error of a job whose run was skipped, in a cluster that skips unaided. As long as this is
+/// its last error, the job is put off without running, or it would crash the nodes again.
+fn pause_of(cx: &Context) -> Option<String> {
+    let build = cx.active_build().filter(|_| cx.level() >= Level::TRUST)?;
+    Some(format!(
+        "{}; the job is paused while build {build} is active",
+        Abort::Skipped
+    ))
 }
 
 /// The keys of a transaction that may touch the rows of this run's job, and all beside them.

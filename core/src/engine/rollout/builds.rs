@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
-use super::holding::{Trusting, names_trust};
 use super::takeover::{Takeover, may_declare_tables};
+use super::trusting::{Trusting, names_trust};
 use crate::codec::plain_value;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
@@ -68,7 +68,7 @@ pub(crate) struct Builds {
     refusal: Option<String>,
     /// When this node last had others issue its calls.
     forwarded_at: Option<Monotonic>,
-    pub(super) trusting: Trusting,
+    pub(crate) trusting: Trusting,
     pub(super) takeover: Takeover,
     /// The copy of the rollout that other threads read.
     pub(crate) shown: Arc<Mutex<Rollout>>,
@@ -92,13 +92,12 @@ impl Builds {
             && let call = Submitted::parse(&transaction.thunk, &transaction.arguments)
             && (is_switch || call.is_of_program())
         {
-            // Where no result is held, separately compiled members never switch, because they would
-            // depend on one of them.
-            let is_named = is_bound || self.switch_at.is_some() || names_trust(cx) || !cx.root.has_mixed_builds();
+            // Separately compiled members that cannot switch each run the call with their own code.
+            let is_named =
+                is_bound || self.switch_at.is_some() || !cx.root.has_mixed_builds() || may_serve_alone(cx, build);
             let build = is_named.then_some(build);
             let content = cx.registry.content_by_name(&call).unwrap_or_else(|| call.content());
             Marked { build, content }.put(&mut transaction.footprint);
-            self.trusting.trust().put(&mut transaction.footprint);
         }
     }
 
@@ -318,11 +317,17 @@ fn should_take_over(cx: &Context, takeover: &Takeover, own: Build, now: Monotoni
         Some(active) => count(own) > count(active),
         None => count(own) >= majority(members.len()) && cx.registry.has_program(),
     };
-    let has_evaluator = |(_, node): (_, &Node)| cx.running(own, &node.membership().members, now).next().is_some();
     let fills_vacancy = takeover.is_due(cx) && (active.is_some() || cx.registry.has_program());
-    (outnumbers || fills_vacancy)
-        && cx.owners().all(has_evaluator)
-        && (!names_trust(cx) || may_declare_tables(cx, cx.id()))
+    (outnumbers || fills_vacancy) && cx.can_serve(own, now) && (!names_trust(cx) || may_declare_tables(cx, cx.id()))
+}
+
+/// Whether a build can run calls although it has no majority.
+fn may_serve_alone(cx: &Context, build: Build) -> bool {
+    let has_it = |member: &NodeId| cx.root.build_of(*member) == Some(build);
+    names_trust(cx)
+        && cx
+            .owners()
+            .all(|(_, node)| node.membership().members.iter().any(has_it))
 }
 
 /// Whether the count for `own` may rest on declarations that members have replaced. A node that was

@@ -42,6 +42,8 @@ struct Source {
 #[derive(Debug, Default)]
 pub(crate) struct Following {
     pub(super) wanted: BTreeMap<GroupId, Wanted>,
+    /// The calls that have crashed this node, whose results another one may have.
+    pub(super) crashed: BTreeMap<GroupId, (Timestamp, Build)>,
     sources: BTreeMap<NodeId, Source>,
     /// The requests of followers that the journal cannot answer yet.
     held: BTreeMap<NodeId, ResultsWanted>,
@@ -131,6 +133,9 @@ impl Following {
     pub(super) fn tend<C>(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) {
         self.held
             .retain(|to, wanted| !send_results(cx, *to, *wanted, now, effects));
+        if self.wanted.is_empty() && self.crashed.is_empty() && cx.applied.awaited.is_empty() {
+            return;
+        }
         self.note_wanted(cx, now.monotonic);
         for (group, wanted) in &self.wanted {
             for peer in sources_of(cx, *group, *wanted, now.monotonic) {
@@ -150,7 +155,7 @@ impl Following {
 
     fn note_wanted(&mut self, cx: &Context, now: Monotonic) {
         let (before, journal) = (std::mem::take(&mut self.wanted), cx.journal());
-        for (&group, &(at, build)) in &cx.applied.awaited {
+        for (&group, &(at, build)) in self.crashed.iter().chain(&cx.applied.awaited) {
             let record = cx
                 .nodes()
                 .find(|(of, _)| *of == group)
@@ -219,6 +224,7 @@ fn sources_of(cx: &Context, group: GroupId, wanted: Wanted, now: Monotonic) -> V
     // In steps of 8 ms, so that jitter does not change the source.
     let nearest = cx
         .running(wanted.build, members, now)
+        .filter(|member| *member != cx.id())
         .min_by_key(|member| timeout_for(cx, *member).as_millis() / 8);
     match nearest.filter(|nearest| now.since(wanted.since) < 2 * timeout_for(cx, *nearest)) {
         Some(nearest) => vec![nearest],

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::holding::names_trust;
+use super::trusting::names_trust;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
@@ -58,30 +58,29 @@ impl<C> Handover<C> {
         self.trusted_upto.entry(from).or_insert(last);
     }
 
-    /// Asks the members of its build to trust it no longer, if they are no majority without it.
-    /// Returns whether it has run all records that they would otherwise run alone.
+    /// Asks the members of its build to trust it no longer, if a group has no majority of them
+    /// without it. Returns whether it has run all records that they would otherwise run alone.
     fn gives_up_trust(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) -> bool {
         let (Some(own), true) = (cx.registry.build(), names_trust(cx) && !cx.follows(cx.id())) else {
             return true;
         };
-        let members = &cx.root.membership().members;
-        let others = members.iter().copied().filter(|member| *member != cx.id());
-        let live = Vec::from_iter(others.filter(|member| cx.root.hears_at(*member, now.monotonic)));
+        let mut live = cx.live_members(now.monotonic);
+        live.retain(|member| *member != cx.id());
         let staying = Vec::from_iter(cx.running(own, &live, now.monotonic));
-        if !(staying.len() + 1..=live.len()).contains(&majority(members.len())) {
+        let loses_majority = |node: &&Node| {
+            let members = &node.membership().members;
+            let [staying, live] = [&staying, &live].map(|all| all.iter().filter(|one| members.contains(one)).count());
+            node.is_member() && (staying + 1..=live).contains(&majority(members.len()))
+        };
+        let weakened = cx.owners().map(|(_, node)| node).filter(loses_majority);
+        let Some(evaluated) = weakened.map(Node::evaluated).min() else {
             return true;
-        }
+        };
         if now.monotonic >= self.ask_at {
             self.ask_at = now.monotonic.plus(ASK_AGAIN);
-            for member in &staying {
-                cx.send(*member, DeployMessage::Leaving, now, effects);
-            }
+            cx.tell(&staying, DeployMessage::Leaving, now, effects);
         }
-        let has_run = |member| {
-            self.trusted_upto
-                .get(member)
-                .is_some_and(|last| *last <= cx.root.evaluated())
-        };
+        let has_run = |member| self.trusted_upto.get(member).is_some_and(|last| *last <= evaluated);
         staying.iter().all(has_run)
     }
 

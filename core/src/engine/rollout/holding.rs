@@ -1,121 +1,120 @@
-//! Whom the calls of this node trust, and when the results that it holds may be applied
-//!
+//! When the results that this node holds may be applied.
+//!
+//! Only bounds of this node's own epoch count. A member in a later one may have passed a record
+//! because it is void, and one in an earlier epoch may since have consented to that.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::engine::context::Context;
 use crate::engine::messages::{Effect, Work};
-use crate::engine::peer::DeployMessage;
-use crate::id::{Epoch, NodeId};
+use crate::engine::peer::{DeployMessage, ResultBound};
+use crate::id::{Epoch, GroupId, NodeId};
 use crate::quorum::majority;
-use crate::record::Trust;
-use crate::thunk::Level;
 use crate::time::{Monotonic, Now, Timestamp};
 
 /// A member that still holds results repeats its bound after this long, in case a frame was lost.
 const TELL_AGAIN: Duration = Duration::from_millis(50);
-/// A member that has said that it stops is gone by then, or has started again.
-const LEAVING_FOR: Duration = Duration::from_secs(2);
 
-/// Whether records of this cluster say whom they trust. With groups they trust all members.
-pub(super) fn names_trust(cx: &Context) -> bool {
-    !cx.host.is_divided && cx.level() >= Level::TRUST
-}
-
-/// The trust that this node gives its calls.
-#[derive(Debug, Default)]
-pub(crate) struct Trusting {
-    /// The members that are down or about to stop.
-    absent: Vec<[u8; 4]>,
-    lacks_majority: bool,
-    /// When each member has last said that it stops.
-    leaving: BTreeMap<NodeId, Monotonic>,
-}
-
-impl Trusting {
-    #[inline]
-    pub(super) fn trust(&self) -> Trust<'_> {
-        match &self.absent[..] {
-            _ if self.lacks_majority => Trust::Nobody,
-            [] => Trust::All,
-            absent => Trust::AllBut(absent),
-        }
-    }
-
-    /// Trusts the live members, if those with this node's build are a majority. After any failure
-    /// that leaves a majority, one of these can then run the call.
-    pub(super) fn review(&mut self, cx: &Context, now: Monotonic) {
-        let (Some(own), true) = (cx.registry.build(), names_trust(cx)) else {
-            return;
-        };
-        self.leaving.retain(|_, said_at| now.since(*said_at) < LEAVING_FOR);
-        let (members, leaving) = (&cx.root.membership().members, &self.leaving);
-        let is_absent = |member: &&NodeId| leaving.contains_key(member) || !cx.root.hears_at(**member, now);
-        self.absent = Vec::from_iter(members.iter().filter(is_absent).map(|node| node.number().to_be_bytes()));
-        let staying = cx.running(own, members, now).filter(|node| !leaving.contains_key(node));
-        self.lacks_majority = staying.count() < majority(members.len());
-    }
-
-    /// Stops trusting a member, and tells it the last record that may still do so.
-    pub(super) fn on_leaving<C>(&mut self, cx: &Context, from: NodeId, now: Now, effects: &mut Vec<Effect<C>>) {
-        self.leaving.insert(from, now.monotonic);
-        self.review(cx, now.monotonic);
-        cx.send(from, DeployMessage::TrustEnded(cx.root.last_record()), now, effects);
-    }
-}
-
-/// How far the members have all results.
+/// How far the members of each group have all results.
 #[derive(Debug, Default)]
 pub(crate) struct Holding {
-    /// The highest bound of each other member in its latest epoch.
-    bounds: BTreeMap<NodeId, (Epoch, Timestamp)>,
-    /// The own bound that was sent last, and when.
-    told: Option<((Epoch, Timestamp), Monotonic)>,
+    /// The highest bound of each other node in its latest epoch.
+    bounds: BTreeMap<(GroupId, NodeId), (Epoch, Timestamp)>,
+    /// The nodes that wait for this one's bound to pass a record.
+    askers: BTreeMap<(GroupId, NodeId), Timestamp>,
+    /// What the members of each group were told last, and when.
+    told: BTreeMap<GroupId, (ResultBound, Monotonic)>,
 }
 
 impl Holding {
-    pub(super) fn on_bound(&mut self, from: NodeId, bound: (Epoch, Timestamp)) {
-        let known = self.bounds.entry(from).or_insert(bound);
-        *known = bound.max(*known);
+    pub(super) fn on_bound(&mut self, from: NodeId, bound: ResultBound) {
+        let (key, new) = ((bound.group, from), (bound.epoch, bound.upto));
+        let known = self.bounds.entry(key).or_insert(new);
+        *known = new.max(*known);
+        self.askers.extend(bound.awaits.map(|record| (key, record)));
     }
 
-    /// Tells the members how far this one has all results, and lets the worker apply what no decree
-    /// can void any more.
-    ///
-    /// Only bounds of this node's own epoch count. A member in a later one may have passed a record
-    /// because it is void, and one in an earlier epoch may since have consented to that.
-    pub(super) fn tend<C>(
+    #[inline]
+    pub(super) fn is_needed(&self, cx: &Context) -> bool {
+        !cx.applied.held.is_empty() || !self.askers.is_empty()
+    }
+
+    /// Exchanges bounds, and lets the worker apply what no decree can void any more.
+    pub(super) fn tend<C>(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) {
+        // Until the epoch has ended, this node may consent to a voiding of what it gets meanwhile.
+        if cx.root.may_skip().is_some() {
+            return;
+        }
+        for (group, held) in &cx.applied.held {
+            let Some(own) = own_bound(cx, *group) else { continue };
+            self.tell(cx, own, held, now, effects);
+            let released = self.released(cx, own).filter(|upto| upto >= held.start());
+            if released.is_some_and(|upto| cx.pipeline.release(*group, upto)) {
+                effects.push(Effect::Work(Work::Resume));
+            }
+        }
+        self.askers.retain(|&(group, asker), awaited| {
+            let Some(own) = own_bound(cx, group) else { return false };
+            if own.upto >= *awaited {
+                cx.send(asker, DeployMessage::ResultBound(own), now, effects);
+            }
+            own.upto < *awaited
+        });
+    }
+
+    /// Tells the members of a group this node's bound, and asks for theirs.
+    fn tell<C>(
         &mut self,
         cx: &Context,
-        (turn, own): (Timestamp, Option<Timestamp>),
+        own: ResultBound,
+        held: &RangeInclusive<Timestamp>,
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) {
-        let (epoch, members) = (cx.root.membership().epoch, &cx.root.membership().members);
-        let is_told = |(told, at): (_, Monotonic)| {
-            Some(told) == own.map(|own| (epoch, own)) && now.monotonic.since(at) < TELL_AGAIN
-        };
-        if let Some(own) = own.filter(|_| cx.root.is_member() && !self.told.is_some_and(is_told)) {
-            self.told = Some(((epoch, own), now.monotonic));
-            cx.tell_members(DeployMessage::ResultBound(epoch, own), now, effects);
+        let (group, awaits) = (own.group, Some(*held.start()));
+        let own = ResultBound { awaits, ..own };
+        if let Some((_, at)) = self.told.get(&group).filter(|(told, _)| *told == own) {
+            if now.monotonic.since(*at) < TELL_AGAIN {
+                return;
+            }
+            // The disk may have been too full for the bound.
+            effects.extend((own.upto < *held.end()).then_some(Effect::Work(Work::Resume)));
         }
-        let bound_of = |member: &NodeId| match *member == cx.id() {
-            true => own,
-            false => self
-                .bounds
-                .get(member)
-                .filter(|(of, _)| *of == epoch)
-                .map(|(_, bound)| *bound),
+        self.told.insert(group, (own, now.monotonic));
+        let members = &cx.node_of(group).membership().members;
+        cx.tell(members, DeployMessage::ResultBound(own), now, effects);
+        self.askers
+            .retain(|(of, asker), awaited| *of != group || !members.contains(asker) || own.upto < *awaited);
+    }
+
+    /// The last record of a group that no decree unknown to this node can void.
+    fn released(&self, cx: &Context, own: ResultBound) -> Option<Timestamp> {
+        let members = &cx.node_of(own.group).membership().members;
+        let bound_of = |member: &NodeId| match self.bounds.get(&(own.group, *member)) {
+            _ if *member == cx.id() => Some(own.upto),
+            known => known.filter(|(epoch, _)| *epoch == own.epoch).map(|(_, upto)| *upto),
         };
         let mut bounds = Vec::from_iter(members.iter().map(bound_of));
         bounds.sort_unstable();
-        let of_majority = bounds[members.len() - majority(members.len())];
-        let applied_elsewhere = cx.root.others_evaluated().map(Timestamp::last_at);
-        if let Some(upto) = of_majority.max(applied_elsewhere).filter(|upto| *upto >= turn)
-            && cx.pipeline.release(upto)
-        {
-            effects.push(Effect::Work(Work::Resume));
-        }
+        // The rows and snapshots of any other group do not say which voidings they rest on.
+        let applied_elsewhere = cx.root.others_evaluated().filter(|_| own.group == GroupId::ROOT);
+        bounds[members.len() - majority(members.len())].max(applied_elsewhere.map(Timestamp::last_at))
     }
+}
+
+/// `None` if this node has no sound replica of the group.
+fn own_bound(cx: &Context, group: GroupId) -> Option<ResultBound> {
+    let applied = Timestamp::last_at(cx.holder(group)?.evaluated());
+    Some(ResultBound {
+        group,
+        epoch: cx.root.membership().epoch,
+        upto: cx
+            .journal()
+            .stored_bound(group)
+            .known()
+            .map_or(applied, |stored| stored.max(applied)),
+        awaits: None,
+    })
 }

@@ -4,12 +4,14 @@
 
 pub(crate) mod builds;
 pub(crate) mod code;
+mod consent;
 pub(crate) mod following;
 mod handover;
 mod holding;
 pub(crate) mod levels;
 mod poison;
 mod takeover;
+mod trusting;
 mod voiding;
 
 use super::context::Context;
@@ -67,13 +69,13 @@ impl<C> Deploys<C> {
 
     pub(crate) fn on_message(
         &mut self,
-        cx: &Context,
+        cx: &mut Context,
         (from, message): (NodeId, DeployMessage),
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) {
         match message {
-            DeployMessage::ResultBound(epoch, bound) => self.holding.on_bound(from, (epoch, bound)),
+            DeployMessage::ResultBound(bound) => self.holding.on_bound(from, bound),
             DeployMessage::Leaving => self.builds.trusting.on_leaving(cx, from, now, effects),
             DeployMessage::TrustEnded(last) => self.handover.on_trust_ended(from, last),
             DeployMessage::Vacancy(vacancy) => self.builds.takeover.on_report(from, vacancy, now.monotonic),
@@ -84,13 +86,13 @@ impl<C> Deploys<C> {
     /// Does what is due after an input. A registry without a build takes no part in deploys, but
     /// its log may have records whose results it holds.
     pub(crate) fn tend(&mut self, cx: &mut Context, now: Now, effects: &mut Vec<Effect<C>>) -> Option<Proposals> {
-        if let Some(held) = cx.applied.held {
-            self.holding.tend(cx, held, now, effects);
+        if self.holding.is_needed(cx) {
+            self.holding.tend(cx, now, effects);
         }
         let own = cx.registry.build()?;
         self.following.tend(cx, now, effects);
         self.handover.tend(cx, now, effects);
-        let waits = !self.following.wanted.is_empty() || cx.applied.held.is_some() || self.handover.is_under_way();
+        let waits = !self.following.wanted.is_empty() || !cx.applied.held.is_empty() || self.handover.is_under_way();
         let planned = self.poll_at.filter(|at| *at > now.monotonic);
         self.poll_at = waits.then(|| planned.unwrap_or(now.monotonic.plus(LOOK_EVERY)));
         if !self.builds.on_step(cx, now.monotonic) {
@@ -101,7 +103,7 @@ impl<C> Deploys<C> {
         self.builds.takeover.tend(cx, now, effects);
         let switch = self.builds.next_switch(cx, own, now);
         let voiding = self.voids.tend(cx, &self.following, now, effects);
-        let poison = self.poison.tend(cx, now, effects);
+        let poison = self.poison.tend(cx, &mut self.following, now, effects);
         let voiding = voiding.or_else(|| self.voids.propose_skip(cx, poison?, now.monotonic));
         self.builds.announce(cx, now, effects);
         self.builds.show(cx, now.monotonic);

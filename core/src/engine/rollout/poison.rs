@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::following::own_exposure;
-use super::holding::names_trust;
+use super::following::{Following, own_exposure};
+use super::trusting::names_trust;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::DeployMessage;
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 use crate::record::Header;
 use crate::thunk::build::Build;
 use crate::time::{Monotonic, Now, Timestamp};
@@ -35,15 +35,31 @@ impl Poison {
         }
     }
 
-    /// Tells the members if this node has stopped before a poison call. Returns the call once all
-    /// live members of its build have.
-    pub(super) fn tend<C>(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) -> Option<Timestamp> {
-        let (call, build) = own_stop(cx)?;
-        let members = &cx.root.membership().members;
+    /// Tells the members if this node has stopped before a poison call, and has `following` look
+    /// for its result. Returns the call once all live members that could run it have stopped.
+    pub(super) fn tend<C>(
+        &mut self,
+        cx: &mut Context,
+        following: &mut Following,
+        now: Now,
+        effects: &mut Vec<Effect<C>>,
+    ) -> Option<(GroupId, Timestamp)> {
+        following.crashed = own_stops(cx).collect();
+        let (&group, &(call, build)) = following.crashed.iter().min_by_key(|(_, (call, _))| *call)?;
+        if cx.journal().has(call) || cx.journal().decreed(call, cx.transaction_at(call)?).is_some() {
+            cx.pipeline.notes().pardon(call);
+            cx.host.pardon(call);
+            return None;
+        }
+        // Only a whole journal proves that this node has never answered the call.
+        if !cx.node_of(group).is_member() || own_exposure(cx).doubtful_upto >= call.hlc {
+            return None;
+        }
         self.on_stopped(cx.id(), call, now.monotonic);
+        let members = &cx.node_of(group).membership().members;
         if now.monotonic >= self.tell_at {
             self.tell_at = now.monotonic.plus(TELL_EVERY);
-            cx.tell_members(DeployMessage::Poisoned(call), now, effects);
+            cx.tell(members, DeployMessage::Poisoned(call), now, effects);
         }
         let has_stopped = |member| {
             let stop = self.stopped.get(&member);
@@ -51,20 +67,17 @@ impl Poison {
         };
         cx.running(build, members, now.monotonic)
             .all(has_stopped)
-            .then_some(call)
+            .then_some((group, call))
     }
 }
 
-/// The call that has crashed this node, if its journal proves that it has never answered that call.
-/// A job is left to the operator, because its next run would crash the nodes again.
-fn own_stop(cx: &Context) -> Option<(Timestamp, Build)> {
-    let stop = cx
-        .root
-        .stands_before()
-        .filter(|_| names_trust(cx) && cx.root.is_member())?;
-    let header = Header::of(cx.root.transaction_at(stop.at)?);
-    let is_call = header.call.is_of_program() && header.call.run().is_none();
-    let has_crashed = cx.pipeline.notes().has_crashed_in(stop.at);
-    let is_poison = is_call && has_crashed && own_exposure(cx).doubtful_upto < stop.at.hlc;
-    Some((stop.at, header.build().filter(|_| is_poison)?))
+/// The calls of the program before which groups here have stopped after crashes.
+fn own_stops(cx: &Context) -> impl Iterator<Item = (GroupId, (Timestamp, Build))> {
+    cx.owners().filter(|_| names_trust(cx)).filter_map(|(group, node)| {
+        let at = node.stands_before()?.at;
+        let header = Header::of(node.transaction_at(at)?);
+        let is_call = header.call.is_of_program() && cx.runs_in(group, header.transaction);
+        let is_poison = is_call && cx.pipeline.notes().has_crashed_in(at);
+        Some((group, (at, header.build().filter(|_| is_poison)?)))
+    })
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::holding::names_trust;
+use super::trusting::names_trust;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::{DeployMessage, Vacancy};
@@ -54,7 +54,7 @@ impl Takeover {
             started: cx.started(now),
         };
         self.on_report(cx.id(), vacancy, now.monotonic);
-        cx.tell_members(DeployMessage::Vacancy(vacancy), now, effects);
+        cx.tell(members, DeployMessage::Vacancy(vacancy), now, effects);
     }
 
     /// Whether a majority, and this node too, has gone without the active build for long enough.
@@ -86,22 +86,24 @@ impl Takeover {
     }
 }
 
-/// Whether no live member has the active build. Before the first switch: whether no build can get
-/// there by a majority.
+/// Whether some group has no live member with the active build. Before the first switch: whether no
+/// build can get there by a majority, and one could take over.
 fn is_vacant(cx: &Context, now: Monotonic) -> bool {
-    let members = &cx.root.membership().members;
     if let Some(active) = cx.active_build() {
-        return cx.running(active, members, now).next().is_none();
+        return !cx.can_serve(active, now);
     }
+    let members = cx.root.all_members();
     let builds = || members.iter().filter_map(|member| cx.root.build_of(*member));
     let has_majority = |build| builds().filter(|other| *other == build).count() >= majority(members.len());
-    BTreeSet::from_iter(builds()).len() > 1 && !builds().any(has_majority)
+    BTreeSet::from_iter(builds()).len() > 1
+        && !builds().any(has_majority)
+        && builds().any(|build| cx.can_serve(build, now))
 }
 
 /// Whether a switch to the build of `node` leaves the tables as they are, or as a majority wants
 /// them. Otherwise a minority could convert rows, and the majority could no longer open its data.
 pub(super) fn may_declare_tables(cx: &Context, node: NodeId) -> bool {
-    let members = &cx.root.membership().members;
+    let members = cx.root.all_members();
     // Nodes of one build may have registered different tables since their start.
     let is_alike = |member: &&NodeId| {
         cx.root.build_of(**member) == cx.root.build_of(node) || cx.root.have_same_tables(node, **member)

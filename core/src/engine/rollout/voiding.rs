@@ -3,18 +3,17 @@
 
 use std::time::Duration;
 
+use super::consent::{consents_to, suffices};
 use super::following::{Following, Wanted, own_exposure};
-use super::holding::names_trust;
+use super::trusting::names_trust;
 use crate::engine::context::Context;
 use crate::engine::messages::{Effect, Work};
 use crate::engine::peer::Exposure;
-use crate::groups::Route;
 use crate::handoff::Voiding;
 use crate::id::{GroupId, NodeId};
 use crate::names::tracing;
 use crate::protocol::node::{Standing, Stop};
 use crate::protocol::{Change, Reply};
-use crate::quorum::majority;
 use crate::record::Trust;
 use crate::thunk::build::Build;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
@@ -39,8 +38,6 @@ pub(crate) struct Voids {
     /// The proposal that was judged last in that epoch.
     judged: Option<Timestamp>,
     is_proposing: bool,
-    /// The members without which the last proposal was made.
-    unasked: Vec<NodeId>,
     backoff: Duration,
     paused_until: Monotonic,
 }
@@ -58,7 +55,7 @@ impl Voids {
                 has_voided = true;
             }
             // A follower has been given the record already, and so may a member that was not asked.
-            for (record, start) in cx.root.skips(known).filter(|_| !cx.host.is_divided) {
+            for (record, start) in cx.root.skips(known) {
                 cx.journal().skip(record, start);
                 has_voided = true;
             }
@@ -68,36 +65,17 @@ impl Voids {
         if std::mem::replace(&mut self.judged, skip) != skip {
             // A follower cannot run a record, so it judges a skip like a voiding.
             let is_followed = |at: &Timestamp| {
-                let record = cx.root.transaction_at(*at).filter(|_| names_trust(cx));
+                let record = cx.transaction_at(*at).filter(|_| names_trust(cx));
                 record.is_some_and(|record| cx.registry.foreign(record).is_some())
             };
             let asked = cx
                 .root
                 .voiding_asked()
                 .or(skip.filter(is_followed).map(Voiding::Record));
-            let consents = asked.is_some_and(|voiding| self.consents_to(cx, voiding));
+            let consents =
+                asked.is_some_and(|voiding| self.stood_in_upto < voiding.to_skip().hlc && consents_to(cx, voiding));
             cx.root.consent_to(skip.filter(|_| consents));
         }
-    }
-
-    /// Whether this process has run none of the records, and cannot. The promise keeps
-    /// the next process from running them, and this one from receiving further ones.
-    fn consents_to(&self, cx: &Context, voiding: Voiding) -> bool {
-        let (Some(own), from) = (cx.registry.build(), voiding.to_skip().hlc) else {
-            return false;
-        };
-        let may_run = match voiding {
-            Voiding::From(_, tag) => {
-                let is_own = |(at, one)| voiding.covers(at, one) && cx.registry.foreign(one).is_none();
-                tag == Voiding::tag(own, Trust::All)
-                    || cx.root.handed_out().any(is_own)
-                    || own_exposure(cx).highest >= from
-            }
-            Voiding::Record(at) => {
-                runs_here(cx, at) || cx.journal().may_hold(at) || own_exposure(cx).doubtful_upto >= from
-            }
-        };
-        !may_run && self.stood_in_upto < from
     }
 
     /// Deals with the first record that waits for a result. Returns the change to propose, if any.
@@ -108,7 +86,8 @@ impl Voids {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) -> Option<Change> {
-        let is_settled = |member: &NodeId| self.unasked.contains(member) || cx.root.hears_at(*member, now.monotonic);
+        let is_settled =
+            |member: &NodeId| cx.root.unasked().contains(member) || cx.root.hears_at(*member, now.monotonic);
         if !cx.root.all_members().iter().all(is_settled) {
             // The epoch must be able to end without that member.
             cx.root.propose_skip(None, &[]);
@@ -123,7 +102,10 @@ impl Voids {
         if now.monotonic.since(wanted.since) >= MISSING_AFTER && members.iter().any(has_passed) {
             cx.skip_by_snapshot(group, wanted.at);
         } else if let Some(voiding) = self.voiding_of(cx, following, (group, wanted), now.monotonic) {
-            let rank = members.iter().filter(|member| **member < cx.id()).count();
+            let rank = members
+                .iter()
+                .filter(|member| **member < cx.id() && cx.root.hears_at(**member, now.monotonic))
+                .count();
             let due_at = wanted.since.max(self.paused_until).plus(STAGGER * rank as u32);
             if due_at <= now.monotonic && !self.is_proposing && cx.root.may_skip().is_none() {
                 tracing::info!(node = %cx.id(), ?voiding, "voiding transactions that never ran, and whose build is gone");
@@ -139,19 +121,24 @@ impl Voids {
     }
 
     /// The change that skips a poison call, if the live members suffice and it is this one's turn.
-    pub(super) fn propose_skip(&mut self, cx: &mut Context, call: Timestamp, now: Monotonic) -> Option<Change> {
-        let mut live = cx.root.all_members();
-        live.retain(|member| cx.root.hears_at(*member, now));
-        let record = cx.root.transaction_at(call)?;
-        let trust = match Trust::of(&record.footprint) {
-            // An absent member may hold results that rest on this one.
-            Trust::Nobody => Trust::All,
-            trust => trust,
-        };
-        let is_first = cx.running(Build::of(record)?, &live, now).next() == Some(cx.id());
+    pub(super) fn propose_skip(
+        &mut self,
+        cx: &mut Context,
+        (group, call): (GroupId, Timestamp),
+        now: Monotonic,
+    ) -> Option<Change> {
+        let (live, record) = (cx.live_members(now), cx.transaction_at(call)?);
+        let (build, trust) = (Build::of(record)?, Trust::of(&record.footprint));
+        let is_first = cx.running(build, &cx.node_of(group).membership().members, now).next() == Some(cx.id());
         let is_due = is_first && self.paused_until <= now && !self.is_proposing && cx.root.may_skip().is_none();
-        if !is_due || !may_void(cx, &live, (call.hlc, trust)) {
+        if !is_due || !suffices(cx, &live, (call.hlc, trust)) {
             return None;
+        }
+        if trust == Trust::Nobody(group)
+            && !suffices(cx, &live, (call.hlc, Trust::All))
+            && let Some(voiding) = dependants_of(cx, (group, call), build)
+        {
+            return Some(self.propose(cx, voiding.to_skip(), now));
         }
         let thunk = record.submitted_thunk();
         tracing::error!(node = %cx.id(), %call, %thunk, "skipping a transaction that crashes every node of its build");
@@ -159,9 +146,9 @@ impl Voids {
     }
 
     fn propose(&mut self, cx: &mut Context, skip: Timestamp, now: Monotonic) -> Change {
-        self.unasked = cx.root.all_members();
-        self.unasked.retain(|member| !cx.root.hears_at(*member, now));
-        cx.root.propose_skip(Some(skip), &self.unasked);
+        let mut unasked = cx.root.all_members();
+        unasked.retain(|member| !cx.root.hears_at(*member, now));
+        cx.root.propose_skip(Some(skip), &unasked);
         self.is_proposing = true;
         Change::Skip(skip)
     }
@@ -213,15 +200,10 @@ impl Voids {
         if has_evaluator(cx, group, build, now) || !cx.root.is_member() {
             return None;
         }
-        let mut members = cx.root.all_members();
-        members.retain(|member| cx.host.is_divided || cx.root.hears_at(*member, now));
-        let of_record = cx
-            .node_of(group)
+        let (members, node) = (cx.live_members(now), cx.node_of(group));
+        let of_record = node
             .transaction_at(at)
-            .map(|one| Trust::of(&one.footprint));
-        // The voiding may cover only records for which these members suffice.
-        let mut trusts = [Trust::All].into_iter().chain(of_record);
-        let trust = trusts.find(|trust| may_void(cx, &members, (at.hlc, *trust)))?;
+            .map_or(Trust::All, |one| Trust::of(&one.footprint));
         let exposure = |member: &NodeId| match *member == cx.id() {
             true => Some(own_exposure(cx)),
             false => following
@@ -229,17 +211,32 @@ impl Voids {
                 .filter(|_| cx.root.hears_at(*member, now)),
         };
         let exposures: Vec<Exposure> = members.iter().map(exposure).collect::<Option<_>>()?;
-        if exposures.iter().any(|exposure| exposure.doubtful_upto >= at.hlc) {
-            return None;
+        let trusted = |trust| {
+            let all = members.iter().zip(&exposures);
+            all.filter_map(move |(member, exposure)| Trust::includes(trust, *member).then_some(exposure))
+        };
+        // One decree can cover all trusts of a build, but only if every member is asked.
+        let is_held = of_record == Trust::Nobody(group);
+        let trust = (!is_held)
+            .then_some(Trust::All)
+            .into_iter()
+            .chain([of_record])
+            .find(|trust| {
+                suffices(cx, &members, (at.hlc, *trust)) && trusted(*trust).all(|one| one.doubtful_upto < at.hlc)
+            })?;
+        if is_held {
+            // Members go on refusing only if they have promised a result that damage has destroyed.
+            let is_lost = self.stand_in == Some(build) && self.backoff >= MISSING_AFTER;
+            // A decree names a time, and an earlier record of the same time may be applied.
+            return (!is_lost).then(|| match node.records_of_time(at.hlc).any(|(other, _)| other < at) {
+                true => dependants_of(cx, (group, at), build).unwrap_or(Voiding::Record(at)),
+                false => Voiding::From(at.hlc, Voiding::tag(build, trust)),
+            });
         }
         // One decree takes all records after the last result. Gaps between results go one at a
         // time.
-        let after_results = exposures.iter().map(|exposure| exposure.highest.next());
+        let after_results = trusted(trust).map(|exposure| exposure.highest.next());
         let (from, tag) = (after_results.fold(at.hlc, Hlc::max), Voiding::tag(build, trust));
-        if trust == Trust::Nobody {
-            // An absent member may hold results that rest on this one, so all of those must go.
-            return (from == at.hlc).then_some(Voiding::From(from, tag));
-        }
         let is_tail = |(voiding, _)| matches!(voiding, Voiding::From(_, of) if of == tag);
         let has_tail = cx.root.voidings(at.hlc).any(is_tail);
         let is_gone = cx.running(build, &members, now).next().is_none();
@@ -271,30 +268,16 @@ fn has_evaluator(cx: &Context, group: GroupId, build: Build, now: Monotonic) -> 
     cx.running(build, members, now).next().is_some()
 }
 
-fn runs_here(cx: &Context, at: Timestamp) -> bool {
-    cx.owners().any(|(group, node)| {
-        let own = node.transaction_at(at).filter(|one| cx.registry.foreign(one).is_none());
-        own.is_some_and(|transaction| {
-            !cx.host.is_divided
-                || cx.host.holds(group) && Route::runners(transaction, cx.host.layout().map()).contains(group)
-        })
-    })
+/// What must be voided next before a record that trusts nobody can be removed by itself, because
+/// some member may hold later results that rest on its writes.
+fn dependants_of(cx: &Context, (group, at): (GroupId, Timestamp), build: Build) -> Option<Voiding> {
+    let tag = Voiding::tag(build, Trust::Nobody(group));
+    let later = Voiding::From(at.hlc.next(), tag);
+    if cx.root.voidings(at.hlc.prev()).all(|(voiding, _)| voiding != later) {
+        return Some(later);
+    }
+    let of_time = cx.node_of(group).records_of_time(at.hlc).filter(|(other, one)| {
+        *other > at && Voiding::From(at.hlc, tag).covers(*other, one) && cx.journal().decreed(*other, one).is_none()
+    });
+    of_time.map(|(other, _)| other).max().map(Voiding::Record)
 }
-
-/// Whether the consent of the `asked` members suffices for records with this trust from `time` on
-/// . They must include every node that may have applied a result at once, and one of every
-/// majority that may have released a held one.
-fn may_void(cx: &Context, asked: &[NodeId], (time, trust): (Hlc, Trust<'_>)) -> bool {
-    // Only the members of the root group answer a prepare.
-    let is_asked = |node: &NodeId| asked.contains(node) && cx.root.membership().is_member(*node);
-    let suffice_for = |members: &[NodeId]| {
-        members
-            .iter()
-            .all(|member| is_asked(member) || !trust.includes(*member))
-            && members.iter().filter(|member| is_asked(member)).count() >= majority(members.len())
-    };
-    cx.root.members_since(time).all(suffice_for) && cx.owners().all(|(_, node)| suffice_for(&node.membership().members))
-}
-
-#[cfg(test)]
-mod tests;

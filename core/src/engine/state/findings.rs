@@ -1,6 +1,7 @@
 //! What the worker finds in the state, for the engine to look up without a message.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -33,9 +34,8 @@ pub(crate) struct Applied {
     pub(crate) active: BTreeMap<GroupId, Arc<Active>>,
     /// The record of each group that waits for the result of another build.
     pub(crate) awaited: BTreeMap<GroupId, (Timestamp, Build)>,
-    /// The record in turn if its result is held, and the last one up to which the journal has all
-    /// results.
-    pub(crate) held: Option<(Timestamp, Option<Timestamp>)>,
+    /// The records of each group whose results are held, from the one in turn on.
+    pub(crate) held: Vec<(GroupId, RangeInclusive<Timestamp>)>,
     /// Whether a restore has fenced any group.
     pub(crate) is_fenced: bool,
 }

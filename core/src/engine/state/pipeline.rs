@@ -63,8 +63,8 @@ struct Line {
     layout: Option<Arc<Layout>>,
     /// The last generation that a lane was given.
     generations: u64,
-    /// No decree can void a record up to here, unless this process knows that decree.
-    released: Option<Timestamp>,
+    /// No decree can void a record that each group runs up to here, unless this process knows it.
+    released: BTreeMap<GroupId, Timestamp>,
     /// The record that holds the worker before its turn.
     aside: Option<Timestamp>,
     /// That of each lane.
@@ -187,15 +187,19 @@ impl Pipeline {
 
     /// Whether the result of a record must not be applied or told yet.
     #[inline]
-    pub(crate) fn holds_back(&self, at: Timestamp, transaction: &Transaction) -> bool {
+    pub(crate) fn holds_back(&self, (group, at): (GroupId, Timestamp), transaction: &Transaction) -> bool {
         let trust = Trust::of(&transaction.footprint);
-        self.node.is_some_and(|node| !trust.includes(node)) && self.line().released < Some(at)
+        self.node.is_some_and(|node| !trust.includes(node)) && !self.is_released(group, at)
     }
 
-    /// Lets the results up to this record be applied. Returns whether that is news.
-    pub(crate) fn release(&self, upto: Timestamp) -> bool {
-        let released = &mut self.line().released;
-        std::mem::replace(released, Some(upto).max(*released)) < Some(upto)
+    #[cold]
+    fn is_released(&self, group: GroupId, at: Timestamp) -> bool {
+        self.line().released.get(&group) >= Some(&at)
+    }
+
+    /// Lets a group apply its results up to this record. Returns whether that is news.
+    pub(crate) fn release(&self, group: GroupId, upto: Timestamp) -> bool {
+        !self.is_released(group, upto) && self.line().released.insert(group, upto) < Some(upto)
     }
 
     /// Shows that the worker runs a record whose result it will hold.

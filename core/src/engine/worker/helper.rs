@@ -60,7 +60,11 @@ impl<S: ReplicaState> Helper<S> {
 /// Evaluates a record before its turn, and calls `announce` before its thunk. If it turns out that
 /// the record needs its turn, it is left to the worker.
 pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, announce: impl FnOnce()) {
-    if shared.pipeline().holds_back(task.at, &task.record.transaction) {
+    // Held results are computed in order, but the group's contribution need not wait for that.
+    let is_held = shared
+        .pipeline()
+        .holds_back((task.group, task.at), &task.record.transaction);
+    if is_held && (task.case.is_none() || task.speculation.is_some()) {
         return;
     }
     if task.unfetched.len() > 1 {
@@ -100,6 +104,9 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     // A result is useless if a read has failed. The worker will notice the failure.
     let is_sound = || !own.is_beyond.get() && !has_failed.get() && own.snapshot.checked(()).is_ok();
     let run = |view: &dyn View| {
+        if is_held {
+            return None;
+        }
         let recalled = shared.read().executor().recall((at, header), journal);
         recalled.or_else(|| {
             is_own.then(announce)?;

@@ -138,14 +138,18 @@ impl<S: ReplicaState> Worker<S> {
         let active = self
             .states()
             .filter_map(|(group, state)| Some((group, state.executor().active.clone()?)));
-        let awaited = self
-            .replicas
-            .iter()
-            .filter_map(|(group, replica)| Some((*group, replica.awaited()?)));
+        let (mut awaited, mut held) = (BTreeMap::new(), Vec::new());
+        for (&group, replica) in &self.replicas {
+            if let Some(record) = replica.awaited() {
+                awaited.insert(group, record);
+            } else if let Some(records) = replica.held() {
+                held.push((group, records));
+            }
+        }
         let found = Applied {
             active: active.collect(),
-            awaited: awaited.collect(),
-            held: self.replicas[&GroupId::ROOT].held(),
+            awaited,
+            held,
             is_fenced: self.states().any(|(_, state)| state.executor().is_fenced),
         };
         if found == self.applied {
@@ -288,8 +292,9 @@ impl<S: ReplicaState> Worker<S> {
             let executor = state.executor();
             let agenda = Agenda::before(time, state.evaluated(), &executor.view(executor.applied()));
             // After a failed read, jobs would seem to be missing.
-            let Agenda { runs, expired } = executor.unless_failed(agenda).unwrap_or_default();
+            let Agenda { runs, errors, expired } = executor.unless_failed(agenda).unwrap_or_default();
             all.runs.extend(runs);
+            all.errors.extend(errors);
             all.expired.extend(expired);
         }
         all
@@ -372,6 +377,10 @@ impl<S: ReplicaState> RunWorker for Worker<S> {
         let change = self.change.take();
         if self.flushes.is_closing {
             return done.extend(self.close_next().map(Done::Report));
+        }
+        // The engine has the results by now, so the other members sync theirs at the same time.
+        if !self.applied.held.is_empty() && self.shared.pipeline().journal().keep(&self.applied.held) {
+            done.push(Done::Report(Report::Applied));
         }
         let Some(change) = change else { return };
         let is_urgent = self.measure() && !self.flushes.was_full;

@@ -1,10 +1,11 @@
 //! One group's replica at the worker: its state, its batches, and its tasks.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::held::Held;
+use super::held::{self, Held};
 use super::helper;
 use crate::engine::state::pages::part_of;
 use crate::engine::state::pieces::Pieces;
@@ -13,7 +14,7 @@ use crate::engine::state::shared::Shared;
 
 use super::credit::Credit;
 use crate::engine::messages::{Dump, Prices, Task};
-use crate::executor::{BatchRun, Computed, Pager, Partners, Turn, lacking};
+use crate::executor::{BatchRun, Computed, Journal, Pager, Partners, Turn, lacking};
 use crate::groups::{Given, GroupBug, Route};
 use crate::handoff::{Batch, Evaluated};
 use crate::id::{GroupId, NodeId};
@@ -125,9 +126,9 @@ impl<S: ReplicaState> Replica<S> {
     }
 
     /// See [`Applied::held`](crate::engine::state::findings::Applied::held).
-    pub(super) fn held(&self) -> Option<(Timestamp, Option<Timestamp>)> {
+    pub(super) fn held(&self) -> Option<RangeInclusive<Timestamp>> {
         let (at, _) = self.wait.filter(|(_, wait)| *wait == Wait::Majority)?;
-        Some((at, self.held.last()))
+        Some(at..=self.held.last().filter(|last| *last >= at)?)
     }
 
     pub(super) fn flushed(&self) -> Hlc {
@@ -439,10 +440,11 @@ fn next_of<S: ReplicaState>(
             *wait = Some((at, Wait::Result(build)));
             return None;
         }
-        let is_held = pipeline.holds_back(at, transaction)
+        let is_held = pipeline.holds_back((group, at), transaction)
             && state
                 .executor()
-                .needs_result((at, &Header::of(transaction)), pipeline.journal());
+                .needs_build((at, &Header::of(transaction)), pipeline.journal())
+            && state.executor().compute_unevaluated(at, transaction).is_none();
         let lacks = || lacking(state.executor().registry(), transaction).filter(|_| !pipeline.journal().has(at));
         if let Some(thunk) = is_held.then(lacks).flatten() {
             run.block(at, thunk);
@@ -502,9 +504,19 @@ fn next_of<S: ReplicaState>(
                     *wait = Some((at, Wait::Result(build)));
                     return None;
                 }
+                let (header, journal) = (&Header::of(transaction), pipeline.journal());
+                if pipeline.holds_back((group, at), transaction) && executor.needs_build((at, header), journal) {
+                    // Only this attempt can ask other groups for the rows that the thunk fetches.
+                    if journal.recall(at, transaction).is_none() {
+                        let effects = held::run(shared, executor, (at, header), upto, view)?;
+                        journal.adopt([(at, Journal::result_of(&effects))]);
+                    }
+                    *wait = Some((at, Wait::Majority));
+                    return None;
+                }
                 pipeline.notes().begin_record((at, group), upto);
                 let known = || may_adopt.then(|| adopt(&own))?;
-                let effects = executor.effects((at, &Header::of(transaction)), pipeline.journal(), view, known);
+                let effects = executor.effects((at, header), journal, view, known);
                 Some(effects.expect("a group stops before a record whose code is not declared"))
             });
             let result = executor

@@ -6,6 +6,7 @@
 //! it is complete, its name also says the highest time in it, and it need not be read to know that.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -174,6 +175,10 @@ pub(super) struct Files {
     frame_highest: Hlc,
     /// The highest time of a result that could not be written.
     lost: Hlc,
+    /// Whether a held result may be among those, and has not been written again.
+    must_rewrite: bool,
+    /// The files below this number have durable names.
+    named_below: u64,
     /// Whether the last write has failed, which the log has said then.
     is_failing: bool,
     is_abandoned: bool,
@@ -195,6 +200,8 @@ impl Files {
             frame: Vec::new(),
             frame_highest: Hlc::ZERO,
             lost: Hlc::ZERO,
+            must_rewrite: false,
+            named_below: 0,
             is_failing: false,
             is_abandoned: false,
             sound_bytes,
@@ -288,7 +295,7 @@ impl Files {
         if !self.frame.is_empty() && !self.is_abandoned {
             let written = self.write_frame();
             if let Err(error) = &written {
-                self.lost = self.lost.max(self.frame_highest);
+                (self.lost, self.must_rewrite) = (self.lost.max(self.frame_highest), true);
                 if !self.is_failing {
                     let folder = self.disk.path();
                     tracing::warn!(%folder, %error, "cannot write the journal of results; do not edit thunks before a clean shutdown");
@@ -352,6 +359,47 @@ impl Files {
             .is_ok()
     }
 
+    /// Writes these results once more if a write has failed, since no peer could copy them.
+    pub(super) fn rewrite_lost<'a>(
+        &mut self,
+        held: impl Iterator<Item = (&'a Timestamp, &'a Stored)>,
+    ) -> io::Result<()> {
+        if std::mem::take(&mut self.must_rewrite) {
+            for (at, stored) in held {
+                if let Some(result) = self.load(stored.clone()) {
+                    self.add(*at, |bytes| bytes.extend_from_slice(result.as_bytes()));
+                }
+            }
+            self.write();
+        }
+        match self.must_rewrite || self.is_abandoned {
+            true => Err(io::Error::other("the journal cannot be written")),
+            false => Ok(()),
+        }
+    }
+
+    /// What must be synced for the written results from this time on.
+    pub(super) fn unsynced(&self, from: Hlc) -> io::Result<Unsynced> {
+        let sealed = self.sealed.iter().filter(|kept| kept.highest >= from);
+        let current = self.current.iter().map(|(_, file)| Ok(Arc::clone(file)));
+        let files = sealed.map(|kept| self.disk.open(&kept.name.text())).chain(current);
+        Ok(Unsynced {
+            disk: Arc::clone(&self.disk),
+            files: files.collect::<Result<_, _>>()?,
+            names: self.named_below..self.next_number,
+        })
+    }
+
+    pub(super) fn on_synced(&mut self, unsynced: &Unsynced, has_succeeded: bool) {
+        if has_succeeded {
+            self.named_below = unsynced.names.end;
+        } else {
+            // The system may have dropped what was written, so that file must end there.
+            self.seal();
+            (self.lost, self.must_rewrite) = (self.highest(), true);
+        }
+    }
+
     /// Removes the files at or below `floor`, and the oldest at or below `flushed` if these take
     /// too much space.
     pub(super) fn remove_old(&mut self, floor: Hlc, flushed: Hlc, forgets: &mut dyn FnMut(Hlc, u64)) {
@@ -369,6 +417,25 @@ impl Files {
 
     pub(super) fn abandon(&mut self) {
         self.is_abandoned = true;
+    }
+}
+
+/// Files to sync without the journal's lock.
+pub(super) struct Unsynced {
+    pub(super) disk: Arc<dyn Disk>,
+    files: Vec<Arc<dyn File>>,
+    /// The numbers of the files whose names are not durable yet.
+    names: Range<u64>,
+}
+
+impl Unsynced {
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.files.iter().try_for_each(|file| file.sync())?;
+        if self.names.is_empty() {
+            Ok(())
+        } else {
+            self.disk.sync()
+        }
     }
 }
 

@@ -121,6 +121,11 @@ impl Partners {
         }
     }
 
+    /// The same for a later record, unless that has its result already.
+    pub(crate) fn open_case(&self, at: Timestamp) -> Option<Case> {
+        (!self.slots[self.place(at)?].has_result).then(|| self.case(at))
+    }
+
     /// Whether a contribution has come since the attempt began.
     pub(crate) fn has_more_for(&self, case: &Case) -> bool {
         self.received.of(case.at) != case.received

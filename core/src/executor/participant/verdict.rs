@@ -82,6 +82,10 @@ impl Case {
         self.received.iter().all(is_empty)
     }
 
+    pub(crate) fn owns(&self, key: &Key) -> bool {
+        self.layout.map().owner(key) == self.group
+    }
+
     /// Reads what no view shows. It comes before [`Case::attempt`], and is short.
     pub(crate) fn look_up<V: Versions>(&mut self, transaction: &Transaction, executor: &SerialExecutor<V>) {
         let (at, found) = (self.at, &mut self.found);

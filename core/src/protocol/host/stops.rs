@@ -28,6 +28,13 @@ impl Stopped {
 }
 
 impl Host {
+    /// Hands out a record that has crashed this process, since its thunk need not run any more.
+    pub(crate) fn pardon(&mut self, at: Timestamp) {
+        for group in self.groups.values_mut() {
+            group.node.state.replica.stops.deadly.retain(|record| *record != at);
+        }
+    }
+
     fn own_stops(&self) -> impl Iterator<Item = Timestamp> {
         self.nodes().filter_map(|(_, node)| Some(node.stands_before()?.at))
     }

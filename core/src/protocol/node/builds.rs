@@ -3,7 +3,7 @@
 
 use super::{GroupState, Node};
 use crate::handoff::Voiding;
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 use crate::protocol::declared::Declarations;
 use crate::record::Header;
 use crate::thunk::build::Build;
@@ -39,6 +39,10 @@ impl Node {
 
     pub(crate) fn note_switched(&mut self, has_switched: bool) {
         self.state.replica.has_switched = has_switched;
+    }
+
+    pub(crate) fn note_holding(&mut self, is_holding: bool) {
+        self.state.replica.is_holding = is_holding;
     }
 
     /// Whether any node has declared another build than this one.
@@ -77,6 +81,23 @@ impl Node {
         since
             .map(|(members, _)| &members[..])
             .chain([&self.membership().members[..]])
+    }
+
+    /// The nodes that any decree of this root group has seated in a group, some of them repeatedly.
+    pub(crate) fn ever_seated(&self, group: GroupId) -> impl Iterator<Item = NodeId> {
+        let seatings = self
+            .state
+            .epochs
+            .decrees
+            .iter()
+            .filter_map(|decree| decree.placement.seating());
+        seatings.flat_map(move |seating| seating.wanted(group)).copied()
+    }
+
+    /// The records of all coordinators with exactly this time.
+    pub(crate) fn records_of_time(&self, hlc: Hlc) -> impl Iterator<Item = (Timestamp, &Transaction)> {
+        let streams = self.state.epochs.periods().flat_map(|period| period.streams().iter());
+        streams.filter_map(move |(&node, stream)| Some((Timestamp { hlc, node }, &stream.record_at(hlc)?.transaction)))
     }
 
     /// The records that the worker has been given, and is not known to have applied.
@@ -118,6 +139,11 @@ impl Node {
     pub(crate) fn propose_skip(&mut self, skip: Option<Timestamp>, unasked: &[NodeId]) {
         self.state.replica.stops.unasked = unasked.to_vec();
         self.state.replica.stops.proposed = skip.map(|skip| (skip, self.membership().epoch));
+    }
+
+    /// The members for which the engine's last request does not wait.
+    pub(crate) fn unasked(&self) -> &[NodeId] {
+        &self.state.replica.stops.unasked
     }
 
     /// The voiding for which this node has promised to wait.

@@ -169,10 +169,11 @@ impl GroupState {
     }
 
     /// Whether only those peers wait whose rows say so. The replicas of groups evaluate for each
-    /// other. And where a frame leaves in every tick, nodes are far apart, so their rows are old.
+    /// other, and so do members that hold results. And where a frame leaves in every tick, nodes
+    /// are far apart, so their rows are old.
     pub(super) fn do_rows_say_who_waits(&self) -> bool {
         let profile = &self.config.profile;
-        !self.has_groups && profile.active_pause() > profile.active_tick
+        !self.has_groups && !self.replica.is_holding && profile.active_pause() > profile.active_tick
     }
 
     /// When a node without peers makes its next promise, even if no request waits for one. As the

@@ -183,6 +183,7 @@ impl GroupState {
                 limit: None,
                 stops: Default::default(),
                 has_switched: false,
+                is_holding: false,
             },
             front: Front::default(),
             links: Links {

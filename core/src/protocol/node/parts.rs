@@ -66,6 +66,8 @@ pub(crate) struct Replica {
     pub(crate) stops: Stops,
     /// Whether it has applied a switch, behind which calls without a build are void.
     pub(super) has_switched: bool,
+    /// Whether results are held, so that a commit waits for other members to evaluate.
+    pub(super) is_holding: bool,
 }
 
 /// Which nodes get which messages, and when.

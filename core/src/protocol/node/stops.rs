@@ -91,11 +91,12 @@ impl GroupState {
         self.note_blocked(process, before.as_ref().map(|stop| &stop.thunk));
     }
 
-    /// Ends the stop if the record is skipped, its code has come, or a snapshot covers it.
+    /// Ends the stop if the record is skipped or pardoned, its code has come, or a snapshot covers it.
     pub(super) fn review_stop(&mut self, process: &mut Process) {
         let is_over = |stop: &Stop| {
             self.epochs.skipped.contains(&stop.at)
                 || process.declarations.has(&stop.thunk) != stop.is_registered
+                || stop.is_registered && !self.replica.stops.deadly.contains(&stop.at)
                 || self.evaluated() >= stop.at.hlc
         };
         if self.replica.stop().is_some_and(is_over) {

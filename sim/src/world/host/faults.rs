@@ -11,7 +11,9 @@ use plimsoll::protocol::host::Restart;
 use plimsoll::protocol::node::Counters;
 use plimsoll::protocol::{Change, LogEntry};
 use plimsoll::thunk::Registry;
+use plimsoll::time::Timestamp;
 use plimsoll::transaction::Record;
+use plimsoll::transaction::Transaction;
 use plimsoll_core::internal::engine::{Call, Engine, Input};
 
 use super::super::caller::Caller;
@@ -276,6 +278,23 @@ impl Host {
     pub(in crate::world) fn install(&mut self, registry: Arc<Registry>) {
         self.storage.install(registry);
         self.has_new_code = true;
+    }
+
+    /// Gives the node other code, before its first step.
+    pub(in crate::world) fn begin_with(&mut self, registry: Arc<Registry>) {
+        self.storage.install(registry);
+        self.begin_again();
+    }
+
+    pub(in crate::world) fn has_lost_power(&self) -> bool {
+        self.storage.unsynced().has_lost_power()
+    }
+
+    /// A record that the node has yet to evaluate.
+    pub(in crate::world) fn record_at(&self, at: Timestamp) -> Option<&Transaction> {
+        self.engine()
+            .flat_map(Engine::nodes)
+            .find_map(|(_, node)| node.transaction_at(at))
     }
 
     pub(in crate::world) fn has_new_code(&self) -> bool {

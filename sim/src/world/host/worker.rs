@@ -251,10 +251,8 @@ impl Host {
                 #[cfg(test)]
                 let report = outside.distorted(self.place, report);
                 self.note_evaluated(&report);
-                if let (Some(call), Report::News { news, .. }) = (&outside.poison_call, &report)
-                    && let [(_, News::Node(protocol::Input::Evaluated(evaluated)))] = &news[..]
-                {
-                    call.on_evaluated(&evaluated.settlements);
+                if let Some((call, running)) = outside.poison_call.as_ref().zip(self.running.as_ref()) {
+                    call.look_at(running.engine.node());
                 }
                 let cost_ns = match &report {
                     Report::News { news, .. } => match &news[..] {

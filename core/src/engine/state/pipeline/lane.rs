@@ -14,7 +14,7 @@ use crate::handoff::Batch;
 use crate::id::GroupId;
 use crate::key::Key;
 use crate::query::Query;
-use crate::record::{Trust, Wrapped};
+use crate::record::Wrapped;
 use crate::thunk::build::Active;
 use crate::thunk::job::OWN_PREFIX;
 use crate::thunk::{Order, Registry};
@@ -188,8 +188,7 @@ impl Lane {
         match &self.partners {
             Some(partners) => partners.role_of(transaction),
             None if Wrapped::is_open(transaction) => Role::Open,
-            // A result behind it would keep a majority from voiding it.
-            None if is_order() || Trust::of(&transaction.footprint) == Trust::Nobody => Role::Order,
+            None if is_order() => Role::Order,
             None => Role::Declared,
         }
     }

@@ -50,8 +50,6 @@ struct HostSeen {
 
 #[derive(Clone, Debug)]
 struct RecordSeen {
-    /// Whether a replica was handed it as skipped.
-    is_skipped: bool,
     route: Route,
     /// What the first evaluator reported: a hash of the outcome, or none if it ran no thunk.
     verdict: Option<Option<u64>>,

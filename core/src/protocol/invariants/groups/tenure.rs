@@ -6,7 +6,6 @@ use crate::groups::{Forget, Route};
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::protocol::node::Node;
 use crate::protocol::{Batch, Effect, LogEntry};
-use crate::thunk::Skipped;
 use crate::time::{Hlc, Timestamp};
 
 impl Look<'_> {
@@ -111,12 +110,10 @@ impl Look<'_> {
             if Forget::of(&record.transaction).is_none() {
                 let new = || RecordSeen {
                     route: Route::of(&record.transaction, self.groups.layout.map()),
-                    is_skipped: false,
                     verdict: None,
                     given: Vec::new(),
                 };
                 let seen = self.groups.records.entry(*at).or_insert_with(new);
-                seen.is_skipped |= Skipped::is(&record.transaction.thunk);
                 let route = seen.route;
                 self.require(route.participants.contains(group), Invariant::Owner, || {
                     format!("evaluates {at} in {group}, which has no part in {route:?}")

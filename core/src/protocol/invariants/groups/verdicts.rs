@@ -42,7 +42,7 @@ impl Look<'_> {
             return;
         };
         let verdict = was_run(settlement).then(|| print(settlement));
-        let (is_first, is_home, is_skipped) = (seen.verdict.is_none(), seen.route.home == group, seen.is_skipped);
+        let (is_first, is_home) = (seen.verdict.is_none(), seen.route.home == group);
         let is_alike = *seen.verdict.get_or_insert(verdict) == verdict;
         self.require(is_alike, Invariant::Verdict, || {
             format!("ends {id} at {record} in {group} otherwise than another replica of its groups")
@@ -51,8 +51,10 @@ impl Look<'_> {
             self.require(self.exists(effective), Invariant::OneHome, || {
                 format!("gives {id} the outcome at {effective}, which is void")
             });
-        } else if is_home && !is_skipped && settlement.outcome == Outcome::Aborted(Abort::Skipped) {
-            self.require(!self.exists(record), Invariant::Verdict, || {
+        } else if is_home && settlement.outcome == Outcome::Aborted(Abort::Skipped) {
+            let mut decrees = self.root.epochs.iter().filter_map(|epoch| epoch.decided.as_ref());
+            let is_skipped = decrees.any(|decree| decree.skipped == Some(record));
+            self.require(is_skipped || !self.exists(record), Invariant::Verdict, || {
                 format!("takes {id} at {record} to be void, and it is final in all its groups")
             });
         } else if is_first && verdict.is_some() {

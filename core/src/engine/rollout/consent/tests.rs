@@ -18,10 +18,12 @@ use crate::record::marks::Marked;
 use crate::replica::Notes;
 use crate::store::MemoryVersions;
 use crate::store::disk::SimulatedDisk;
-use crate::thunk::build::Active;
+use crate::thunk::build::{Active, Build};
 use crate::thunk::{Put, Registry};
-use crate::time::at;
+use crate::time::{Monotonic, at};
 use crate::transaction::{Content, Record, ThunkId};
+
+const NOBODY: Trust<'_> = Trust::Nobody(GroupId::ROOT);
 
 /// The context of node 1, which has flushed up to `at(20)` and has the result of `at(9)`.
 fn context(shape: Shape, log: Vec<LogEntry>) -> Context {
@@ -45,10 +47,6 @@ fn context(shape: Shape, log: Vec<LogEntry>) -> Context {
     cx.journal().adopt([(at(9), "result".into())]);
     cx.journal().seal();
     cx
-}
-
-fn consents(cx: &Context, voiding: Voiding) -> bool {
-    Voids::default().consents_to(cx, voiding)
 }
 
 fn three() -> Membership {
@@ -83,26 +81,45 @@ fn tidy(cx: &Context) {
 #[test]
 fn a_result_is_claimed_behind_a_gap_and_after_the_journal_has_dropped_it() {
     let cx = context(Shape::Whole(three()), Vec::new());
-    assert!(!consents(&cx, from(5)) && consents(&cx, from(10)) && consents(&cx, Voiding::Record(at(5))));
+    assert!(!consents_to(&cx, from(5)) && consents_to(&cx, from(10)) && consents_to(&cx, Voiding::Record(at(5))));
     tidy(&cx);
     assert!(!cx.journal().may_hold(at(9)));
-    assert!(!consents(&cx, Voiding::Record(at(9))) && consents(&cx, from(10)));
+    assert!(!consents_to(&cx, Voiding::Record(at(9))) && consents_to(&cx, from(10)));
+}
+
+#[test]
+fn held_results_are_claimed_up_to_the_stored_bound_whatever_the_journal_has_lost() {
+    let (mut cx, build) = (context(Shape::Whole(three()), Vec::new()), Build::of_hash(7));
+    cx.applied.awaited.insert(GroupId::ROOT, (at(5), build));
+    let from = |time| Voiding::From(at(time).hlc, Voiding::tag(build, NOBODY));
+    assert!(consents_to(&cx, from(5)));
+    assert!(cx.journal().keep(&[(GroupId::ROOT, at(5)..=at(7))]));
+    tidy(&cx);
+    assert!(!consents_to(&cx, from(7)) && consents_to(&cx, from(8)));
+}
+
+#[test]
+fn a_majority_of_the_root_group_is_not_enough_without_one_of_each_group() {
+    let layout = Layout::zoned(GroupMap::new(2, []).unwrap(), &[1, 2, 3, 4, 5, 6].map(node), 3).unwrap();
+    let cx = context(Shape::Groups(Arc::new(layout)), Vec::new());
+    let may_void = |asked: [u32; 4]| suffices(&cx, &asked.map(node), (at(25).hlc, Trust::Nobody(GroupId::FIRST)));
+    assert!(may_void([1, 2, 4, 5]) && !may_void([1, 4, 5, 6]));
 }
 
 #[test]
 fn nothing_is_voided_that_a_removed_member_may_have_run() {
     let cx = with_new_members(&[1, 2]);
-    let may_void = |time, trust| may_void(&cx, &[1, 2].map(node), (at(time).hlc, trust));
+    let may_void = |time, trust| suffices(&cx, &[1, 2].map(node), (at(time).hlc, trust));
     assert!(!may_void(25, Trust::All) && may_void(41, Trust::All));
-    assert!(may_void(25, Trust::Nobody) && may_void(25, Trust::AllBut(&[3_u32.to_be_bytes()])));
+    assert!(may_void(25, NOBODY) && may_void(25, Trust::AllBut(&[3_u32.to_be_bytes()])));
 }
 
 #[test]
 fn voiding_takes_the_trusted_and_a_majority_of_each_membership() {
     let cx = with_new_members(&[1, 3, 4]);
-    let may_void = |asked: [u32; 2], time, trust| may_void(&cx, &asked.map(node), (at(time).hlc, trust));
-    assert!(!may_void([1, 4], 25, Trust::Nobody) && may_void([1, 4], 41, Trust::Nobody));
-    assert!(may_void([1, 3], 25, Trust::Nobody));
+    let may_void = |asked: [u32; 2], time, trust| suffices(&cx, &asked.map(node), (at(time).hlc, trust));
+    assert!(!may_void([1, 4], 25, NOBODY) && may_void([1, 4], 41, NOBODY));
+    assert!(may_void([1, 3], 25, NOBODY));
     let third = [3_u32.to_be_bytes()];
     assert!(may_void([1, 4], 41, Trust::AllBut(&third)) && !may_void([1, 3], 41, Trust::AllBut(&third)));
 }

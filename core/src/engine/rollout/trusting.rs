@@ -1,0 +1,103 @@
+//! Whom the calls of this node trust.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::engine::context::Context;
+use crate::engine::messages::Effect;
+use crate::engine::peer::DeployMessage;
+use crate::id::{GroupId, NodeId};
+use crate::quorum::majority;
+use crate::record::{Route, Trust};
+use crate::thunk::Level;
+use crate::thunk::build::Build;
+use crate::time::{Hlc, Monotonic, Now};
+use crate::transaction::Transaction;
+
+/// A member that has said that it stops is gone by then, or has started again.
+const LEAVING_FOR: Duration = Duration::from_secs(2);
+
+/// Whether records of this cluster say whom they trust.
+pub(super) fn names_trust(cx: &Context) -> bool {
+    cx.level() >= Level::TRUST
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Trusting {
+    /// The members that are down or about to stop.
+    absent: Vec<[u8; 4]>,
+    /// The groups in which no majority is live with this node's build.
+    without_majority: BTreeSet<GroupId>,
+    /// When each member has last said that it stops.
+    leaving: BTreeMap<NodeId, Monotonic>,
+}
+
+impl Trusting {
+    /// Adds the trust to a transaction that has its build, and its claims if it needs any.
+    #[inline]
+    pub(crate) fn mark(&self, cx: &Context, transaction: &mut Transaction) {
+        if !self.absent.is_empty() || !self.without_majority.is_empty() {
+            self.restrict(cx, transaction);
+        }
+    }
+
+    #[cold]
+    fn restrict(&self, cx: &Context, transaction: &mut Transaction) {
+        if Build::of(transaction).is_none() {
+            return;
+        }
+        let trust = match sole_runner(cx, transaction) {
+            Some(group) if self.without_majority.contains(&group) => Trust::Nobody(group),
+            _ if self.absent.is_empty() => Trust::All,
+            _ => Trust::AllBut(&self.absent),
+        };
+        trust.put(&mut transaction.footprint);
+    }
+
+    /// Trusts the live members, if those with this node's build are a majority. After any failure
+    /// that leaves a majority, one of these can then run the call.
+    pub(super) fn review(&mut self, cx: &mut Context, now: Monotonic) {
+        let (Some(own), true) = (cx.registry.build(), names_trust(cx)) else {
+            return;
+        };
+        self.leaving.retain(|_, said_at| now.since(*said_at) < LEAVING_FOR);
+        let is_absent = |member: &NodeId| self.leaving.contains_key(member) || !cx.root.hears_at(*member, now);
+        let absent = cx.root.all_members().into_iter().filter(is_absent);
+        self.absent = Vec::from_iter(absent.map(|node| node.number().to_be_bytes()));
+        self.without_majority = self.groups_without_majority(cx, own, now);
+        let holds = |active| !self.groups_without_majority(cx, active, now).is_empty();
+        cx.root.note_holding(cx.active_build().is_some_and(holds));
+    }
+
+    fn groups_without_majority(&self, cx: &Context, build: Build, now: Monotonic) -> BTreeSet<GroupId> {
+        let lacking = cx.owners().filter(|(_, node)| {
+            let members = &node.membership().members;
+            let staying = cx
+                .running(build, members, now)
+                .filter(|node| !self.leaving.contains_key(node));
+            staying.count() < majority(members.len())
+        });
+        lacking.map(|(group, _)| group).collect()
+    }
+
+    /// Stops trusting a member, and tells it the last record that may still do so.
+    pub(super) fn on_leaving<C>(&mut self, cx: &mut Context, from: NodeId, now: Now, effects: &mut Vec<Effect<C>>) {
+        self.leaving.insert(from, now.monotonic);
+        self.review(cx, now.monotonic);
+        let last = cx
+            .owners()
+            .map(|(_, node)| node.last_record())
+            .fold(Hlc::ZERO, Hlc::max);
+        cx.send(from, DeployMessage::TrustEnded(last), now, effects);
+    }
+}
+
+/// The group that runs a transaction, unless several do.
+fn sole_runner(cx: &Context, transaction: &mut Transaction) -> Option<GroupId> {
+    if !cx.host.is_divided {
+        return Some(GroupId::ROOT);
+    }
+    cx.host.layout().mark(transaction);
+    let runners = Route::runners(transaction, cx.host.layout().map());
+    runners.iter().next().filter(|_| runners.len() == 1)
+}

@@ -1,0 +1,148 @@
+//! The shop of `deploys.rs` is deployed as people really do it: compiled on each machine, with three
+//! builds at once, in any order, while a node is lost and a call crashes its build. A majority must
+//! go on committing, and the operator helps only where the manual says that the cluster waits.
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use plimsoll_sim::internal::{KitFeatures, run_once, with_features};
+use plimsoll_sim::scenario::{ClientKind, FaultClass, Scenario};
+use plimsoll_sim::{Kit, bundled, swarm};
+use plimsoll_workload::WorkloadKind;
+use plimsoll_workload::random::Seed;
+
+use crate::deploys::shop_with_coupons;
+use crate::{chosen_seeds, some_of};
+
+#[derive(Clone, Copy, Debug)]
+struct Draw {
+    seed: u64,
+    has_groups: bool,
+    /// The swarm's crashes and partitions are left out, so that a lost node leaves a majority.
+    is_calm: bool,
+    features: KitFeatures,
+}
+
+impl Draw {
+    fn of(seed: u64) -> Self {
+        let mut random = Seed(seed).stream("majority");
+        let [has_groups, is_calm, is_separate, loses, is_poisoned] =
+            [0.35, 0.6, 0.5, 0.7, 0.3].map(|share| random.chance(share));
+        let features = KitFeatures {
+            deploys_freely: true,
+            is_compiled_separately: is_separate,
+            loses_evaluator: is_calm && loses,
+            has_poison_call: is_calm && is_poisoned,
+            ..KitFeatures::default()
+        };
+        Self {
+            seed,
+            has_groups,
+            is_calm,
+            features,
+        }
+    }
+
+    fn scenario(self) -> Scenario {
+        let mut scenario = bundled::load(if self.has_groups { "groups-swarm" } else { "swarm" }, &[]).unwrap();
+        // A stall takes ten seconds.
+        (scenario.workload.kind, scenario.world.load_s) = (WorkloadKind::Transfer, 18.0);
+        let config = scenario.swarm.as_mut().unwrap();
+        // A run costs by its ticks, so these are few and long.
+        config.ticks_ms = Some(if self.has_groups { [25.0, 30.0] } else { [15.0, 20.0] });
+        if self.is_calm {
+            config.classes = vec![FaultClass::Loss, FaultClass::SlowCpu];
+        }
+        let mut drawn = swarm::draw(&scenario, self.seed);
+        if self.is_calm {
+            drawn.faults.crash.clear();
+            drawn.world.load_s = scenario.world.load_s;
+        }
+        // As in a cluster of processes, all nodes are fronts, and a group has a member in each zone.
+        let nodes = drawn.world.node_count();
+        if let Some(groups) = drawn.world.groups.as_mut().filter(|_| self.is_calm) {
+            let member = |group: u32, zone: u32| zone + 3 * (group % ((nodes - zone) / 3 + 1));
+            groups.count = groups.count.min(3);
+            groups.members =
+                Vec::from_iter((0..groups.count).map(|group| [1, 2, 3].map(|zone| member(group, zone)).to_vec()));
+            groups.fronts.clear();
+        }
+        drawn.world.client = ClientKind::Library;
+        drawn
+    }
+
+    fn kit(self) -> Kit {
+        let drawn = self.scenario();
+        // Where all nodes hold all groups for good, as in an embedded database, the least key gives a
+        // call its home. Elsewhere the second build declares another one.
+        let is_uniform = drawn
+            .check()
+            .unwrap()
+            .layout()
+            .is_some_and(|layout| layout.is_uniform());
+        // A client that one build refuses for good would look like a stall.
+        let shop = if is_uniform {
+            shop_with_coupons::<0>(0.0)
+        } else {
+            shop_with_coupons::<1>(0.0)
+        };
+        with_features(shop, self.features)
+            .fail_on_stall()
+            .scenario(move |scenario| {
+                (scenario.world, scenario.faults) = (drawn.world.clone(), drawn.faults.clone());
+                scenario.workload.clients_per_region = 6_usize.div_ceil(drawn.world.regions.len());
+                scenario.workload.retry_wait_ms = 100.0;
+            })
+    }
+}
+
+/// Runs every seed, and returns how often each fault or consequence happened.
+fn sweep(seeds: Range<u64>) -> BTreeMap<String, u64> {
+    let (mut counts, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
+    if let Ok(level) = std::env::var("LOG") {
+        let lines = tracing_subscriber::fmt().without_time().with_ansi(false);
+        lines.with_max_level(level.parse::<tracing::Level>().unwrap()).init();
+    }
+    for draw in seeds.map(Draw::of) {
+        let checks = run_once(&draw.kit(), draw.seed).and_then(|passed| {
+            let is_stuck = draw.is_calm && passed.faults.contains_key("rollout-stuck");
+            println!(
+                "{}: {} commits; undecided: {:?}",
+                draw.seed, passed.committed, passed.undecided
+            );
+            for (kind, times) in passed.faults {
+                *counts.entry(kind).or_default() += times;
+            }
+            match is_stuck {
+                true => Err(vec![("rollout".to_owned(), "a node never became ready".to_owned())]),
+                false => Ok(()),
+            }
+        });
+        for (check, why) in checks.err().into_iter().flatten() {
+            println!("{draw:?}\n  {check}: {why:.600}");
+            failed.push(draw.seed);
+        }
+    }
+    println!("{counts:?}");
+    assert!(failed.is_empty(), "seeds {failed:?} have failed");
+    counts
+}
+
+/// `SEEDS=majority:1..99` runs other seeds, and `LOG=info` shows the nodes' logs.
+#[test]
+fn a_majority_goes_on_however_it_is_deployed() {
+    for (_, seeds) in chosen_seeds("majority:1..7") {
+        assert!(sweep(seeds).contains_key("switch"));
+    }
+}
+
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn a_majority_goes_on_in_many_seeds() {
+    let seeds = some_of(1..501);
+    let counts = sweep(seeds.clone());
+    for kind in ["evaluator-lost", "call-skipped", "membership-change", "move"] {
+        assert!(seeds.end < 100 || counts.contains_key(kind), "{kind} never happened");
+    }
+}

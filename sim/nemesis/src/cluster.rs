@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -132,6 +133,19 @@ impl Cluster {
     /// A node does not start, or the harness lacks something: an address, a compiler of C, a place
     /// to write to.
     pub(crate) async fn begin(site: Site<'_>) -> Result<Self, Trouble> {
+        let cluster = Self::prepare(site).await?;
+        // None is waited for before all are there: a node may need the others to begin.
+        let residents = cluster.residents();
+        let launched: Result<Vec<Process>, Trouble> = residents.iter().map(|one| cluster.launch(*one)).collect();
+        for (seat, mut process) in launched?.into_iter().enumerate() {
+            cluster.serves(residents[seat], &mut process).await?;
+            *cluster.process(seat).await = Some(process);
+        }
+        Ok(cluster)
+    }
+
+    /// Makes the certificates, the data directories and the network, and starts no node.
+    pub(crate) async fn prepare(site: Site<'_>) -> Result<Self, Trouble> {
         let Site {
             program,
             serve,
@@ -171,13 +185,6 @@ impl Cluster {
             let host = cluster.add_machine()?;
             cluster.places().residents.push(Resident { node, host });
         }
-        // None is waited for before all are there: a node may need the others to begin.
-        let residents = cluster.residents();
-        let launched: Result<Vec<Process>, Trouble> = residents.iter().map(|one| cluster.launch(*one)).collect();
-        for (seat, mut process) in launched?.into_iter().enumerate() {
-            cluster.serves(residents[seat], &mut process).await?;
-            *cluster.process(seat).await = Some(process);
-        }
         Ok(cluster)
     }
 
@@ -197,6 +204,15 @@ impl Cluster {
 
     /// Starts the process of a node, and does not wait for it.
     pub(crate) fn launch(&self, resident: Resident) -> Result<Process, Trouble> {
+        self.launch_with(resident, Vec::new())
+    }
+
+    /// Launches a node with these variables in its environment.
+    pub(crate) fn launch_with(
+        &self,
+        resident: Resident,
+        mut variables: Vec<(&'static str, PathBuf)>,
+    ) -> Result<Process, Trouble> {
         let Resident { node, host } = resident;
         let mut arguments = vec![
             "serve".to_owned(),
@@ -205,7 +221,7 @@ impl Cluster {
         ];
         arguments.extend(self.arguments(resident));
         arguments.extend_from_slice(&self.serve);
-        let mut variables = Vec::from_iter(
+        variables.extend(
             self.places()
                 .deployed
                 .contains(&node)
@@ -374,6 +390,22 @@ impl Cluster {
             panics.extend(lines.map(|line| format!("machine {host}: {line}")));
         }
         Ok(panics)
+    }
+
+    /// Where a node listens for datagrams. The TCP port of that number is free for HTTP.
+    pub(crate) fn address(&self, resident: Resident) -> SocketAddr {
+        self.network.node(resident.host)
+    }
+
+    /// All that `plimsoll status` prints.
+    pub(crate) async fn status(&self) -> Result<String, Trouble> {
+        let mut command = process::command(&self.program);
+        command.args(["status", "--cluster"]).arg(self.credentials("admin"));
+        for Resident { node, host } in self.residents() {
+            command.arg(format!("--node={node}={}", self.network.front(host)));
+        }
+        let output = command.output().await.map_err(Trouble::at(&self.program))?;
+        Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
     }
 
     /// The state of the links.

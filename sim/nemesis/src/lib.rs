@@ -18,6 +18,7 @@
 //! | `clocks` | one wrong clock after the other, and what the others keep of their throughput |
 //! | `outages` | faults that hit all nodes alike, and a lost majority |
 //! | `kills` | a node killed at each step of a transfer over two groups |
+//! | `deploys` | rollouts and rollbacks of a user's program |
 //! | `losses` | what a commit takes while the links lose something |
 //! | `gaps`, `limp` | what a node that dies or limps costs the clients of the others, and its own |
 //! | `trial`, `usage`, `probes` | measurements from which the simulator takes its costs |
@@ -28,6 +29,7 @@ mod budget;
 mod callers;
 mod clocks;
 mod cluster;
+mod deploys;
 mod disk;
 mod fault;
 #[cfg(test)]
@@ -54,6 +56,7 @@ mod trouble;
 mod usage;
 
 pub use clocks::{ClockSettings, Kept, Trial, clocks};
+pub use deploys::deploys;
 pub use fault::Class;
 pub use gaps::{Cost, GapSettings, Kind, gaps, summary};
 pub use judge::{Bounds, Judgement, Tally};

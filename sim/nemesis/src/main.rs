@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use plimsoll_nemesis::{
-    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, gaps, kills, losses,
-    outages, probes, run_with_groups, summary, trial,
+    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, deploys, gaps, kills,
+    losses, outages, probes, run_with_groups, summary, trial,
 };
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
@@ -91,8 +91,29 @@ enum Command {
         #[arg(long, value_name = "FILE", env = "PLIMSOLL_BINARY")]
         program: Option<PathBuf>,
     },
+    /// Deploy and roll back a program under load, and check what its clients were told.
+    Deploys(DeployArguments),
     /// Measure this machine or a trial for `plimsoll-sim calibrate`, and print JSON.
     Measure(MeasureArguments),
+}
+
+#[derive(Args)]
+struct DeployArguments {
+    /// What the rollouts are drawn from. Default: drawn at random, and printed.
+    #[arg(long, value_name = "S")]
+    seed: Option<u64>,
+    /// How many rollouts to make. Every four include each kind.
+    #[arg(long, value_name = "R", default_value = "4", value_parser = clap::value_parser!(u16).range(1..))]
+    rollouts: u16,
+    /// How many nodes the cluster has, 3 or 5. With groups: 3, 6, 9 or 12.
+    #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u32).range(3..=12))]
+    nodes: u32,
+    /// Among how many groups the keys are divided.
+    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
+    groups: u32,
+    /// The program to deploy. Default: `plimsoll-shop` beside this program.
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -236,6 +257,7 @@ async fn main() -> ExitCode {
                 let (program, tell) = (product(program.as_deref())?, |what: &str| println!("killed {what}"));
                 run_script(async |folder| kills(&program, folder, every, tell).await).await
             }
+            Command::Deploys(arguments) => run_deploys(&arguments).await,
             Command::Measure(arguments) => run_measure(&arguments).await,
         }
     };
@@ -288,11 +310,15 @@ async fn run_all(arguments: &RunArguments) -> Result<bool, String> {
 
 /// The binary of the product: the one that was given, or the one beside this program.
 fn product(given: Option<&Path>) -> Result<PathBuf, String> {
+    executable(given, "plimsoll")
+}
+
+fn executable(given: Option<&Path>, name: &str) -> Result<PathBuf, String> {
     let program = match given {
         Some(program) => program.to_owned(),
         None => std::env::current_exe()
             .map_err(|error| format!("this program does not know where it is: {error}"))?
-            .with_file_name("plimsoll"),
+            .with_file_name(name),
     };
     program
         .canonicalize()
@@ -341,6 +367,24 @@ async fn run_script(script: impl AsyncFnOnce(&Path) -> Result<(), Trouble>) -> R
         }
         Err(trouble) => judged(trouble, folder),
     }
+}
+
+/// Makes the rollouts of a seed. Returns whether all checks have passed.
+///
+/// # Errors
+///
+/// Why they could not be made.
+async fn run_deploys(arguments: &DeployArguments) -> Result<bool, String> {
+    let (count, groups, rollouts) = (arguments.nodes, arguments.groups, arguments.rollouts);
+    if groups == 1 {
+        nodes(&count.to_string())?;
+    } else if !count.is_multiple_of(3) {
+        return Err(format!("{count} nodes do not make three equal zones"));
+    }
+    let program = executable(arguments.program.as_deref(), "plimsoll-shop")?;
+    let seed = arguments.seed.unwrap_or_else(any_seed);
+    println!("plimsoll-nemesis deploys --seed {seed} --rollouts {rollouts} --nodes {count} --groups {groups}");
+    run_script(async |folder| deploys(&program, folder, seed, count, groups, rollouts).await).await
 }
 
 /// Makes the trials of lossy links. Returns `true`, as they judge nothing.

@@ -1,5 +1,6 @@
 //! What every part of the engine may see of its process, and ask of it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128;
@@ -39,6 +40,8 @@ pub(crate) struct Context {
     pub(crate) start: Start,
     /// The level with which the cluster began.
     pub(crate) first_level: Level,
+    /// The members that have sent nothing since this start, or since they were last found silent.
+    pub(crate) unheard: BTreeSet<NodeId>,
     /// The number of the last request to the host.
     requests: u64,
 }
@@ -84,6 +87,11 @@ impl Context {
                 has_doubt: false,
             },
             first_level: Level::OLDEST,
+            unheard: root
+                .all_members()
+                .into_iter()
+                .filter(|member| *member != root.id())
+                .collect(),
             host,
             root,
             inputs: Vec::new(),
@@ -147,9 +155,20 @@ impl Context {
         self.root.follows(node, self.active_build())
     }
 
+    /// Whether a node is live. The protocol gives a dead one the benefit of the doubt after each
+    /// start and idle time, but a record that trusted it could never be voided.
+    pub(crate) fn hears(&self, node: NodeId, now: Monotonic) -> bool {
+        self.root.hears_at(node, now) && !self.unheard.contains(&node)
+    }
+
+    pub(crate) fn note_silent_members(&mut self, now: Monotonic) {
+        let members = self.root.all_members().into_iter();
+        self.unheard = members.filter(|member| !self.hears(*member, now)).collect();
+    }
+
     /// Those of `nodes` that are live and run `build`.
     pub(crate) fn running(&self, build: Build, nodes: &[NodeId], now: Monotonic) -> impl Iterator<Item = NodeId> {
-        let runs = move |node: &NodeId| self.root.build_of(*node) == Some(build) && self.root.hears_at(*node, now);
+        let runs = move |node: &NodeId| self.root.build_of(*node) == Some(build) && self.hears(*node, now);
         nodes.iter().copied().filter(runs)
     }
 
@@ -162,7 +181,7 @@ impl Context {
     /// The members of all groups that this node hears, and itself.
     pub(crate) fn live_members(&self, now: Monotonic) -> Vec<NodeId> {
         let mut members = self.root.all_members();
-        members.retain(|member| self.root.hears_at(*member, now));
+        members.retain(|member| self.hears(*member, now));
         members
     }
 

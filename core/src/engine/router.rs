@@ -655,7 +655,7 @@ impl<C: Caller> Engine<C> {
             }
             Some(Waiting::Job(attempt)) => self.jobs.on_reply(attempt, reply, now),
             Some(Waiting::Switch) => self.deploys.builds.on_switched(&reply, now),
-            Some(Waiting::Void) => self.deploys.voids.on_reply(&reply, now),
+            Some(Waiting::Void) => self.deploys.voids.on_reply(&mut self.cx, &reply, now),
             Some(Waiting::Raise(level)) => self.levels.on_raised(&self.cx, level, &reply, now),
             Some(Waiting::CatchUp) => step.emit(self.admission.relay.on_caught_up(request)),
             Some(Waiting::Abandoned) => {}

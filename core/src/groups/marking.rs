@@ -87,11 +87,12 @@ impl Layout {
     }
 
     /// Gives a transaction with declared keys its home by its id. Handles choose ids whose home is
-    /// that of the keys, and those need no mark.
+    /// that of the keys, and within one group those need no mark. Across groups they do, since a
+    /// runner's mark would give the home otherwise.
     pub(crate) fn mark_home(&self, transaction: &mut Transaction) {
         self.mark(transaction);
         let home = self.home_of(transaction.id);
-        if Route::of(transaction, self.map()).home != home {
+        if Route::of(transaction, self.map()).participants != GroupSet::default().with(home) {
             transaction.footprint = std::mem::take(&mut transaction.footprint).read(Mark::Home(home).key());
         }
     }

@@ -4,7 +4,7 @@ pub use crate::groups::implied::{implied_rules, rule_mistake};
 use crate::groups::{Claims, Given, Layout, Note};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, Value};
-use crate::record::Header;
+use crate::record::{Header, Route};
 use crate::replica::DiskState;
 pub use crate::replica::partition::{load_groups, save_groups};
 use crate::thunk::Registry;
@@ -28,6 +28,15 @@ pub fn mark_home(layout: &Layout, transaction: &mut Transaction) {
     if !layout.is_uniform() && Header::of(transaction).call.is_declared_by_program() {
         layout.mark_home(transaction);
     }
+}
+
+/// Whether a logged call of the program has another home than its id gives (I-34).
+pub fn has_wrong_home(layout: &Layout, transaction: &Transaction) -> bool {
+    let call = Header::of(transaction).call;
+    !layout.is_uniform()
+        && call.is_of_program()
+        && call.run().is_none()
+        && Route::of(transaction, layout.map()).home != layout.home_of(transaction.id)
 }
 
 /// Marks a transaction as a front does after a dry run that has `touched` this, and these misses.

@@ -211,6 +211,15 @@ impl Proposer {
         Some(decided)
     }
 
+    /// Ends an attempt that still waits for consent to a skip. Returns whether there was one.
+    pub(crate) fn give_up_skip(&mut self) -> bool {
+        let waits = matches!(&self.state, State::Preparing { goal, .. } if goal.skip.is_some());
+        if waits {
+            self.state = State::Idle;
+        }
+        waits
+    }
+
     /// Ends an attempt that has taken too long. Returns whether it did so.
     pub(crate) fn on_time(&mut self, now: Monotonic) -> bool {
         let is_over = now >= self.give_up_at();

@@ -369,6 +369,15 @@ impl Notes {
         self.doomed.extend(is_doomed.then_some(record));
     }
 
+    /// Lets a simulated process survive a record whose thunk will not run.
+    #[cfg(feature = "planted")]
+    #[inline]
+    pub(crate) fn spare_if(&mut self, record: Timestamp, is_harmless: impl FnOnce() -> bool) {
+        if self.doomed.contains(&record) && self.file.is_some() && is_harmless() {
+            self.doom(record, false);
+        }
+    }
+
     /// Whether a [doomed](Notes::doom) record was begun.
     #[cfg(feature = "planted")]
     pub(crate) fn has_ended(&self) -> bool {

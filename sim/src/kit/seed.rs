@@ -37,7 +37,7 @@ use crate::world::stalls::Stall;
 use crate::world::subscriber::Neighbours;
 use crate::world::{Content, Release, World};
 use plimsoll_core::internal::builds::set_build;
-use plimsoll_core::internal::groups::implied_rules;
+use plimsoll_core::internal::groups::{has_wrong_home, implied_rules};
 
 /// The result of one run.
 #[derive(Default)]
@@ -264,6 +264,12 @@ impl Kit {
         let mut verdicts = Vec::from_iter(verdicts.into_iter().map(|(name, verdict)| (name.to_owned(), verdict)));
         let unprepared: Vec<String> = unprepared.into_iter().collect();
         verdicts.push(("set-up".to_owned(), fail_if_any("not-prepared", unprepared, 0)));
+        if let Some(layout) = topology.layout().filter(|_| self.features.deploys_freely) {
+            // Few calls are repeated across a switch, so a second effect would seldom show this.
+            let strays = seen.records.values().filter(|one| has_wrong_home(layout, one));
+            let strays = strays.map(|one| format!("{} has another home than its id gives (I-34)", one.id));
+            verdicts.push(("homes".to_owned(), fail_if_any("wrong-home", strays.collect(), 0)));
+        }
         seen.sights.extend(ends);
         seen.sights.sort_by_key(|sight| sight.at);
         let replay = Replay {

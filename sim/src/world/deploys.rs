@@ -159,6 +159,10 @@ impl<C: Clients> World<C> {
                 },
             );
         }
+        // A poison call that trusts a lost node can be neither run nor skipped.
+        if let Some(call) = self.outside.poison_call.as_ref().filter(|_| operator.loss.is_some()) {
+            call.from_us.update(|from_us| from_us.max(time_us + 2 * PATIENCE_US));
+        }
         let blocked = answers().filter_map(|(node, (standing, _))| match standing {
             Standing::Blocked(stop) => Some((stop.at, node, builds::awaited(stop)?)),
             _ => None,
@@ -187,13 +191,17 @@ impl<C: Clients> World<C> {
                 .flat_map(|node| operator.releases.iter().map(move |release| (node, release.build_for(node))))
                 .find(|(_, registry)| builds::build_of(registry) == Some(build))
         {
+            let may_wait = operator.is_free && self.may_wait_for_build(time_us, first, record);
+            if may_wait {
+                self.stalls.excuse();
+            }
             // Each new epoch may have voided a record.
             let epoch_us = self
                 .outside
                 .epochs
                 .last()
                 .map_or(0, |(began_us, _)| time_us.min(*began_us));
-            if (!operator.is_free || self.may_wait_for_build(time_us, first, record))
+            if (may_wait || !operator.is_free)
                 && operator
                     .blocked_since_us
                     .take_if(|since_us| time_us - epoch_us.max(*since_us) >= PATIENCE_US)

@@ -14,7 +14,8 @@ use crate::port::Clients;
 
 #[derive(Debug, Default)]
 pub(crate) struct PoisonCall {
-    from_us: u64,
+    /// When to choose it.
+    pub(super) from_us: Cell<u64>,
     /// The last record that any worker was given before the call was chosen.
     handed_out: Cell<Hlc>,
     record: Cell<Option<Timestamp>>,
@@ -29,7 +30,7 @@ impl PoisonCall {
             let mut new = batch
                 .records
                 .iter()
-                .filter(|(at, _)| at.hlc > before && time_us >= self.from_us);
+                .filter(|(at, _)| at.hlc > before && time_us >= self.from_us.get());
             let call = new.find(|(_, one)| {
                 Build::of(&one.transaction).is_some()
                     && !one.transaction.submitted_thunk().name.starts_with(RESERVED_PREFIX)
@@ -58,7 +59,7 @@ impl<C: Clients> World<C> {
     /// Makes the first call from this moment on a poison one.
     pub(crate) fn poison_a_call(&mut self, from_us: u64) -> Rc<PoisonCall> {
         let call = PoisonCall {
-            from_us,
+            from_us: Cell::new(from_us),
             ..PoisonCall::default()
         };
         Rc::clone(self.outside.poison_call.insert(Rc::new(call)))

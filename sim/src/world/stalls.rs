@@ -96,6 +96,11 @@ impl StallMonitor {
         }
     }
 
+    /// Notes that the cluster waits for its operator, as the manual allows.
+    pub(super) fn excuse(&mut self) {
+        self.stalled_us = 0;
+    }
+
     /// Whether the cluster owes a commit now: it has its majorities, and a healthy member is asked.
     fn is_commit_due(&self, time_us: u64, members: &[usize]) -> bool {
         let Some(health) = &self.health else { return false };

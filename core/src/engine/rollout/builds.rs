@@ -236,7 +236,7 @@ impl Builds {
         self.announce_at = now.monotonic.plus(ANNOUNCE_EVERY);
         for member in cx.root.all_members() {
             let lags = cx.root.switches_of(member).is_some_and(|count| count < active.switches);
-            if member != cx.id() && lags && cx.root.hears_at(member, now.monotonic) {
+            if member != cx.id() && lags && cx.hears(member, now.monotonic) {
                 cx.send(member, PeerMessage::Active(Arc::clone(active)), now, effects);
             }
         }
@@ -283,7 +283,7 @@ impl Rollout {
     pub(crate) fn of(cx: &Context, now: Monotonic) -> Self {
         let groups = || cx.owners().map(|(_, node)| &node.membership().members);
         let evaluators = |members: &[NodeId], must_be_live: bool| {
-            let counts = |member: &&NodeId| !cx.follows(**member) && (!must_be_live || cx.root.hears_at(**member, now));
+            let counts = |member: &&NodeId| !cx.follows(**member) && (!must_be_live || cx.hears(**member, now));
             members.iter().filter(counts).count()
         };
         let members = cx.root.all_members().into_iter();

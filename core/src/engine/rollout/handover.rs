@@ -94,7 +94,7 @@ impl<C> Handover<C> {
             return;
         };
         let own = cx.registry.build().filter(|_| cx.active.is_some());
-        let is_other = |member: &NodeId| cx.root.follows(*member, own) && cx.root.hears_at(*member, now);
+        let is_other = |member: &NodeId| cx.root.follows(*member, own) && cx.hears(*member, now);
         let is_needed = |((_, node), bound): ((_, &Node), &Hlc)| {
             node.is_member() && node.membership().members.iter().any(is_other) && node.others_evaluated() < Some(*bound)
         };

@@ -98,6 +98,7 @@ impl<C> Deploys<C> {
         if !self.builds.on_step(cx, now.monotonic) {
             return None;
         }
+        cx.note_silent_members(now.monotonic);
         self.builds.declare_applied(cx);
         self.builds.trusting.review(cx, now.monotonic);
         self.builds.takeover.tend(cx, now, effects);

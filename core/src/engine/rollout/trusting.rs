@@ -61,7 +61,7 @@ impl Trusting {
             return;
         };
         self.leaving.retain(|_, said_at| now.since(*said_at) < LEAVING_FOR);
-        let is_absent = |member: &NodeId| self.leaving.contains_key(member) || !cx.root.hears_at(*member, now);
+        let is_absent = |member: &NodeId| self.leaving.contains_key(member) || !cx.hears(*member, now);
         let absent = cx.root.all_members().into_iter().filter(is_absent);
         self.absent = Vec::from_iter(absent.map(|node| node.number().to_be_bytes()));
         self.without_majority = self.groups_without_majority(cx, own, now);

@@ -22,6 +22,9 @@ use crate::time::{Hlc, Monotonic, Now, Timestamp};
 const STAGGER: Duration = Duration::from_millis(250);
 /// The longest pause after proposals that have failed.
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// A proposal may fail because the epoch ends anyway. From this backoff on, a member is taken to
+/// refuse the whole tail, and records go one at a time.
+const TAIL_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// From this wait on a result counts as missing, and not as late.
 const MISSING_AFTER: Duration = Duration::from_millis(1_500);
 /// How long a stand-in waits for a member that does not answer, and that may have the result.
@@ -86,11 +89,10 @@ impl Voids {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) -> Option<Change> {
-        let is_settled =
-            |member: &NodeId| cx.root.unasked().contains(member) || cx.root.hears_at(*member, now.monotonic);
-        if !cx.root.all_members().iter().all(is_settled) {
+        let is_settled = |member: &NodeId| cx.root.unasked().contains(member) || cx.hears(*member, now.monotonic);
+        if self.is_proposing && !cx.root.all_members().iter().all(is_settled) {
             // The epoch must be able to end without that member.
-            cx.root.propose_skip(None, &[]);
+            cx.root.withdraw_skip();
         }
         let (&group, &wanted) = following.wanted.iter().min_by_key(|(_, wanted)| wanted.at)?;
         let node = cx.node_of(group);
@@ -104,7 +106,7 @@ impl Voids {
         } else if let Some(voiding) = self.voiding_of(cx, following, (group, wanted), now.monotonic) {
             let rank = members
                 .iter()
-                .filter(|member| **member < cx.id() && cx.root.hears_at(**member, now.monotonic))
+                .filter(|member| **member < cx.id() && cx.hears(**member, now.monotonic))
                 .count();
             let due_at = wanted.since.max(self.paused_until).plus(STAGGER * rank as u32);
             if due_at <= now.monotonic && !self.is_proposing && cx.root.may_skip().is_none() {
@@ -147,14 +149,15 @@ impl Voids {
 
     fn propose(&mut self, cx: &mut Context, skip: Timestamp, now: Monotonic) -> Change {
         let mut unasked = cx.root.all_members();
-        unasked.retain(|member| !cx.root.hears_at(*member, now));
-        cx.root.propose_skip(Some(skip), &unasked);
+        unasked.retain(|member| !cx.hears(*member, now));
+        cx.root.propose_skip(Some(skip), unasked);
         self.is_proposing = true;
         Change::Skip(skip)
     }
 
     /// Takes the reply to this node's proposal.
-    pub(crate) fn on_reply(&mut self, reply: &Reply, now: Monotonic) {
+    pub(crate) fn on_reply(&mut self, cx: &mut Context, reply: &Reply, now: Monotonic) {
+        cx.root.propose_skip(None, Vec::new());
         assert!(self.is_proposing, "only a change that was proposed is answered");
         self.backoff = match reply {
             Reply::Changed { .. } => Duration::ZERO,
@@ -206,9 +209,7 @@ impl Voids {
             .map_or(Trust::All, |one| Trust::of(&one.footprint));
         let exposure = |member: &NodeId| match *member == cx.id() {
             true => Some(own_exposure(cx)),
-            false => following
-                .exposure_of(*member, since)
-                .filter(|_| cx.root.hears_at(*member, now)),
+            false => following.exposure_of(*member, since).filter(|_| cx.hears(*member, now)),
         };
         let exposures: Vec<Exposure> = members.iter().map(exposure).collect::<Option<_>>()?;
         let trusted = |trust| {
@@ -240,7 +241,7 @@ impl Voids {
         let is_tail = |(voiding, _)| matches!(voiding, Voiding::From(_, of) if of == tag);
         let has_tail = cx.root.voidings(at.hlc).any(is_tail);
         let is_gone = cx.running(build, &members, now).next().is_none();
-        let takes_tail = is_gone && from <= cx.root.watermark() && self.backoff.is_zero();
+        let takes_tail = is_gone && from <= cx.root.watermark() && self.backoff < TAIL_BACKOFF_MAX;
         Some(match takes_tail && (from == at.hlc || !has_tail) {
             true => Voiding::From(from, tag),
             false => Voiding::Record(at),

@@ -20,6 +20,9 @@ impl<C: Caller> Engine<C> {
         } = frame;
         self.step_node(step, protocol::Input::Receive { from, messages });
         // The node has validated the sender by now.
+        if !self.cx.unheard.is_empty() && self.cx.root.trusts(from) {
+            self.cx.unheard.remove(&from);
+        }
         for notice in notices {
             if self.cx.root.trusts(from) {
                 self.cx.host.on_notice(from, notice, at);

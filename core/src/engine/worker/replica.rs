@@ -464,6 +464,13 @@ fn next_of<S: ReplicaState>(
             *wait = Some((at, Wait::Majority));
             return None;
         }
+        #[cfg(feature = "planted")]
+        notes.spare_if(at, || {
+            let (executor, header) = (state.executor(), &Header::of(transaction));
+            header.build().is_some()
+                && (executor.recall((at, header), pipeline.journal()).is_some()
+                    || executor.compute_without_thunk(at, header).is_some())
+        });
         notes.begin_record((at, group), upto);
     }
     let (speculation, case) = loop {
@@ -514,6 +521,10 @@ fn next_of<S: ReplicaState>(
                     *wait = Some((at, Wait::Majority));
                     return None;
                 }
+                #[cfg(feature = "planted")]
+                pipeline
+                    .notes()
+                    .spare_if(at, || executor.recall((at, header), journal).is_some());
                 pipeline.notes().begin_record((at, group), upto);
                 let known = || may_adopt.then(|| adopt(&own))?;
                 let effects = executor.effects((at, header), journal, view, known);

@@ -136,9 +136,15 @@ impl Node {
 
     /// Lets the engine request a skip, which may stand for a voiding, or ends that request. Its
     /// proposer does not wait for the `unasked` members.
-    pub(crate) fn propose_skip(&mut self, skip: Option<Timestamp>, unasked: &[NodeId]) {
-        self.state.replica.stops.unasked = unasked.to_vec();
-        self.state.replica.stops.proposed = skip.map(|skip| (skip, self.membership().epoch));
+    pub(crate) fn propose_skip(&mut self, skip: Option<Timestamp>, unasked: Vec<NodeId>) {
+        let epoch = Some(self.membership().epoch);
+        let stops = &mut self.state.replica.stops;
+        (stops.proposed, stops.proposed_in, stops.unasked) = (skip, epoch, unasked);
+    }
+
+    /// Makes the engine's request fail.
+    pub(crate) fn withdraw_skip(&mut self) {
+        self.state.replica.stops.proposed_in = None;
     }
 
     /// The members for which the engine's last request does not wait.
@@ -184,7 +190,8 @@ impl GroupState {
 
     /// A proposal holds for one epoch, because each attempt interrupts the cluster.
     pub(super) fn proposes_to_void(&self, skip: Timestamp) -> bool {
-        self.replica.stops.proposed == Some((skip, self.membership().epoch))
+        let stops = &self.replica.stops;
+        stops.proposed == Some(skip) && stops.proposed_in == Some(self.membership().epoch)
     }
 
     /// The rule for the records of an epoch with these members. They keep results for each other

@@ -225,7 +225,9 @@ impl GroupState {
     /// Whether evaluation has gone on, after it had stopped before `record`.
     pub(super) fn has_passed(&self, record: Timestamp) -> bool {
         match self.has_groups {
-            _ if self.voiding(record).is_some() => !self.proposes_to_void(record),
+            _ if self.voiding(record).is_some() || self.replica.stops.proposed == Some(record) => {
+                !self.proposes_to_void(record)
+            }
             true => !self.replica.stops.has(record),
             false => self.evaluated() >= record.hlc,
         }

@@ -81,6 +81,7 @@ impl GroupState {
     }
 
     pub(super) fn on_succession(&mut self, process: &mut Process, now: Now, from: NodeId, message: Message) {
+        tracing::trace!(node = %self.config.id, %from, is_root = self.leads(), content = ?message, "a message of an epoch change");
         let mut said = Vec::new();
         match message {
             Message::Prepare(prepare) => {

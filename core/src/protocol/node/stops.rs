@@ -24,9 +24,10 @@ pub(crate) struct Stops {
     pub(super) own: Option<Stop>,
     /// In the root group: those of all groups here, and whether each may have been evaluated here.
     pub(crate) all: BTreeMap<Timestamp, bool>,
-    /// In the root group: the voiding that the driver proposes for the end of an epoch, and the one
-    /// to which it consents.
-    pub(crate) proposed: Option<(Timestamp, Epoch)>,
+    /// In the root group: the skip or voiding that the engine proposes, the epoch for whose end it
+    /// does so unless it has withdrawn it, and the one to which it consents.
+    pub(crate) proposed: Option<Timestamp>,
+    pub(crate) proposed_in: Option<Epoch>,
     pub(crate) consent: Option<Timestamp>,
     /// The members whose consent the proposed voiding does not need.
     pub(crate) unasked: Vec<NodeId>,

@@ -131,7 +131,8 @@ fn note_own(batch: &Batch, noted: Option<&Noted>) {
         let own = all.filter(|(_, one)| {
             crate::world::is_of_nodes(one) || one.footprint.reads.last().is_some_and(Key::is_system)
         });
-        noted.borrow_mut().extend(own.map(|(at, one)| (at, one.clone())));
+        // A record that is skipped comes again without its thunk.
+        own.for_each(|(at, one)| _ = noted.borrow_mut().entry(at).or_insert_with(|| one.clone()));
     }
 }
 

@@ -65,16 +65,14 @@ pub(crate) async fn answer(
 
 async fn run(caller: &Caller, item: &str, handling: Handling) -> Result<Json, Problem> {
     let item: Item<'_> = serde_json::from_str(item).map_err(Problem::bad)?;
-    let id = item
-        .id
-        .as_deref()
-        .map_or_else(|| Ok(caller.database.next_id()), transaction_id)?;
+    let id = item.id.as_deref().map(transaction_id).transpose()?;
     match (item.call, item.arguments, item.operations) {
         (Some(thunk), arguments, None) => {
             requested(caller, id, &thunk, arguments.map_or("null", RawValue::get), handling).await
         }
         (None, None, Some(steps)) => {
             caller.check_direct()?;
+            let id = id.unwrap_or_else(|| caller.database.next_id());
             run_operations(&caller.database, id, &transaction_of(steps)).await
         }
         _ => Err(Problem::bad(

@@ -8,15 +8,17 @@ use plimsoll::key::{Key, Value};
 use plimsoll::runtime::SubmitError;
 use plimsoll::thunk::{Entry, Expected, Gave, Intent, Operation, Operations, Operator, Registry, Resolution, Written};
 use plimsoll::transaction::{Outcome, ThunkId};
+use plimsoll_core::internal::handle::Handle;
 use plimsoll_core::internal::restores::marking;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 
 use crate::arguments::{CallError, Called, Handling};
 use crate::caller::{Allowed, Caller};
 use crate::conditions::Conditions;
 use crate::exact::Exact;
-use crate::parameters::{Segment, Text, identity, transaction_id};
+use crate::parameters::{Segment, Text, given_id, identity, transaction_id};
 use crate::problem::Problem;
 use crate::shown;
 
@@ -33,10 +35,10 @@ pub async fn call(database: &Plimsoll, id: TransactionId, thunk: &str, arguments
     submit(Called::thunk(database, thunk, arguments)?, id).await
 }
 
-/// The same for a request.
+/// The same for a request, which need not name an id.
 pub(crate) async fn requested(
     caller: &Caller,
-    id: TransactionId,
+    id: Option<TransactionId>,
     thunk: &str,
     arguments: &str,
     handling: Handling,
@@ -48,6 +50,10 @@ pub(crate) async fn requested(
         return Err(Problem::refused(StatusCode::FORBIDDEN, reason));
     }
     called.check(handling).await?;
+    let id = match id {
+        Some(id) => id,
+        None => caller.database.id_for_encoded(&called.thunk, &called.arguments).await,
+    };
     submit(called, id).await.map_err(|error| caller.concealed(error))
 }
 
@@ -98,7 +104,7 @@ pub(crate) async fn answer(
     Text(body): Text,
 ) -> Result<axum::Json<Json>, Problem> {
     check_unconditional(&uri, &headers)?;
-    let (id, handling) = (identity(&headers, &caller.database)?, Handling::of(&headers));
+    let (id, handling) = (given_id(&headers)?, Handling::of(&headers));
     Ok(axum::Json(requested(&caller, id, &thunk, &body, handling).await?))
 }
 
@@ -119,9 +125,27 @@ pub(crate) async fn thunks(caller: Caller) -> axum::Json<Json> {
     axum::Json(json!({ "thunks": thunks.collect::<Vec<_>>(), "queries": Vec::from_iter(queries) }))
 }
 
-/// `POST /v1/ids`: an id for a transaction, to be sent with it as `Idempotency-Key`.
-pub(crate) async fn new_id(Caller { database, .. }: Caller) -> axum::Json<Json> {
-    axum::Json(json!({ "id": database.next_id().to_string() }))
+/// The call for which an id is wanted, written as in a batch.
+#[derive(Deserialize)]
+struct Intended<'a> {
+    call: String,
+    #[serde(borrow)]
+    arguments: Option<&'a RawValue>,
+}
+
+/// `POST /v1/ids`: an id for a transaction, to be sent with it as `Idempotency-Key`. A body that
+/// names no call is ignored.
+pub(crate) async fn new_id(caller: Caller, body: Result<Text, Problem>) -> Result<axum::Json<Json>, Problem> {
+    let body = body.map(|Text(body)| body).unwrap_or_default();
+    let id = match serde_json::from_str(&body) {
+        Ok(Intended { call, arguments }) => {
+            caller.check_function(&call)?;
+            let called = Called::thunk(&caller.database, &call, arguments.map_or("null", RawValue::get))?;
+            caller.database.id_for_encoded(&called.thunk, &called.arguments).await
+        }
+        Err(_) => caller.database.next_id(),
+    };
+    Ok(axum::Json(json!({ "id": id.to_string() })))
 }
 
 /// One of the operations of `POST /v1/txn`.

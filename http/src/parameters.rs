@@ -186,10 +186,15 @@ pub(crate) fn transaction_id(text: &str) -> Result<TransactionId, Problem> {
 
 /// Under which id a transaction is submitted: a new one, unless the request names one.
 pub(crate) fn identity(headers: &HeaderMap, database: &Plimsoll) -> Result<TransactionId, Problem> {
+    Ok(given_id(headers)?.unwrap_or_else(|| database.next_id()))
+}
+
+/// The id that a request names, if any.
+pub(crate) fn given_id(headers: &HeaderMap) -> Result<Option<TransactionId>, Problem> {
     let Some(id) = headers.get(IDEMPOTENCY_KEY) else {
-        return Ok(database.next_id());
+        return Ok(None);
     };
     // The IETF draft of this header has it in quotes.
     let id = String::from_utf8_lossy(id.as_bytes());
-    transaction_id(id.strip_prefix('"').and_then(|id| id.strip_suffix('"')).unwrap_or(&id))
+    transaction_id(id.strip_prefix('"').and_then(|id| id.strip_suffix('"')).unwrap_or(&id)).map(Some)
 }

@@ -212,6 +212,13 @@ async fn a_thunk_is_called_by_its_name_and_takes_effect_once_under_an_id() {
     let greeted = service.post("/v1/call/greet", &json!({ "name": "ann" })).await.json();
     assert_eq!(greeted["output"], json!(["hello ann", 1]));
 
+    let id_for = async |call| {
+        service
+            .post("/v1/ids", &json!({ "call": call, "arguments": { "name": "ann" } }))
+            .await
+            .json()
+    };
+    assert!(id_for("greet").await["id"].is_string() && id_for("gret").await.to_string().contains("gret"));
     let id = service.post("/v1/ids", &json!(null)).await.json()["id"]
         .as_str()
         .unwrap()

@@ -222,6 +222,60 @@ async fn a_dead_group_keeps_no_client_from_the_others() {
     close(nodes).await;
 }
 
+#[query]
+fn balance(db: &mut Evaluation<'_>, account: u64) -> Result<Option<i64>, Abort> {
+    ACCOUNTS.get(db, account)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chosen_ids_and_live_queries_need_no_group_between_their_keys() {
+    use plimsoll_core::internal::handle::Handle;
+
+    let cluster = cluster("groups-between", 3, 1);
+    let mut nodes =
+        join_all([1, 3, 2].map(async |number| node(&cluster, number).query::<Balance>().open().await.unwrap())).await;
+    until("the first switch is applied", async || {
+        nodes[0]
+            .builds_of([1, 2, 3].map(plimsoll::id::NodeId::new))
+            .await
+            .values()
+            .filter(|build| build.active.is_some())
+            .count()
+            == 3
+    })
+    .await;
+    nodes[0].submit(&audit(1)).await.unwrap();
+    nodes.pop().unwrap().shutdown().await;
+    let (db, call) = (&nodes[0], pay(11, 10, 1));
+    let (mut first, mut last) = (
+        db.live(&balance(10)).await.unwrap(),
+        db.live(&balance(30)).await.unwrap(),
+    );
+    assert_eq!(
+        [first.next().await.unwrap().output, last.next().await.unwrap().output],
+        [None; 2]
+    );
+    let (thunk, arguments) = (
+        plimsoll::transaction::ThunkId::of::<Pay>(),
+        plimsoll::client::arguments(&call).unwrap(),
+    );
+    for held in 1..=6 {
+        assert_eq!(db.submit_as(db.id_for(&call), &call).await.unwrap().output, held);
+        assert_eq!(first.next().await.unwrap().output, Some(held));
+    }
+    // On a busy machine a client's call may go without the choice.
+    until("ids for clients have the home of the call", async || {
+        let mut homes = Vec::new();
+        for _ in 0..12 {
+            sleep(Duration::from_millis(1)).await;
+            homes.push(db.id_for_encoded(&thunk, &arguments).await.unix_millis() % 3);
+        }
+        homes == [0; 12]
+    })
+    .await;
+    close(nodes).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_with_different_code_are_stopped_until_an_administrator_resumes_them() {
     let cluster = cluster("groups-edited", 2, 1);

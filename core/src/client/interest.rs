@@ -1,10 +1,11 @@
 //! The keys whose changes the live queries of a client need, and how a replica learns them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use crate::encoding::{Decode, Encode};
 use crate::executor::{Changes, ChangesQuery, Place};
+use crate::groups::{GroupMap, GroupSet};
 use crate::key::{Key, KeyRange};
 use crate::limits::CHANGES_MAX;
 
@@ -17,6 +18,8 @@ pub(super) struct Ranges {
     /// The end of each by its start.
     ends: BTreeMap<Key, Key>,
     bytes: usize,
+    /// The groups that own them, once that was asked.
+    owners: OnceLock<GroupSet>,
 }
 
 fn bytes_of(start: &Key, end: &Key) -> usize {
@@ -26,6 +29,7 @@ fn bytes_of(start: &Key, end: &Key) -> usize {
 impl Ranges {
     /// Adds a range. Beyond `bytes_max`, neighbours are joined across their gap.
     pub(super) fn add(&mut self, range: &KeyRange, bytes_max: usize) {
+        self.owners.take();
         let range = range.of_users();
         let Some(mut end) = range.end().filter(|_| !range.is_empty()).cloned() else {
             return;
@@ -157,6 +161,18 @@ impl Interest {
 }
 
 impl Sieve {
+    /// The groups that own keys of interest. Those between them may lie in any group.
+    pub fn owners(&self, map: &GroupMap) -> GroupSet {
+        let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);
+        *ranges.owners.get_or_init(|| {
+            let (mut owners, mut rest) = (GroupSet::default(), ranges.iter());
+            while let Some(range) = rest.next().filter(|_| owners != map.all()) {
+                owners = owners.and(map.owners(&range));
+            }
+            owners
+        })
+    }
+
     /// Keeps the changes of interest, without their values. Returns whether to answer now.
     pub fn sift(&self, found: &mut Changes) -> bool {
         let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);

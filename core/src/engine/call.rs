@@ -10,6 +10,7 @@ use super::status::health::Health;
 use super::status::replica::{GroupLoad, ReplicaStatus};
 use crate::encoding::{Decode, Encode};
 use crate::executor::{self, Changes, ChangesQuery, DryRun, SnapshotError, Status};
+use crate::groups::{GroupMap, GroupSet};
 use crate::id::{GroupId, NodeId, TransactionId};
 use crate::protocol::{Change, Query, ReadMode, Reply, Trace};
 use crate::query::PageEnd;
@@ -32,6 +33,12 @@ pub trait Caller {
     #[doc(hidden)]
     fn sift(&self, found: &mut Changes) -> bool {
         !found.changes.is_empty()
+    }
+
+    /// The groups whose changes [`sift`](Caller::sift) may keep; `None` for all of the watch's range.
+    #[doc(hidden)]
+    fn sifted_groups(&self, _: &GroupMap) -> Option<GroupSet> {
+        None
     }
 
     /// Whether the shell can pass this call on to a peer. One that was relayed here must not be.

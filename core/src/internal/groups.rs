@@ -23,6 +23,11 @@ pub fn destination(
         .map(|group| (group, layout.id_at_home(id, group)))
 }
 
+/// Whether the choice of an id can keep a call within its group.
+pub fn steers_ids(registry: &Registry) -> bool {
+    Layout::of(registry).is_some_and(|layout| !layout.is_uniform())
+}
+
 /// Gives a transaction the home that a front gives it in a cluster that began at the current level.
 pub fn mark_home(layout: &Layout, transaction: &mut Transaction) {
     if !layout.is_uniform() && Header::of(transaction).call.is_declared_by_program() {

@@ -5,13 +5,18 @@ use std::time::Duration;
 
 use super::arguments::Ignored;
 use crate::engine::LongRun;
-use crate::id::NodeId;
+use crate::id::{NodeId, TransactionId};
+use crate::key::Value;
+use crate::transaction::ThunkId;
 
 /// Only `Plimsoll` implements this.
 pub trait Handle {
     /// A handle for one call, which a build that has one of these fields refuses.
     #[must_use]
     fn ignoring(&self, ignored: Ignored) -> Self;
+
+    /// `Plimsoll::id_for` for a client's call. None of the program's code runs on the runtime.
+    fn id_for_encoded(&self, thunk: &ThunkId, arguments: &Value) -> impl Future<Output = TransactionId> + Send;
 
     /// For how long these nodes have run. Those that do not answer are left out, and so are those
     /// of releases before 0.4.0.

@@ -9,8 +9,10 @@ use plimsoll_core::internal::handle::Handle;
 use plimsoll_core::internal::pool::LongRun;
 
 use super::database::Plimsoll;
-use crate::id::NodeId;
+use crate::id::{NodeId, TransactionId};
+use crate::key::Value;
 use crate::runtime::remote::wire::{Request, Response};
+use crate::transaction::ThunkId;
 
 #[doc(hidden)]
 impl Handle for Plimsoll {
@@ -19,6 +21,10 @@ impl Handle for Plimsoll {
             ignored: Some(Arc::new(ignored)),
             ..self.clone()
         }
+    }
+
+    async fn id_for_encoded(&self, thunk: &ThunkId, arguments: &Value) -> TransactionId {
+        self.id_for_client(thunk, arguments).await
     }
 
     async fn uptimes_of(&self, nodes: Vec<NodeId>) -> BTreeMap<NodeId, Duration> {

@@ -6,6 +6,7 @@ pub(crate) mod dry_run;
 pub(crate) mod error;
 mod feed;
 mod groups;
+mod ids;
 mod internal;
 pub(super) mod key_types;
 mod limited;

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::driver::{self, Answer, ClientShare, Gate, Intent, LocalReader, NotLetIn, Page, Ticket};
 use crate::executor::Changes;
+use crate::groups::{GroupMap, GroupSet};
 use crate::id::NodeId;
 use crate::net;
 use crate::net::{AnswerBytes, Duty};
@@ -115,6 +116,10 @@ impl driver::Caller for Caller {
 
     fn share(&self) -> Option<&Arc<ClientShare>> {
         self.terms.share.as_ref()
+    }
+
+    fn sifted_groups(&self, map: &GroupMap) -> Option<GroupSet> {
+        self.terms.sieve.as_ref().map(|sieve| sieve.owners(map))
     }
 
     fn sift(&self, found: &mut Changes) -> bool {

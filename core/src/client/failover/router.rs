@@ -83,7 +83,7 @@ struct Route {
     calls: usize,
     /// The shortest round trip, while there is a connection. The present one grows with the load.
     round_trip: Option<Duration>,
-    /// Until when it is not preferred for its data, because a call has passed it over.
+    /// Until when other nodes with the same data are preferred, because a call has passed it over.
     avoided_until: Monotonic,
 }
 
@@ -188,8 +188,9 @@ impl Router {
         order
     }
 
-    /// The order for a transaction whose home group has these members. One of them comes first if
-    /// it is about as near, which saves a copy of the record and the message with the outcome.
+    /// The order for a transaction whose home group has these members. Those that are about as near
+    /// come first, because any other node must fetch rows and get the outcome from them. So a
+    /// member that was slow is avoided only in favour of another one.
     pub(super) fn order_for(&mut self, members: &[NodeId], now: Monotonic) -> Order {
         let mut order = self.relieved(now);
         if members.is_empty() {
@@ -199,19 +200,14 @@ impl Router {
         let is_fit = |place: &usize| {
             let route = &self.routes[*place];
             members.contains(&route.node)
-                && route.avoided_until <= now
                 && route.round_trip.is_some()
                 && route.round_trip <= farthest
                 && !self.is_suspect(*place)
         };
-        if let Some(member) = order
-            .iter()
-            .copied()
-            .filter(is_fit)
-            .min_by_key(|place| self.routes[*place].calls / ROUND)
-        {
-            order.sort_by_key(|place| *place != member);
-        }
+        order.sort_by_key(|place| match &self.routes[*place] {
+            route if is_fit(place) => (false, now < route.avoided_until, route.calls / ROUND),
+            _ => (true, false, 0),
+        });
         order
     }
 
@@ -276,5 +272,21 @@ impl Router {
             self.first = (place + 1) % self.routes.len();
             self.probe_at = now.plus(PROBE_EVERY);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_stay_in_their_group_after_all_its_members_were_slow() {
+        let (nodes, now) = ([1, 2, 3, 4, 5, 6].map(NodeId::new), Monotonic(0));
+        let mut router = Router::new(Reach::Network, nodes);
+        nodes.iter().for_each(|node| router.set_round_trip(*node, Some(NEAR)));
+        router.pass_over(3, now);
+        assert_eq!(router.order_for(&nodes[3..], now)[..], [4, 5, 3, 0, 1, 2]);
+        (4..6).for_each(|place| router.pass_over(place, now));
+        assert_eq!(router.order_for(&nodes[3..], now)[..], [3, 4, 5, 0, 1, 2]);
     }
 }

@@ -76,7 +76,9 @@ impl<C: Caller> GroupInquiries<C> {
         }
         let map = cx.host.layout().map();
         let groups = match &inquiry {
-            Inquiry::Changes(query) if !query.range.of_users().is_empty() => map.owners(&query.range),
+            Inquiry::Changes(query) if !query.range.of_users().is_empty() => {
+                caller.sifted_groups(map).unwrap_or_else(|| map.owners(&query.range))
+            }
             // A question for no keys announces a watch, and an id does not say where its home is.
             Inquiry::Changes(_) | Inquiry::Status(_) => map.all(),
         };

@@ -466,6 +466,7 @@ fn next_of<S: ReplicaState>(
         }
         #[cfg(feature = "planted")]
         notes.spare_if(at, || {
+            let transaction = run.transaction_at(at).expect("it is the next record");
             let (executor, header) = (state.executor(), &Header::of(transaction));
             header.build().is_some()
                 && (executor.recall((at, header), pipeline.journal()).is_some()

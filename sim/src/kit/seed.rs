@@ -216,8 +216,15 @@ impl Kit {
         }
         let queries =
             (self.features.has_live_queries).then(|| world.add_reading_subscriber(Seed(seed).stream("subscriber")));
-        let poisoned_us = 2_000_000 + Seed(seed).stream("kit.poison").below(4_000_000);
-        let poison = self.features.has_poison_call.then(|| world.poison_a_call(poisoned_us));
+        let mut random = Seed(seed).stream("kit.poison");
+        let (poisoned_us, survivor) = (
+            2_000_000 + random.below(4_000_000),
+            random.chance(0.3).then_some(NodeId::new(1)),
+        );
+        let poison = self
+            .features
+            .has_poison_call
+            .then(|| world.poison_a_call(poisoned_us, survivor));
         let (jobs, stalls) = (world.note_jobs(), world.note_stalls());
         let mut ends = Vec::new();
         let mut on_end = |node, content: &Content| ends.push(sight_of(node, content));

@@ -149,6 +149,8 @@ impl<C: Clients> World<C> {
             && let Some(Loss { down_us, .. }) = operator.loss.take_if(|loss| loss.at_us <= time_us)
         {
             *self.outside.faults.entry("evaluator-lost").or_default() += 1;
+            let lost = down_us.is_none().then(|| self.hosts[node].id());
+            self.outside.poison_call.iter().for_each(|call| call.lost.set(lost));
             let (trigger, restart_after_us) = (Trigger::Now, down_us);
             self.on_fault(
                 time_us,
@@ -159,9 +161,9 @@ impl<C: Clients> World<C> {
                 },
             );
         }
-        // A poison call that trusts a lost node can be neither run nor skipped.
+        // The poison call is chosen once it is known which node it must not trust.
         if let Some(call) = self.outside.poison_call.as_ref().filter(|_| operator.loss.is_some()) {
-            call.from_us.update(|from_us| from_us.max(time_us + 2 * PATIENCE_US));
+            call.from_us.update(|from_us| from_us.max(time_us + HOLD_US));
         }
         let blocked = answers().filter_map(|(node, (standing, _))| match standing {
             Standing::Blocked(stop) => Some((stop.at, node, builds::awaited(stop)?)),
@@ -222,6 +224,8 @@ impl<C: Clients> World<C> {
         } else if (self.phase == Phase::Load || !operator.left.is_empty() && !self.clients.is_idle())
             && time_us >= operator.next_us
             && (operator.is_set_up)()
+            // Otherwise one outage of all nodes could follow the other, or hide a stall.
+            && (!operator.is_free || !operator.left.is_empty() || operator.manner == Manner::Overtaken || self.stalls.has_commit_since(operator.next_us))
             // Among mixed builds of which none is active, every replica would run its own code.
             && (self.outside.faults.contains_key("switch") || !builds::has_program(operator.releases[0].build_for(0)))
         {

@@ -3,11 +3,12 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use plimsoll::id::NodeId;
 use plimsoll::protocol::Batch;
 use plimsoll::protocol::node::Node;
 use plimsoll::thunk::{RESERVED_PREFIX, Registry};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll_core::internal::builds::{Build, build_of, is_skipped};
+use plimsoll_core::internal::builds::{Build, build_of, is_skipped, trusts};
 
 use super::World;
 use crate::port::Clients;
@@ -16,6 +17,10 @@ use crate::port::Clients;
 pub(crate) struct PoisonCall {
     /// When to choose it.
     pub(super) from_us: Cell<u64>,
+    /// A node that is lost for good. A call that trusts it could be neither run nor skipped.
+    pub(super) lost: Cell<Option<NodeId>>,
+    /// A node that can run the call, as if it had more memory.
+    survivor: Option<NodeId>,
     /// The last record that any worker was given before the call was chosen.
     handed_out: Cell<Hlc>,
     record: Cell<Option<Timestamp>>,
@@ -23,14 +28,20 @@ pub(crate) struct PoisonCall {
 }
 
 impl PoisonCall {
-    /// The call, if this batch has it, and whether it crashes a node with this registry.
-    pub(super) fn find_in(&self, batch: &Batch, registry: &Registry, time_us: u64) -> Option<(Timestamp, bool)> {
+    /// The call, if this batch has it, and whether it crashes this node.
+    pub(super) fn find_in(
+        &self,
+        batch: &Batch,
+        (node, registry): (NodeId, &Registry),
+        time_us: u64,
+    ) -> Option<(Timestamp, bool)> {
         if self.record.get().is_none() {
             let before = self.handed_out.replace(batch.upto.max(self.handed_out.get()));
             let mut new = batch
                 .records
                 .iter()
-                .filter(|(at, _)| at.hlc > before && time_us >= self.from_us.get());
+                .filter(|(at, _)| at.hlc > before && time_us >= self.from_us.get())
+                .filter(|(_, one)| self.lost.get().is_none_or(|lost| !trusts(&one.transaction, lost)));
             let call = new.find(|(_, one)| {
                 Build::of(&one.transaction).is_some()
                     && !one.transaction.submitted_thunk().name.starts_with(RESERVED_PREFIX)
@@ -39,7 +50,10 @@ impl PoisonCall {
         }
         let (at, record) = batch.records.iter().find(|(at, _)| Some(*at) == self.record.get())?;
         // A skipped record has no build.
-        Some((*at, Build::of(&record.transaction) == build_of(registry)))
+        Some((
+            *at,
+            Build::of(&record.transaction) == build_of(registry) && self.survivor != Some(node),
+        ))
     }
 
     /// Looks for its skip among the decrees of a node's root group.
@@ -57,9 +71,10 @@ impl PoisonCall {
 
 impl<C: Clients> World<C> {
     /// Makes the first call from this moment on a poison one.
-    pub(crate) fn poison_a_call(&mut self, from_us: u64) -> Rc<PoisonCall> {
+    pub(crate) fn poison_a_call(&mut self, from_us: u64, survivor: Option<NodeId>) -> Rc<PoisonCall> {
         let call = PoisonCall {
             from_us: Cell::new(from_us),
+            survivor,
             ..PoisonCall::default()
         };
         Rc::clone(self.outside.poison_call.insert(Rc::new(call)))

@@ -96,6 +96,10 @@ impl StallMonitor {
         }
     }
 
+    pub(super) fn has_commit_since(&self, time_us: u64) -> bool {
+        self.last_commit_us >= time_us
+    }
+
     /// Notes that the cluster waits for its operator, as the manual allows.
     pub(super) fn excuse(&mut self) {
         self.stalled_us = 0;

@@ -202,9 +202,9 @@ impl Pipeline {
         !self.is_released(group, upto) && self.line().released.insert(group, upto) < Some(upto)
     }
 
-    /// Shows that the worker runs a record whose result it will hold.
-    pub(crate) fn go_aside(&self, at: Timestamp) {
-        self.line().aside = Some(at);
+    /// Shows which record the worker runs to hold its result, if any.
+    pub(crate) fn go_aside(&self, at: Option<Timestamp>) {
+        self.line().aside = at;
     }
 
     /// How many bytes of results may wait to be applied.

@@ -3,15 +3,19 @@
 //!
 //! They go into the journal, from where the other members copy them. So that calls do not wait for
 //! a round trip each, a record that trusts nobody also runs over the held writes of those before
-//! it. Such a chain has one build, one group and no gap, so a voiding can take all records after
-//! any one of them.
+//! it. Such a chain has one build, and leaves out no call that its group runs, so a voiding can take
+//! all records after any one of them.
+//!
+//! The writes of a record that another group runs are not known here yet. After one of those, the
+//! chain goes on only with records that the schedule has found to depend on nothing unfinished.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use crate::engine::state::shared::Shared;
-use crate::executor::{Journal, SerialExecutor, lacking, merged};
+use crate::engine::state::snapshot::Snapshot;
+use crate::executor::{Case, Journal, SerialExecutor, lacking, merged};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::record::marks::Mark;
@@ -32,6 +36,8 @@ pub(super) struct Held {
     ids: BTreeSet<TransactionId>,
     /// The last write to each key, if this node's build runs the chain.
     written: BTreeMap<Key, (Timestamp, Option<Value>)>,
+    /// The last record that may change more than `written` shows, unless it is applied.
+    opaque: Option<Timestamp>,
     bytes: usize,
 }
 
@@ -41,8 +47,6 @@ struct Link {
     record: Arc<Record>,
     keys: Vec<Key>,
     bytes: usize,
-    /// Whether applying it does more than its writes show, so that nothing can run before that.
-    is_last: bool,
 }
 
 impl Held {
@@ -53,6 +57,7 @@ impl Held {
 
     /// Forgets the records below `turn`, which are applied.
     pub(super) fn pass_below(&mut self, turn: Timestamp) {
+        self.opaque.take_if(|at| *at < turn);
         while let Some(link) = self.chain.pop_front_if(|link| link.at < turn) {
             self.ids.remove(&link.record.transaction.id);
             self.bytes -= link.bytes;
@@ -76,62 +81,88 @@ impl Held {
         let (group, mut computed) = (shared.id, Vec::new());
         for (&(at, ref record), upto) in records {
             let (transaction, header) = (&record.transaction, &Header::of(&record.transaction));
+            let mut case = None;
+            if group != GroupId::ROOT {
+                case = pipeline.ask_partners(group, |all| all.case_to_run(at, transaction));
+                if case.is_none() || header.build().is_none() {
+                    self.opaque = self.opaque.max(Some(at));
+                    continue;
+                }
+            }
             if self.bytes >= bytes_max
                 || !self.admits((at, header), group, journal)
                 || !executor.needs_build((at, header), journal)
             {
                 break;
             }
-            let is_own = executor.registry().foreign(transaction).is_none();
-            if !is_own && journal.has(at) {
-                self.push((at, record), None, |_| true);
-                continue;
-            }
-            let stands_in = self.chain.is_empty() && header.build().is_some_and(|build| journal.stands_in(at, build));
-            let mut effects_over = |view: &dyn View| {
-                journal.recall(at, transaction).or_else(|| {
-                    let is_poison = pipeline.notes().deadly().any(|deadly| deadly == at);
-                    let may_run =
-                        stands_in || is_own && !is_poison && lacking(executor.registry(), transaction).is_none();
-                    let effects = may_run.then(|| run(shared, executor, (at, header), upto, view))??;
-                    computed.push((at, Journal::result_of(&effects)));
-                    Some(effects)
-                })
+            let effects = match executor.registry().foreign(transaction) {
+                Some(_) if journal.has(at) => None,
+                _ => match self.effects_of((shared, executor), (at, header), upto, case.as_mut()) {
+                    None => break,
+                    effects => effects,
+                },
             };
-            let (view, mut effects) = (WithHeld(&executor.view(at), &self.written), None);
-            let mut case = (group != GroupId::ROOT)
-                .then(|| pipeline.ask_partners(group, |all| all.open_case(at)))
-                .flatten();
-            if let Some(case) = &mut case {
-                // This attempt is thrown away, so nothing of it reaches another group.
-                case.look_up(transaction, executor);
-                case.attempt(transaction, &view, |view| {
-                    effects = effects_over(view);
-                    None
-                });
-            } else if group == GroupId::ROOT && executor.compute_without_thunk(at, header).is_none() {
-                effects = effects_over(&view);
-            }
-            if effects.is_none() {
-                break;
-            }
+            computed.extend(
+                effects
+                    .iter()
+                    .filter(|_| !journal.has(at))
+                    .map(|new| (at, Journal::result_of(new))),
+            );
             self.push((at, record), effects, |key| {
                 case.as_ref().is_none_or(|case| case.owns(key))
             });
         }
+        pipeline.go_aside(None);
         if !computed.is_empty() {
             journal.adopt(computed);
         }
+    }
+
+    /// What the next record's thunk does, if this node can tell that before the chain is applied.
+    fn effects_of<S: ReplicaState>(
+        &self,
+        (shared, executor): (&Shared<S>, &SerialExecutor<S::Versions>),
+        (at, header): (Timestamp, &Header<'_>),
+        upto: Hlc,
+        case: Option<&mut Case>,
+    ) -> Option<Effects> {
+        let (transaction, journal, registry) = (header.transaction, shared.pipeline().journal(), executor.registry());
+        let may_run = || match registry.foreign(transaction) {
+            Some(build) => self.chain.is_empty() && journal.stands_in(at, build),
+            None => lacking(registry, transaction).is_none() && shared.pipeline().notes().deadly().all(|one| one != at),
+        };
+        let effects_over = |view: &dyn View| {
+            journal
+                .recall(at, transaction)
+                .or_else(|| may_run().then(|| run(shared, executor, (at, header), upto, view))?)
+        };
+        let with_held = WithHeld(&executor.view(at), &self.written);
+        let sees_all = self.opaque.is_none() && !self.ids.contains(&transaction.id);
+        let Some(case) = case else {
+            return (sees_all && executor.compute_without_thunk(at, header).is_none())
+                .then(|| effects_over(&with_held))?;
+        };
+        let (ahead, mut effects) = (Snapshot::of_record(shared, at), None);
+        let state: &dyn View = if sees_all {
+            &with_held
+        } else {
+            case.was_attempted().then_some(&ahead)?
+        };
+        // This attempt is thrown away, so nothing of it reaches another group.
+        case.look_up(transaction, executor);
+        case.attempt(transaction, state, |view| {
+            effects = effects_over(view);
+            None
+        });
+        ahead.checked(effects).ok()?
     }
 
     /// Whether a record may follow the chain.
     fn admits(&self, (at, header): (Timestamp, &Header<'_>), group: GroupId, journal: &Journal) -> bool {
         let Some(last) = self.chain.back() else { return true };
         let before = Header::of(&last.record.transaction);
-        !last.is_last
-            && [&before, header].iter().all(|one| one.trust() == Trust::Nobody(group))
+        [&before, header].iter().all(|one| one.trust() == Trust::Nobody(group))
             && before.build() == header.build()
-            && !self.ids.contains(&header.transaction.id)
             // A voiding ends with its epoch, so later records must not rest on what it has taken,
             // nor on the record for whose removal it prepares.
             && !journal.has_voiding_between(last.at, at)
@@ -149,16 +180,17 @@ impl Held {
             record: Arc::clone(record),
             keys: Vec::new(),
             bytes: LINK_BYTES,
-            is_last: Mark::Everywhere.is_in(&record.transaction.footprint),
         };
+        let mut is_opaque = Mark::Everywhere.is_in(&record.transaction.footprint);
         link.bytes += effects.as_ref().map_or(0, |effects| effects.cost as usize);
         for (key, value) in effects.into_iter().flat_map(|effects| effects.writes) {
-            link.is_last |= key.is_system() || restore::may_move_fence(&key);
+            is_opaque |= key.is_system() || restore::may_move_fence(&key);
             if is_own(&key) {
                 link.keys.push(key.clone());
                 self.written.insert(key, (at, value));
             }
         }
+        self.opaque = self.opaque.max(is_opaque.then_some(at));
         self.ids.insert(record.transaction.id);
         self.bytes += link.bytes;
         self.chain.push_back(link);
@@ -174,7 +206,7 @@ pub(super) fn run<S: ReplicaState>(
     upto: Hlc,
     view: &dyn View,
 ) -> Option<Effects> {
-    shared.pipeline().go_aside(at);
+    shared.pipeline().go_aside(Some(at));
     shared.pipeline().notes().begin_record((at, shared.id), upto);
     // Only a stand-in can lack the thunk here.
     let effects = executor

@@ -254,6 +254,7 @@ impl<S: ReplicaState> Worker<S> {
                 }
             }
         }
+        self.replicas.values_mut().for_each(Replica::hold);
         Ok(())
     }
 

@@ -248,9 +248,6 @@ impl<S: ReplicaState> Replica<S> {
             }
             if let Some(at) = run.upcoming() {
                 pipeline.leave(group, at, &mut run);
-                if self.wait == Some((at, Wait::Majority)) {
-                    self.hold_from(at);
-                }
                 return self.check();
             }
             if self.is_unusable() {
@@ -268,7 +265,19 @@ impl<S: ReplicaState> Replica<S> {
         Ok(())
     }
 
-    /// Gets results for the record in turn, and for those that can follow before it is applied.
+    /// If the record in turn is held, this gets its result and those of the records that can follow
+    /// before it is applied.
+    #[inline]
+    pub(super) fn hold(&mut self) {
+        if let Some((turn, Wait::Majority)) = self.wait
+            && !self.is_quarantined
+            && self.healing.blocked.is_none()
+        {
+            self.hold_from(turn);
+        }
+    }
+
+    #[cold]
     fn hold_from(&mut self, turn: Timestamp) {
         self.held.pass_below(turn);
         let last = self.held.last();

@@ -121,9 +121,11 @@ impl Partners {
         }
     }
 
-    /// The same for a later record, unless that has its result already.
-    pub(crate) fn open_case(&self, at: Timestamp) -> Option<Case> {
-        (!self.slots[self.place(at)?].has_result).then(|| self.case(at))
+    /// The same for any record, if it has no result yet and this group is to run its thunk.
+    pub(crate) fn case_to_run(&self, at: Timestamp, transaction: &Transaction) -> Option<Case> {
+        let slot = &self.slots[self.place(at)?];
+        let runs_here = || Route::runners(transaction, self.layout.map()).contains(self.group);
+        (!slot.has_result && matches!(slot.kind, Kind::Routed(_)) && runs_here()).then(|| self.case(at))
     }
 
     /// Whether a contribution has come since the attempt began.

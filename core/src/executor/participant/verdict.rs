@@ -82,6 +82,11 @@ impl Case {
         self.received.iter().all(is_empty)
     }
 
+    /// Whether there was an attempt before, which shows that the record waits for no earlier one.
+    pub(crate) fn was_attempted(&self) -> bool {
+        !self.is_new
+    }
+
     pub(crate) fn owns(&self, key: &Key) -> bool {
         self.layout.map().owner(key) == self.group
     }

@@ -495,6 +495,11 @@ impl Period {
                         }
                     };
                     holders.retain(|holder| *holder != self.own);
+                    // After a restart of all nodes, only its coordinator may have the end of a
+                    // stream. The pauses grow, so among many members its turn would take seconds.
+                    if goes_on(coordinator) && holders.len() > 1 {
+                        holders[1..].sort_by_key(|holder| holder != coordinator);
+                    }
                     (!holders.is_empty()).then(|| holders[turn % holders.len()])
                 }
             };

@@ -3,13 +3,18 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::engine::messages::{Effect, Work};
+use crate::engine::peer::ResultBound;
+use crate::engine::rollout::holding::Holding;
 use crate::engine::rollout::release_journal;
 use crate::engine::{Pipeline, Shape};
 use crate::executor::SerialExecutor;
 use crate::groups::{GroupMap, Layout};
 use crate::handoff::Batch;
 use crate::id::{Epoch, TransactionId};
+use crate::protocol::acceptor::Acceptor;
 use crate::protocol::config::Membership;
+use crate::protocol::decree::Ballot;
 use crate::protocol::decree::Decree;
 use crate::protocol::host::{Host, Restart};
 use crate::protocol::testing::{config, node};
@@ -20,7 +25,7 @@ use crate::store::MemoryVersions;
 use crate::store::disk::SimulatedDisk;
 use crate::thunk::build::{Active, Build};
 use crate::thunk::{Put, Registry};
-use crate::time::{Monotonic, at};
+use crate::time::{Monotonic, Now, WallTime, at};
 use crate::transaction::{Content, Record, ThunkId};
 
 const NOBODY: Trust<'_> = Trust::Nobody(GroupId::ROOT);
@@ -96,6 +101,53 @@ fn held_results_are_claimed_up_to_the_stored_bound_whatever_the_journal_has_lost
     assert!(cx.journal().keep(&[(GroupId::ROOT, at(5)..=at(7))]));
     tidy(&cx);
     assert!(!consents_to(&cx, from(7)) && consents_to(&cx, from(8)));
+}
+
+/// What node 1 does while it holds the result of `at(25)`, and node 2 has told its bound in this epoch.
+fn while_holding(log: Vec<LogEntry>, epoch: Epoch) -> Vec<Effect<()>> {
+    let (mut cx, mut holding, mut effects) = (context(Shape::Whole(three()), log), Holding::default(), Vec::new());
+    let (group, upto, awaits) = (GroupId::ROOT, at(25), None);
+    cx.applied.held = vec![(group, upto..=upto)];
+    assert!(cx.journal().keep(&cx.applied.held));
+    holding.on_bound(
+        node(2),
+        ResultBound {
+            group,
+            epoch,
+            upto,
+            awaits,
+        },
+    );
+    holding.tend(
+        &cx,
+        Now {
+            wall: WallTime(0),
+            monotonic: Monotonic(0),
+        },
+        &mut effects,
+    );
+    effects
+}
+
+#[test]
+fn a_bound_releases_only_in_its_own_epoch() {
+    let releases = |epoch| {
+        while_holding(Vec::new(), epoch)
+            .iter()
+            .any(|effect| matches!(effect, Effect::Work(Work::Resume)))
+    };
+    assert!(releases(Epoch::FIRST) && !releases(Epoch::FIRST.next()));
+}
+
+#[test]
+fn a_member_that_may_have_consented_before_its_restart_neither_tells_nor_counts_its_bound() {
+    let (epoch, mut acceptor) = (Epoch::FIRST, Acceptor::new());
+    let ballot = Ballot {
+        round: 1,
+        proposer: node(3),
+    };
+    acceptor.prepare(ballot, Some(from(25).to_skip())).unwrap();
+    assert!(while_holding(vec![LogEntry::Vote { epoch, acceptor }], epoch).is_empty());
 }
 
 #[test]

@@ -45,14 +45,20 @@ impl Node {
     /// The transaction at this timestamp, if this node holds its record and has not evaluated it
     /// yet; none otherwise.
     pub fn transaction_at(&self, at: Timestamp) -> Option<&Transaction> {
-        let epochs = &self.state.epochs;
-        let mut streams = epochs.periods().filter_map(|period| period.streams().get(&at.node));
-        let record = streams.find_map(|stream| stream.record_at(at.hlc))?;
-        (at.hlc > self.evaluated()).then_some(&record.transaction)
+        self.state.transaction_at(at)
     }
 }
 
 impl GroupState {
+    pub(super) fn transaction_at(&self, at: Timestamp) -> Option<&Transaction> {
+        let mut streams = self
+            .epochs
+            .periods()
+            .filter_map(|period| period.streams().get(&at.node));
+        let record = streams.find_map(|stream| stream.record_at(at.hlc))?;
+        (at.hlc > self.evaluated()).then_some(&record.transaction)
+    }
+
     /// Declares this node's code, if that is due and the clock gives a stamp.
     pub(super) fn stamp_declaration(&mut self, process: &mut Process, now: Now) {
         if self.leads()

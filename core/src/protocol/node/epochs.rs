@@ -15,6 +15,7 @@ use super::builds::Unmarked;
 use super::door::History;
 use super::front::HeldBack;
 use super::period::{Appended, Period};
+use super::stops::is_outdated;
 use super::succession::{Aim, Reached};
 use super::{Agreement, GroupState, Now, Process, Replica, Schedule};
 use crate::handoff::Voiding;
@@ -431,7 +432,7 @@ impl GroupState {
             .chain(self.epochs.succession.acceptor().waits_before)
             .chain(self.replica.stop().map(|stop| stop.at))
             .min();
-        let (mut stop, marked_upto) = (None, self.runs_marked_upto());
+        let (mut stop, marked_upto, has_switched) = (None, self.runs_marked_upto(), self.replica.has_switched);
         let then = unfinished.map_or(self.membership(), |(period, _)| period.membership());
         let (unmarked, mut left) = (self.unmarked(&then.members, &process.declarations), None);
         let stops = |at, record: &Record| {
@@ -441,6 +442,7 @@ impl GroupState {
             }
             if self.has_groups && !self.epochs.skipped.contains(&at) {
                 stop = self.replica.stops.check(at, &record.transaction, &process.declarations);
+                stop.take_if(|_| is_outdated(&record.transaction, has_switched));
             }
             stop.is_some() || record.hlc > marked_upto && Build::of(&record.transaction).is_some()
         };

@@ -10,6 +10,7 @@ use super::super::declared::Declarations;
 use super::{GroupState, Node, Process, Stop};
 use crate::groups::Forget;
 use crate::id::{Epoch, NodeId};
+use crate::record::Header;
 use crate::thunk::build::{Build, is_switch};
 use crate::thunk::{Resolve, required};
 use crate::time::{Hlc, Timestamp};
@@ -68,6 +69,12 @@ impl Stops {
     }
 }
 
+/// Whether a call is void because it names no build and comes after a switch, so that it needs no
+/// code.
+pub(super) fn is_outdated(transaction: &Transaction, has_switched: bool) -> bool {
+    has_switched && Build::of(transaction).is_none() && Header::of(transaction).call.is_of_program()
+}
+
 /// The node of a group that owns keys.
 impl Node {
     /// Takes over the records that the root group skips. Returns whether one is new.
@@ -92,13 +99,17 @@ impl GroupState {
         self.note_blocked(process, before.as_ref().map(|stop| &stop.thunk));
     }
 
-    /// Ends the stop if the record is skipped or pardoned, its code has come, or a snapshot covers it.
+    /// Ends the stop if the record is skipped, pardoned or void, its code has come, or a snapshot
+    /// covers it.
     pub(super) fn review_stop(&mut self, process: &mut Process) {
         let is_over = |stop: &Stop| {
             self.epochs.skipped.contains(&stop.at)
                 || process.declarations.has(&stop.thunk) != stop.is_registered
                 || stop.is_registered && !self.replica.stops.deadly.contains(&stop.at)
                 || self.evaluated() >= stop.at.hlc
+                || self
+                    .transaction_at(stop.at)
+                    .is_some_and(|one| is_outdated(one, self.replica.has_switched))
         };
         if self.replica.stop().is_some_and(is_over) {
             self.set_stop(process, None);

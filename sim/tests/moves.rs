@@ -20,7 +20,7 @@ fn a_transfer_that_outlasts_the_contributions_ends_only_because_they_are_kept() 
     let planted = finished(
         "groups-slow-move",
         &format!("{BRIEF} faults.bug='learner-forgotten'"),
-        1,
+        2,
     );
     assert!(planted.nodes[3].counters.snapshots_installed > 2);
     assert_ne!(planted.report.judgement(), Judgement::Pass);

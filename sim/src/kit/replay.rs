@@ -20,7 +20,7 @@ use plimsoll::codec::decode_plain;
 use plimsoll::groups::{GroupId, Layout, Route};
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Direction, Key, KeyRange, Value};
-use plimsoll::limits::OUTCOME_WINDOW;
+use plimsoll::limits::{ID_AHEAD_MAX, OUTCOME_WINDOW};
 use plimsoll::thunk::{DeleteRange, Effects, Portion, Registry, View as _, unwrapped};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Transaction;
@@ -126,9 +126,10 @@ impl Replay<'_> {
                 compare(sight, &replayed.entries, &mut result);
             }
             // A further record of the same id has no effect. Nor has a record of a transaction that
-            // was cancelled before, or whose id is too old.
+            // was cancelled before, or whose id is too old or too far ahead.
             let is_expired = id.unix_millis() + (OUTCOME_WINDOW.as_millis() as u64) < at.hlc.unix_millis();
-            if is_expired || result.outcomes.contains_key(id) {
+            let is_ahead = id.unix_millis() > at.hlc.plus(ID_AHEAD_MAX).unix_millis();
+            if is_expired || is_ahead || result.outcomes.contains_key(id) {
                 continue;
             }
             if !self.is_implicit(*at) {

@@ -221,7 +221,7 @@ impl<C: Clients> World<C> {
                 *self.outside.faults.entry(name).or_default() += 1;
                 operator.next_us = time_us + PATIENCE_US;
             }
-        } else if (self.phase == Phase::Load || !operator.left.is_empty() && !self.clients.is_idle())
+        } else if (self.phase == Phase::Load || (!operator.left.is_empty() || operator.manner == Manner::Overtaken) && !self.clients.is_idle())
             && time_us >= operator.next_us
             && (operator.is_set_up)()
             // Otherwise one outage of all nodes could follow the other, or hide a stall.

@@ -35,7 +35,8 @@ pub trait Caller {
         !found.changes.is_empty()
     }
 
-    /// The groups whose changes [`sift`](Caller::sift) may keep; `None` for all of the watch's range.
+    /// The groups whose changes [`sift`](Caller::sift) may keep; `None` for all of the watch's
+    /// range.
     #[doc(hidden)]
     fn sifted_groups(&self, _: &GroupMap) -> Option<GroupSet> {
         None

@@ -55,7 +55,8 @@ impl Plimsoll {
             return Ok(None);
         }
         if !content.may_be(content_of(&transaction.thunk, &transaction.arguments)) {
-            // The home of a call without declared keys knows the forms that earlier releases gave it.
+            // The home of a call without declared keys knows the forms that earlier releases gave
+            // it.
             if self.registry().finds_keys(&transaction.submitted_thunk()) {
                 return Ok(None);
             }

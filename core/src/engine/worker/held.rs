@@ -3,8 +3,8 @@
 //!
 //! They go into the journal, from where the other members copy them. So that calls do not wait for
 //! a round trip each, a record that trusts nobody also runs over the held writes of those before
-//! it. Such a chain has one build, and leaves out no call that its group runs, so a voiding can take
-//! all records after any one of them.
+//! it. Such a chain has one build, and leaves out no call that its group runs, so a voiding can
+//! take all records after any one of them.
 //!
 //! The writes of a record that another group runs are not known here yet. After one of those, the
 //! chain goes on only with records that the schedule has found to depend on nothing unfinished.

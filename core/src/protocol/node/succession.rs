@@ -192,7 +192,8 @@ impl Succession {
     /// Sets what the next epoch must bring, as requested here.
     pub(super) fn aim(&mut self, aim: Option<Aim>, now: Monotonic) {
         if self.aim != aim {
-            // A skip may be waiting for a member that has failed, and the epoch is fenced meanwhile.
+            // A skip may be waiting for a member that has failed, and the epoch is fenced
+            // meanwhile.
             if self.proposer.give_up_skip() {
                 self.try_at = now;
             }

@@ -103,7 +103,8 @@ fn held_results_are_claimed_up_to_the_stored_bound_whatever_the_journal_has_lost
     assert!(!consents_to(&cx, from(7)) && consents_to(&cx, from(8)));
 }
 
-/// What node 1 does while it holds the result of `at(25)`, and node 2 has told its bound in this epoch.
+/// What node 1 does while it holds the result of `at(25)`, and node 2 has told its bound in this
+/// epoch.
 fn while_holding(log: Vec<LogEntry>, epoch: Epoch) -> Vec<Effect<()>> {
     let (mut cx, mut holding, mut effects) = (context(Shape::Whole(three()), log), Holding::default(), Vec::new());
     let (group, upto, awaits) = (GroupId::ROOT, at(25), None);

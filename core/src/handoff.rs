@@ -9,8 +9,7 @@ use std::sync::Arc;
 use crate::encoding::{Decode, Encode};
 use crate::groups::{Contribution, Given, GroupSet};
 
-use crate::id::Epoch;
-use crate::id::NodeId;
+use crate::id::{Epoch, GroupId, NodeId};
 use crate::lattice::Digest;
 use crate::record::Trust;
 use crate::thunk::build::Build;
@@ -141,14 +140,26 @@ pub(crate) enum Voiding {
 }
 
 impl Voiding {
+    /// The first three bits of the tag of records that trust nobody. Their group has the last byte.
+    const HELD: u32 = 0b110;
+
     /// Names the records of a build that have this trust. With [`Trust::All`] it names all records
     /// of the build, because every member is asked then.
     pub(crate) fn tag(build: Build, trust: Trust<'_>) -> NodeId {
         let bits = match trust {
             Trust::All => build.bits(),
-            _ => xxhash_rust::xxh3::xxh3_64_with_seed(&trust.to_bytes(), build.bits()),
+            Trust::AllBut(_) => xxhash_rust::xxh3::xxh3_64_with_seed(&trust.to_bytes(), build.bits()),
+            Trust::Nobody(group) => {
+                return NodeId::new(Self::HELD << 29 | (build.bits() as u32 & 0x1f_ffff) << 8 | group.number());
+            }
         };
         NodeId::new(bits as u32 >> 2 | 1 << 31)
+    }
+
+    /// The group whose held records a tag names. A member must be able to tell this although it has
+    /// neither those records nor heard of their build.
+    pub(crate) fn held_in(tag: NodeId) -> Option<GroupId> {
+        (tag.number() >> 29 == Self::HELD).then(|| GroupId::new(tag.number() & 0xff))
     }
 
     pub(crate) fn to_skip(self) -> Timestamp {

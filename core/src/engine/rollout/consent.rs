@@ -78,20 +78,10 @@ fn trust_of(cx: &Context, voiding: Voiding) -> Option<Trust<'_>> {
         Voiding::Record(at) => return trust_at(at),
         Voiding::From(_, tag) => tag,
     };
-    let awaited = || cx.applied.awaited.values();
-    let declared = cx
-        .root
-        .all_members()
-        .into_iter()
-        .filter_map(|member| cx.root.build_of(member));
-    let builds = BTreeSet::from_iter(
-        declared
-            .chain(awaited().map(|(_, build)| *build))
-            .chain(cx.active_build()),
-    );
-    let held = cx.owners().map(|(group, _)| Trust::Nobody(group));
-    let mut trusts = held.chain(awaited().filter_map(|(at, _)| trust_at(*at)));
-    trusts.find(|trust| builds.iter().any(|build| Voiding::tag(*build, *trust) == tag))
+    Voiding::held_in(tag).map(Trust::Nobody).or_else(|| {
+        let mut awaited = cx.applied.awaited.values();
+        awaited.find_map(|(at, build)| trust_at(*at).filter(|trust| Voiding::tag(*build, *trust) == tag))
+    })
 }
 
 fn runs_here(cx: &Context, at: Timestamp) -> bool {

@@ -93,8 +93,8 @@ fn a_result_is_claimed_behind_a_gap_and_after_the_journal_has_dropped_it() {
 
 #[test]
 fn held_results_are_claimed_up_to_the_stored_bound_whatever_the_journal_has_lost() {
-    let (mut cx, build) = (context(Shape::Whole(three()), Vec::new()), Build::of_hash(7));
-    cx.applied.awaited.insert(GroupId::ROOT, (at(5), build));
+    // This node has never heard of the build.
+    let (cx, build) = (context(Shape::Whole(three()), Vec::new()), Build::of_hash(7));
     let from = |time| Voiding::From(at(time).hlc, Voiding::tag(build, NOBODY));
     assert!(consents_to(&cx, from(5)));
     assert!(cx.journal().keep(&[(GroupId::ROOT, at(5)..=at(7))]));

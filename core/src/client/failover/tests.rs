@@ -217,15 +217,15 @@ proptest! {
 }
 
 #[test]
-fn a_transaction_goes_to_a_near_member_of_its_home_unless_that_has_failed() {
+fn a_transaction_goes_to_a_near_member_of_its_home_and_leaves_a_slow_one_only_for_another() {
     let nodes = [1, 2, 3, 4].map(crate::id::NodeId::new);
     let (mut router, now) = (Router::new(Reach::Network, nodes), crate::time::Monotonic(0));
     for (node, ms) in nodes.into_iter().zip([1, 40, 1, 1]) {
         router.set_round_trip(node, Some(Duration::from_millis(ms)));
     }
-    assert_eq!(router.order_for(&nodes[1..], now)[..], [2, 0, 1, 3]);
+    assert_eq!(router.order_for(&nodes[1..], now)[..], [2, 3, 0, 1]);
     router.pass_over(2, now);
-    assert_eq!(router.order_for(&nodes[1..], now)[..], [3, 0, 1, 2]);
+    assert_eq!(router.order_for(&nodes[1..], now)[..], [3, 2, 0, 1]);
     router.on_word(nodes[0], &nodes[3..]);
-    assert_eq!(router.order_for(&nodes[1..], now)[..], [0, 1, 2, 3]);
+    assert_eq!(router.order_for(&nodes[1..], now)[..], [2, 0, 1, 3]);
 }

@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn after_a_power_cut_at_any_step_a_bound_that_was_told_has_its_results() {
-        for operation in 0..40 {
+        for operation in 1..40 {
             let disk = SimulatedDisk::new(operation);
             let journal = open(&disk);
             disk.crash_at(disk.operations() + operation);

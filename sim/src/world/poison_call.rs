@@ -5,10 +5,9 @@ use std::rc::Rc;
 
 use plimsoll::id::NodeId;
 use plimsoll::protocol::Batch;
-use plimsoll::protocol::node::Node;
 use plimsoll::thunk::{RESERVED_PREFIX, Registry};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll_core::internal::builds::{Build, build_of, is_skipped, trusts};
+use plimsoll_core::internal::builds::{Build, build_of, trusts};
 
 use super::World;
 use crate::port::Clients;
@@ -56,9 +55,9 @@ impl PoisonCall {
         ))
     }
 
-    /// Looks for its skip among the decrees of a node's root group.
-    pub(super) fn look_at(&self, root: &Node) {
-        if self.record.get().is_some_and(|record| is_skipped(root, record)) {
+    /// Notes whether a node knows a decree that skips it.
+    pub(super) fn note_skip(&self, is_skipped: impl FnOnce(Timestamp) -> bool) {
+        if self.record.get().is_some_and(is_skipped) {
             self.is_skipped.set(true);
         }
     }

@@ -253,7 +253,7 @@ impl Host {
                 let report = outside.distorted(self.place, report);
                 self.note_evaluated(&report);
                 if let Some((call, running)) = outside.poison_call.as_ref().zip(self.running.as_ref()) {
-                    call.look_at(running.engine.node());
+                    call.note_skip(|record| plimsoll_core::internal::builds::is_skipped(running.engine.node(), record));
                 }
                 let cost_ns = match &report {
                     Report::News { news, .. } => match &news[..] {

@@ -69,12 +69,18 @@ pub(super) fn node(cluster: &Cluster, number: u32) -> NodeBuilder {
 }
 
 pub(super) async fn open(cluster: &Cluster, numbers: impl IntoIterator<Item = u32>) -> Vec<Plimsoll> {
-    join_all(
-        numbers
-            .into_iter()
-            .map(async |number| node(cluster, number).open().await.unwrap()),
-    )
-    .await
+    let open = async |number| {
+        // On a loaded machine a dropped node can hold its socket for longer than opening waits.
+        let address = cluster.address(number).to_string();
+        let freed = async {
+            while std::net::UdpSocket::bind(&address).is_err() {
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(PATIENCE, freed).await.expect("the address is freed");
+        node(cluster, number).open().await.unwrap()
+    };
+    join_all(numbers.into_iter().map(open)).await
 }
 
 /// A handle that knows one node, and nothing of groups.

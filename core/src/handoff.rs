@@ -129,55 +129,66 @@ impl Gift {
 }
 
 /// The records that a decree voids because no member has run them, and none can.
-///
-/// A decree has room for one timestamp to skip, so this is written as a timestamp whose node does
-/// not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Voiding {
     Record(Timestamp),
-    /// All records from this time to the end of the epoch that have this [tag](Voiding::tag).
-    From(Hlc, NodeId),
+    /// All records of a class from this time to the end of the epoch.
+    From(Hlc, Class),
+}
+
+/// The records of one build that trust the same members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Class {
+    /// With 30 bits of a hash of the build and of those members.
+    Trusting(u32),
+    /// They trust nobody, so this group holds their results. A member must be able to tell that
+    /// without the records. With 21 bits of the build.
+    Held(GroupId, u32),
+}
+
+impl Class {
+    /// With [`Trust::All`] it has all records of the build, because every member is asked then.
+    pub(crate) fn of(build: Build, trust: Trust<'_>) -> Self {
+        match trust {
+            Trust::All => Self::Trusting(build.bits() as u32 >> 2),
+            Trust::AllBut(_) => {
+                Self::Trusting(xxhash_rust::xxh3::xxh3_64_with_seed(&trust.to_bytes(), build.bits()) as u32 >> 2)
+            }
+            Trust::Nobody(group) => Self::Held(group, build.bits() as u32 & 0x1f_ffff),
+        }
+    }
 }
 
 impl Voiding {
-    /// The first three bits of the tag of records that trust nobody. Their group has the last byte.
-    const HELD: u32 = 0b110;
-
-    /// Names the records of a build that have this trust. With [`Trust::All`] it names all records
-    /// of the build, because every member is asked then.
-    pub(crate) fn tag(build: Build, trust: Trust<'_>) -> NodeId {
-        let bits = match trust {
-            Trust::All => build.bits(),
-            Trust::AllBut(_) => xxhash_rust::xxh3::xxh3_64_with_seed(&trust.to_bytes(), build.bits()),
-            Trust::Nobody(group) => {
-                return NodeId::new(Self::HELD << 29 | (build.bits() as u32 & 0x1f_ffff) << 8 | group.number());
-            }
-        };
-        NodeId::new(bits as u32 >> 2 | 1 << 31)
-    }
-
-    /// The group whose held records a tag names. A member must be able to tell this although it has
-    /// neither those records nor heard of their build.
-    pub(crate) fn held_in(tag: NodeId) -> Option<GroupId> {
-        (tag.number() >> 29 == Self::HELD).then(|| GroupId::new(tag.number() & 0xff))
-    }
-
-    pub(crate) fn to_skip(self) -> Timestamp {
+    /// The time of its first record.
+    pub(crate) fn start(self) -> Hlc {
         match self {
-            Self::Record(at) => Timestamp {
-                node: NodeId::new(!at.node.number()),
-                ..at
-            },
-            Self::From(hlc, node) => Timestamp { hlc, node },
+            Self::Record(Timestamp { hlc, .. }) | Self::From(hlc, _) => hlc,
+        }
+    }
+
+    /// Its encoding in prepares and decrees. Their released types and formats have room only for a
+    /// timestamp to skip, so the kind and the class take the place of a node that does not exist.
+    pub(crate) fn to_skip(self) -> Timestamp {
+        let node = NodeId::new(match self {
+            Self::Record(at) => !at.node.number(),
+            Self::From(_, Class::Trusting(hash)) => 0b10 << 30 | hash,
+            Self::From(_, Class::Held(group, build)) => 0b110 << 29 | build << 8 | group.number(),
+        });
+        Timestamp {
+            hlc: self.start(),
+            node,
         }
     }
 
     /// `None` for the skip of an operator. `exists` says whether a node is or was in the cluster.
     pub(crate) fn of_skip(skip: Timestamp, exists: impl Fn(NodeId) -> bool) -> Option<Self> {
-        let inverted = Self::Record(skip).to_skip();
-        (!exists(skip.node)).then(|| match exists(inverted.node) {
-            true => Self::Record(inverted),
-            false => Self::From(skip.hlc, skip.node),
+        let (inverted, bits) = (Self::Record(skip).to_skip(), skip.node.number());
+        (!exists(skip.node)).then(|| match bits >> 29 {
+            _ if exists(inverted.node) => Self::Record(inverted),
+            0b100 | 0b101 => Self::From(skip.hlc, Class::Trusting(bits & 0x3fff_ffff)),
+            0b110 => Self::From(skip.hlc, Class::Held(GroupId::new(bits & 0xff), bits >> 8 & 0x1f_ffff)),
+            _ => Self::Record(inverted),
         })
     }
 
@@ -185,7 +196,7 @@ impl Voiding {
         let trusts = [Trust::All, Trust::of(&transaction.footprint)];
         Build::of(transaction).is_some_and(|build| match self {
             Self::Record(record) => record == at,
-            Self::From(from, tag) => from <= at.hlc && trusts.iter().any(|trust| tag == Self::tag(build, *trust)),
+            Self::From(from, class) => from <= at.hlc && trusts.iter().any(|trust| class == Class::of(build, *trust)),
         })
     }
 }

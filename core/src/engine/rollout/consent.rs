@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::following::own_exposure;
 use crate::engine::context::Context;
 use crate::executor::StoredBound;
-use crate::handoff::Voiding;
+use crate::handoff::{Class, Voiding};
 use crate::id::{GroupId, NodeId};
 use crate::protocol::node::Node;
 use crate::quorum::majority;
@@ -45,7 +45,7 @@ pub(super) fn suffices(cx: &Context, asked: &[NodeId], (time, trust): (Hlc, Trus
 /// promise keeps the next process from running them, and this one from receiving further ones or
 /// telling a bound.
 pub(super) fn consents_to(cx: &Context, voiding: Voiding) -> bool {
-    let (Some(own), from) = (cx.registry.build(), voiding.to_skip().hlc) else {
+    let (Some(own), from) = (cx.registry.build(), voiding.start()) else {
         return false;
     };
     let is_unpromised = |group| match (cx.journal().stored_bound(group), voiding) {
@@ -60,9 +60,9 @@ pub(super) fn consents_to(cx: &Context, voiding: Voiding) -> bool {
         _ => {}
     }
     let may_run = match voiding {
-        Voiding::From(_, tag) => {
+        Voiding::From(_, class) => {
             let is_own = |(at, one)| voiding.covers(at, one) && cx.registry.foreign(one).is_none();
-            tag == Voiding::tag(own, Trust::All)
+            class == Class::of(own, Trust::All)
                 || cx.owners().any(|(_, node)| node.handed_out().any(is_own))
                 || own_exposure(cx).highest >= from
         }
@@ -74,14 +74,14 @@ pub(super) fn consents_to(cx: &Context, voiding: Voiding) -> bool {
 /// The trust that all records of a voiding have, if this node can tell it.
 fn trust_of(cx: &Context, voiding: Voiding) -> Option<Trust<'_>> {
     let trust_at = |at| cx.transaction_at(at).map(|one| Trust::of(&one.footprint));
-    let tag = match voiding {
-        Voiding::Record(at) => return trust_at(at),
-        Voiding::From(_, tag) => tag,
-    };
-    Voiding::held_in(tag).map(Trust::Nobody).or_else(|| {
-        let mut awaited = cx.applied.awaited.values();
-        awaited.find_map(|(at, build)| trust_at(*at).filter(|trust| Voiding::tag(*build, *trust) == tag))
-    })
+    match voiding {
+        Voiding::Record(at) => trust_at(at),
+        Voiding::From(_, Class::Held(group, _)) => Some(Trust::Nobody(group)),
+        Voiding::From(_, class) => {
+            let mut awaited = cx.applied.awaited.values();
+            awaited.find_map(|(at, build)| trust_at(*at).filter(|trust| Class::of(*build, *trust) == class))
+        }
+    }
 }
 
 fn runs_here(cx: &Context, at: Timestamp) -> bool {

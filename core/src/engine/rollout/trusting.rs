@@ -65,7 +65,10 @@ impl Trusting {
         let absent = cx.root.all_members().into_iter().filter(is_absent);
         self.absent = Vec::from_iter(absent.map(|node| node.number().to_be_bytes()));
         self.without_majority = self.groups_without_majority(cx, own, now);
-        let holds = |active| !self.groups_without_majority(cx, active, now).is_empty();
+        let holds = |active| match active == own {
+            true => !self.without_majority.is_empty(),
+            false => !self.groups_without_majority(cx, active, now).is_empty(),
+        };
         cx.root.note_holding(cx.active_build().is_some_and(holds));
     }
 

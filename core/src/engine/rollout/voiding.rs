@@ -9,7 +9,7 @@ use super::trusting::names_trust;
 use crate::engine::context::Context;
 use crate::engine::messages::{Effect, Work};
 use crate::engine::peer::Exposure;
-use crate::handoff::Voiding;
+use crate::handoff::{Class, Voiding};
 use crate::id::{GroupId, NodeId};
 use crate::names::tracing;
 use crate::protocol::node::{Standing, Stop};
@@ -76,7 +76,7 @@ impl Voids {
                 .voiding_asked()
                 .or(skip.filter(is_followed).map(Voiding::Record));
             let consents =
-                asked.is_some_and(|voiding| self.stood_in_upto < voiding.to_skip().hlc && consents_to(cx, voiding));
+                asked.is_some_and(|voiding| self.stood_in_upto < voiding.start() && consents_to(cx, voiding));
             cx.root.consent_to(skip.filter(|_| consents));
         }
     }
@@ -231,19 +231,19 @@ impl Voids {
             // A decree names a time, and an earlier record of the same time may be applied.
             return (!is_lost).then(|| match node.records_of_time(at.hlc).any(|(other, _)| other < at) {
                 true => dependants_of(cx, (group, at), build).unwrap_or(Voiding::Record(at)),
-                false => Voiding::From(at.hlc, Voiding::tag(build, trust)),
+                false => Voiding::From(at.hlc, Class::of(build, trust)),
             });
         }
         // One decree takes all records after the last result. Gaps between results go one at a
         // time.
         let after_results = trusted(trust).map(|exposure| exposure.highest.next());
-        let (from, tag) = (after_results.fold(at.hlc, Hlc::max), Voiding::tag(build, trust));
-        let is_tail = |(voiding, _)| matches!(voiding, Voiding::From(_, of) if of == tag);
+        let (from, class) = (after_results.fold(at.hlc, Hlc::max), Class::of(build, trust));
+        let is_tail = |(voiding, _)| matches!(voiding, Voiding::From(_, of) if of == class);
         let has_tail = cx.root.voidings(at.hlc).any(is_tail);
         let is_gone = cx.running(build, &members, now).next().is_none();
         let takes_tail = is_gone && from <= cx.root.watermark() && self.backoff < TAIL_BACKOFF_MAX;
         Some(match takes_tail && (from == at.hlc || !has_tail) {
-            true => Voiding::From(from, tag),
+            true => Voiding::From(from, class),
             false => Voiding::Record(at),
         })
     }
@@ -272,13 +272,13 @@ fn has_evaluator(cx: &Context, group: GroupId, build: Build, now: Monotonic) -> 
 /// What must be voided next before a record that trusts nobody can be removed by itself, because
 /// some member may hold later results that rest on its writes.
 fn dependants_of(cx: &Context, (group, at): (GroupId, Timestamp), build: Build) -> Option<Voiding> {
-    let tag = Voiding::tag(build, Trust::Nobody(group));
-    let later = Voiding::From(at.hlc.next(), tag);
+    let class = Class::of(build, Trust::Nobody(group));
+    let later = Voiding::From(at.hlc.next(), class);
     if cx.root.voidings(at.hlc.prev()).all(|(voiding, _)| voiding != later) {
         return Some(later);
     }
     let of_time = cx.node_of(group).records_of_time(at.hlc).filter(|(other, one)| {
-        *other > at && Voiding::From(at.hlc, tag).covers(*other, one) && cx.journal().decreed(*other, one).is_none()
+        *other > at && Voiding::From(at.hlc, class).covers(*other, one) && cx.journal().decreed(*other, one).is_none()
     });
     of_time.map(|(other, _)| other).max().map(Voiding::Record)
 }

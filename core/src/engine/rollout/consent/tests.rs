@@ -74,7 +74,7 @@ fn with_new_members(members: &[u32]) -> Context {
 }
 
 fn from(time: u64) -> Voiding {
-    Voiding::From(at(time).hlc, Voiding::tag(Build::of_hash(7), Trust::All))
+    Voiding::From(at(time).hlc, Class::of(Build::of_hash(7), Trust::All))
 }
 
 fn tidy(cx: &Context) {
@@ -95,7 +95,7 @@ fn a_result_is_claimed_behind_a_gap_and_after_the_journal_has_dropped_it() {
 fn held_results_are_claimed_up_to_the_stored_bound_whatever_the_journal_has_lost() {
     // This node has never heard of the build.
     let (cx, build) = (context(Shape::Whole(three()), Vec::new()), Build::of_hash(7));
-    let from = |time| Voiding::From(at(time).hlc, Voiding::tag(build, NOBODY));
+    let from = |time| Voiding::From(at(time).hlc, Class::of(build, NOBODY));
     assert!(consents_to(&cx, from(5)));
     assert!(cx.journal().keep(&[(GroupId::ROOT, at(5)..=at(7))]));
     tidy(&cx);
